@@ -78,6 +78,7 @@ func TestEndToEndSystemdAcceptsTheUnits(t *testing.T) {
 		binary := strings.NewReplacer(".service", "", "miruvor-backup", "miructl", "miruvor-standby", "miructl").Replace(filepath.Base(unit))
 		copyInto(t, built(t, binary), filepath.Join(root, "usr/local/bin", binary), 0o700)
 	}
+	copyInto(t, "/bin/sh", filepath.Join(root, "bin/sh"), 0o700)
 	for _, target := range []string{"network-online", "multi-user", "sysinit", "basic", "shutdown"} {
 		stub := filepath.Join(root, "etc/systemd/system", target+".target")
 		if err := os.WriteFile(stub, []byte("[Unit]\nDescription=stub\nDefaultDependencies=no\n"), 0o600); err != nil {

@@ -97,8 +97,12 @@ func (s *State) adopt(m *Machine, d Description) error {
 		return fmt.Errorf("the machine is set up as %s, or for another cluster: if it has replaced a lost one, remove that store", setup.Host)
 	}
 	m.Driver, m.Adopted = setup.Driver, digest(chain[0].Raw)
+	if d.Mode.Configured == Combined {
+		m.Mode = Combined
+	}
 	p.Creation = cmp.Or(p.Creation, setup.Creation)
 	p.MasterPort = p.MasterPort || setup.MasterPort
+	p.RouterZones = p.RouterZones || setup.RouterZone
 	p.CertHosts = union(p.CertHosts, slices.Concat(chain[0].DNSNames, each(chain[0].IPAddresses, net.IP.String)))
 	s.Revisions = union(s.Revisions, d.Revisions)
 	for _, ca := range tlsconfig.Certificates([]byte(setup.Access.CA)) {

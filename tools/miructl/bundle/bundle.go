@@ -98,13 +98,16 @@ func (b *Bundle) machine() Machine {
 	return m
 }
 
-// services returns the systemd units of the machine.
-func (b *Bundle) services() []string {
+// services returns the systemd units of the machine in a mode.
+func (b *Bundle) services(mode Mode) []string {
 	var units []string
 	if b.machine().Driver != "" {
 		units = append(units, driverUnit)
 	}
-	units = append(units, storeUnit, routerUnit)
+	units = append(units, storeUnit)
+	if mode != Combined {
+		units = append(units, routerUnit)
+	}
 	if b.Backup != nil {
 		units = append(units, backupUnit)
 	}

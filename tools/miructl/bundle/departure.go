@@ -103,7 +103,7 @@ func (s State) After(d Departure) (State, error) {
 	_, taken := p.Machine(d.To)
 	switch {
 	case at < 0:
-		return s, badInput("%s is not in the plan, whose machines are %s", d.Host, p.arguments(p.Machines))
+		return s, p.unknownHost(d.Host)
 	case taken && d.To != d.Host:
 		return s, badInput("%s is in the cluster already: give a new host, or run miructl cluster retire-machine %s", d.To, d.Host)
 	case d.Zone != "" && !p.NamedZones:

@@ -23,7 +23,8 @@ type Description struct {
 	// HasHost is false once the machine has lost that address.
 	HasHost bool `json:"has_host"`
 	// HasDriver says that a bundle has started a placement driver here.
-	HasDriver bool `json:"has_driver"`
+	HasDriver bool      `json:"has_driver"`
+	Mode      ModeState `json:"mode"`
 	// Setup is set only on request, because it has secrets.
 	Setup *Setup `json:"setup,omitempty"`
 }
@@ -37,6 +38,7 @@ type Setup struct {
 	Members     []string `json:"members,omitempty"`
 	Creation    Creation `json:"creation"`
 	MasterPort  bool     `json:"master_port,omitempty"`
+	RouterZone  bool     `json:"router_zone,omitempty"`
 	Certificate string   `json:"certificate"`
 	Access      Access   `json:"access"`
 	Backup      *Backup  `json:"backup,omitempty"`
@@ -47,6 +49,7 @@ func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) 
 	r, err := t.readRecord(recordFile)
 	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}
 	d.HasDriver = slices.Contains(r.Started, driverUnit)
+	d.Mode = t.describeMode(ctx, r)
 	if err == nil && setup {
 		d.Setup, err = t.readSetup(ctx, r)
 	}
@@ -69,8 +72,12 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 		return nil, fmt.Errorf("%s is not that of a machine in a cluster: its store has the address %q", configFile, advertised(store))
 	}
 	s.MasterPort = strings.HasSuffix(config.Section("router").Text("sentinel-master-addr"), ":7406")
+	s.RouterZone = slices.Contains(config.Section("router").Keys(), "label")
 	m := Machine{Host: s.Host}
 	err = errors.Join(checkLayout(config, "kvnode", m.StoreAddr()), checkLayout(config, "router", m.RouterAddr()))
+	if file := store.Text(routerConfigKey); file != "" && file != configFile {
+		err = errors.Join(err, fmt.Errorf("kvnode needs %s: %s", routerConfigKey, configFile))
+	}
 	if len(pd.Keys()) > 0 && runs(driverUnit) {
 		s.Driver, s.Members = pd.Text("name"), pd.List("initial-cluster")
 		s.Creation = Creation{RaftLog: pd.Text("raft-log"), ReadsLease: pd.Text("reads-lease") == "true"}

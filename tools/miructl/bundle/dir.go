@@ -39,6 +39,8 @@ type Options struct {
 	Creation  Creation
 	CertHosts []string
 	Backup    *Backup
+	// Combined gives all machines that mode.
+	Combined bool
 }
 
 // Result describes the bundles that a command wrote.
@@ -54,6 +56,8 @@ type Written struct {
 	Zone     string    `json:"zone"`
 	Services []string  `json:"services"`
 	Expires  time.Time `json:"expires,omitzero"`
+	// Combined says that the service of the store runs the router too.
+	Combined bool `json:"combined,omitempty"`
 	// Retired says that the bundle stops the services of its machine.
 	Retired bool `json:"retired,omitempty"`
 }
@@ -61,7 +65,7 @@ type Written struct {
 // Init plans a cluster of machines, each given as HOST or HOST=ZONE, and writes their bundles. It
 // uses the authority and the secrets that the directory has, and creates those that it lacks.
 func (d Dir) Init(machines []string, o Options) (Result, error) {
-	plan, err := newPlan(machines, o.Creation)
+	plan, err := newPlan(machines, o)
 	if err != nil {
 		return Result{}, err
 	}
@@ -189,6 +193,8 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 		return s, fmt.Errorf("%s belongs to the cluster of %s, which miructl cluster add-machine, move-machine, replace-machine and retire-machine change. %s", d, current, remedy)
 	case plan.Creation != Creation{} && plan.Creation != s.Plan.Creation:
 		return s, fmt.Errorf("%s belongs to a cluster that starts with another --raft-log or --reads-lease. %s", d, remedy)
+	case plan.allCombined() && !s.Plan.allCombined():
+		return s, fmt.Errorf("%s belongs to a cluster with separate routers: leave out --combined, and switch machines with miructl cluster combine", d)
 	}
 	return s, nil
 }

@@ -92,6 +92,9 @@ func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 	for _, m := range s.Plan.Machines {
 		b := common
 		b.Host = m.Host
+		if m.Mode != "" {
+			b.Format = format
+		}
 		if s.Backup.RunsOn(m) {
 			b.Backup, b.BackupClient = s.Backup, backupClient
 		}
@@ -129,7 +132,8 @@ func (d Dir) writeBundle(b *Bundle) (Written, error) {
 		if err != nil {
 			return w, err
 		}
-		w.Zone, w.Services, w.Expires = b.machine().Zone, b.services(), cert.NotAfter
+		m := b.machine()
+		w.Zone, w.Services, w.Combined, w.Expires = m.Zone, b.services(m.Mode), m.Mode == Combined, cert.NotAfter
 	}
 	file, err := b.encode()
 	if err != nil {

@@ -8,6 +8,7 @@
 //	to change                                       edit
 //	hosts, zones, where placement drivers run       plan.go
 //	moving, replacing and retiring a machine        departure.go
+//	combining and separating router and store       mode.go, mode_config.go
 //	the continuous backup; its keys                 backup.go; backup_key.go
 //	init, add-machine, renew; what they write       dir.go; dir_write.go, issuer.go
 //	cluster.json and its revisions                  state.go

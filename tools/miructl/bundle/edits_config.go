@@ -2,6 +2,7 @@ package bundle
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net"
 	"slices"
@@ -11,17 +12,20 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
-// updatedConfig returns the kept miruvor.yaml with the addresses of the plan. It reads the file only
-// if they have changed. Running daemons discover the placement drivers, so new lists need no restart.
-func (in *installation) updatedConfig() (string, error) {
+// updatedConfig returns the kept miruvor.yaml with the addresses and the mode of the plan. It parses the file
+// only if they have changed. Running daemons discover the placement drivers, so new lists need no restart.
+func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 	plan := &in.bundle.Plan
 	members := each(plan.drivers(), Machine.member)
 	sameDrivers := slices.Equal(in.record.Drivers, members) || in.record.Drivers == nil && len(plan.Departures) == 0
-	if sameDrivers && !in.moves() && !in.adopting {
+	if sameDrivers && !in.moves() && !in.adopting && !in.switches {
 		return string(in.keptConfig), nil
 	}
 	config, err := in.readConfig()
 	if err := cmp.Or(err, in.checkVariables()); err != nil {
+		return "", err
+	}
+	if err := in.switchConfig(ctx, config, in.mode); err != nil {
 		return "", err
 	}
 	if in.moves() {
@@ -39,7 +43,7 @@ func (in *installation) updatedConfig() (string, error) {
 	}
 	text, err := config.Encode()
 	if err != nil {
-		return "", fmt.Errorf("update the addresses in %s: %w; write the file without anchors", configFile, err)
+		return "", fmt.Errorf("update %s: %w; write the file without anchors", configFile, err)
 	}
 	return strings.Replace(text, configTitle+in.record.Host+". ", configTitle+in.bundle.Host+". ", 1), nil
 }
@@ -98,13 +102,13 @@ func (in *installation) addDriver(config *yamledit.File) error {
 		return err
 	}
 	store := config.Section("kvnode")
-	fresh, err := yamledit.Parse(in.bundle.config(cmp.Or(hostOf(store.Text("addr")), "0.0.0.0"), shares))
+	fresh, err := yamledit.Parse(in.bundle.config(cmp.Or(hostOf(store.Text("addr")), "0.0.0.0"), shares, in.mode))
 	if err != nil {
 		return err
 	}
 	config.CopySection(fresh, "pd")
-	if store.Text("memory") == fmt.Sprint(shares.Store+shares.Driver) {
-		store.Set("memory", fmt.Sprint(shares.Store))
+	if share := shares.storeProcess(in.mode); store.Text("memory") == fmt.Sprint(share+shares.Driver) {
+		store.Set("memory", fmt.Sprint(share))
 	}
 	return nil
 }

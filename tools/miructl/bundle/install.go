@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,8 @@ type Installed struct {
 	Written []string  `json:"written"`
 	// Edited are the files that differ from the bundle's, because they keep an administrator's edits.
 	Edited []string `json:"edited,omitempty"`
+	// Switched is the new mode, if the installation has changed it.
+	Switched Mode `json:"switched,omitempty"`
 	// Disabled are the services that the plan has taken from this machine.
 	Disabled []string `json:"disabled,omitempty"`
 	// Replaced is the directory with the former versions of files, if there were any.
@@ -65,12 +68,15 @@ type installation struct {
 	// adopting says that the plan was derived from this machine, whose record is missing, is of
 	// release 0.5, or has a host that was changed by hand.
 	adopting bool
+	// mode is that of the machine after the installation. switches says that its services must follow.
+	mode     Mode
+	switches bool
 	// keptConfig is the text of miruvor.yaml, or nil if the installation writes that file.
 	keptConfig []byte
 	result     Installed
 }
 
-// Install sets a machine up, or brings it up to date. It restarts the daemons only for a new address.
+// Install sets a machine up, or brings it up to date. It restarts the daemons only for a new address or mode.
 func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Installed, error) {
 	if ip, err := netip.ParseAddr(o.Listen); o.Listen != "" && (err != nil || ip.IsLoopback()) {
 		return Installed{}, badInput("--listen %q: give this machine's IP address in its network without a port, or 0.0.0.0 for all", o.Listen)
@@ -100,7 +106,7 @@ func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Inst
 	if err := in.check(ctx); err != nil {
 		return Installed{}, err
 	}
-	files, err := in.files()
+	files, err := in.files(ctx)
 	if err != nil {
 		return Installed{}, err
 	}
@@ -121,11 +127,21 @@ func (in *installation) recognize(ctx context.Context) (err error) {
 	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && (in.record.Bases == nil || !in.record.isFor(b))
 	if in.adopting && !in.record.isFor(b) {
 		in.record = record{Cluster: b.Plan.ID, Host: b.Host}
-		in.record.Started, err = in.active(ctx, b.services()...)
+		in.record.Started, err = in.active(ctx, b.services(Separate)...)
 	}
 	in.first = !in.record.isFor(b)
+	switch state, planned := in.modeState(in.record), b.machine().Mode; {
+	case in.first:
+		in.mode = cmp.Or(planned, Separate)
+	case state.Switches(planned):
+		in.mode, in.switches = cmp.Or(planned, state.Configured), true
+	default:
+		in.mode = state.Configured
+	}
 	return err
 }
+
+func (in *installation) services() []string { return in.bundle.services(in.mode) }
 
 func (in *installation) moves() bool { return !in.first && in.record.Host != in.bundle.Host }
 
@@ -139,7 +155,7 @@ func (in *installation) configToKeep() ([]byte, error) {
 }
 
 // files lists what the bundle has for the machine. The authority precedes the certificates that need it.
-func (in *installation) files() ([]file, error) {
+func (in *installation) files(ctx context.Context) ([]file, error) {
 	b := in.bundle
 	files := []file{
 		{path: caFile, text: b.CA, mode: 0o644, editable: true, merge: mergeAuthorities},
@@ -165,7 +181,7 @@ func (in *installation) files() ([]file, error) {
 		}
 	}
 	if in.keptConfig != nil {
-		text, err := in.updatedConfig()
+		text, err := in.updatedConfig(ctx)
 		if err != nil || text == string(in.keptConfig) {
 			return files, err
 		}
@@ -176,7 +192,7 @@ func (in *installation) files() ([]file, error) {
 		return nil, err
 	}
 	in.result.Memory = &shares
-	return append(files, file{path: configFile, text: b.config(in.listenAddress(), shares), mode: 0o644}), nil
+	return append(files, file{path: configFile, text: b.config(in.listenAddress(), shares, in.mode), mode: 0o644}), nil
 }
 
 func (k KeyPair) files(certPath, keyPath string) []file {
@@ -209,6 +225,9 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 	if err := in.noteOutdated(texts); err != nil {
 		return err
 	}
+	if err := in.enableSeparateRouter(ctx); err != nil {
+		return err
+	}
 	if backup := in.bundle.Backup; backup != nil && backup.S3 == nil && slices.Contains(in.pendingUnits(), backupUnit) {
 		if err := in.prepareBackupDir(); err != nil {
 			return err
@@ -238,6 +257,7 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 	in.record = record{
 		Cluster: b.Plan.ID, Host: b.Host, Revisions: b.Revisions, Drivers: each(b.Plan.drivers(), Machine.member), Recipient: b.Recipient,
 		Delivered: delivered, Bases: bases, Started: in.record.Started, Outdated: in.record.Outdated,
+		Mode: b.machine().Mode, Switching: in.switches && in.Systemctl != nil,
 	}
 	if err := in.saveRecord(); err != nil {
 		return err
@@ -256,7 +276,11 @@ func (in *installation) noteOutdated(texts map[string]string) error {
 		in.record.Started = nil
 	}
 	if in.moves() {
-		in.record.Outdated = in.bundle.services()
+		in.record.Outdated = in.services()
+	}
+	if in.switches {
+		in.record.Switching, in.result.Switched = true, in.mode
+		in.record.Outdated, in.record.Started = union(in.record.Outdated, []string{storeUnit}), without(in.record.Started, []string{routerUnit})
 	}
 	for _, path := range []string{backupEnvFile, backupProfileFile, backupDropInFile, s3CAFile} {
 		if installed, _ := in.read(path); texts[path] != "" && texts[path] != installed {

@@ -124,7 +124,7 @@ func (in *installation) checkUnused(ctx context.Context) error {
 // checkVariables refuses a machine whose daemons do not take their addresses from miruvor.yaml.
 func (t *Target) checkVariables() error {
 	for _, name := range []string{"pd", "kvnode", "router"} {
-		path := configDir + "/" + name + ".env"
+		path := envFile(name)
 		text, err := t.read(path)
 		if err != nil {
 			return err

@@ -33,8 +33,11 @@ func (in *installation) updateServices(ctx context.Context) error {
 			return err
 		}
 	}
-	if in.Systemctl != nil && !in.options.NoStart {
+	if in.managesServices() {
 		if err := in.stopFormerBackup(ctx); err != nil {
+			return err
+		}
+		if err := in.stopSeparateRouter(ctx); err != nil {
 			return err
 		}
 		if err := in.start(ctx, in.pendingUnits()); err != nil {
@@ -42,12 +45,33 @@ func (in *installation) updateServices(ctx context.Context) error {
 		}
 	}
 	active, err := in.active(ctx, driverUnit, storeUnit, routerUnit, backupUnit)
-	in.result.Stopped = without(in.bundle.services(), active)
+	in.result.Stopped = without(in.services(), active)
 	in.result.BackupIsLeftOver = in.bundle.Backup == nil && slices.Contains(active, backupUnit)
 	if in.bundle.Stage != "" && slices.Contains(without(active, in.result.Started), driverUnit) {
 		return in.awaitAuthorities(ctx)
 	}
 	return err
+}
+
+func (in *installation) managesServices() bool { return in.Systemctl != nil && !in.options.NoStart }
+
+// enableSeparateRouter precedes the change of miruvor.yaml, so that a reboot after that change starts
+// the router. Until then, the condition in the unit keeps it from starting.
+func (in *installation) enableSeparateRouter(ctx context.Context) error {
+	if !in.switches || in.mode != Separate || !in.managesServices() {
+		return nil
+	}
+	_, err := in.Systemctl(ctx, "enable", routerUnit)
+	return err
+}
+
+// stopSeparateRouter frees the router's ports before the store restarts. That restart is a single job
+// of systemd, so an interrupted installation never leaves the store stopped.
+func (in *installation) stopSeparateRouter(ctx context.Context) error {
+	if !in.switches || in.mode != Combined {
+		return nil
+	}
+	return in.disable(ctx, routerUnit)
 }
 
 // stopFormerBackup stops a backup that a bundle has started, if the plan now runs it elsewhere.
@@ -62,13 +86,13 @@ func (in *installation) disable(ctx context.Context, units ...string) error {
 	if _, err := in.Systemctl(ctx, append([]string{"disable", "--now"}, units...)...); err != nil {
 		return err
 	}
-	in.result.Disabled, in.record.Started = units, without(in.record.Started, units)
+	in.result.Disabled, in.record.Started = union(in.result.Disabled, units), without(in.record.Started, units)
 	return in.saveRecord()
 }
 
 // pendingUnits are those to start or restart.
 func (in *installation) pendingUnits() []string {
-	return without(in.bundle.services(), without(in.record.Started, in.record.Outdated))
+	return without(in.services(), without(in.record.Started, in.record.Outdated))
 }
 
 func (in *installation) start(ctx context.Context, units []string) error {
@@ -89,6 +113,7 @@ func (in *installation) start(ctx context.Context, units []string) error {
 	}
 	in.result.Started = units
 	in.record.Started, in.record.Outdated = without(union(in.record.Started, units), failing), nil
+	in.record.Switching = in.switches && len(without(failing, []string{driverUnit, backupUnit})) > 0
 	err = in.saveRecord()
 	for _, unit := range failing {
 		lines := "    " + strings.ReplaceAll(in.Journal(ctx, unit), "\n", "\n    ")
@@ -149,7 +174,7 @@ func (in *installation) retire(ctx context.Context) error {
 	if in.first {
 		return fmt.Errorf("the bundle retires %s, and this machine has had no bundle for that host: on that machine, run systemctl disable --now for its services", in.bundle.Host)
 	}
-	if in.Systemctl == nil || in.options.NoStart {
+	if !in.managesServices() {
 		return errors.New("the bundle only stops this machine's services, which needs systemd and excludes --no-start: stop and disable them yourself")
 	}
 	in.record.Retired, in.record.Revisions = true, in.bundle.Revisions

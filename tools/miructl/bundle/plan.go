@@ -45,6 +45,9 @@ type Plan struct {
 	// MasterPort gives the routers --sentinel-master-addr. Plans of release 0.5 lack it, and their
 	// firewalls may block that port.
 	MasterPort bool `json:"master_port,omitempty"`
+	// RouterZones gives the routers their machine's zone. Plans of release 0.5 lack it, because the
+	// routers of that release would refuse the key after a rollback.
+	RouterZones bool `json:"router_zones,omitempty"`
 	// Departures are the hosts that machines have left, the oldest first.
 	Departures []Departure `json:"departures,omitempty"`
 }
@@ -53,6 +56,7 @@ type Plan struct {
 type Machine struct {
 	Host string `json:"host"`
 	Zone string `json:"zone"`
+	Mode Mode   `json:"mode,omitempty"`
 	// Driver is the name of its placement driver, if it has one.
 	Driver string `json:"driver,omitempty"`
 	// Added is false for the machines that the cluster began with.
@@ -84,15 +88,18 @@ type Creation struct {
 }
 
 // newPlan takes arguments of the form HOST or HOST=ZONE.
-func newPlan(args []string, creation Creation) (Plan, error) {
+func newPlan(args []string, o Options) (Plan, error) {
 	if len(args) < drivers {
 		return Plan{}, badInput("give at least three hosts; a single machine runs the installed configuration as it is")
 	}
-	p := Plan{NamedZones: strings.Contains(args[0], "="), Creation: creation, MasterPort: true}
+	p := Plan{NamedZones: strings.Contains(args[0], "="), Creation: o.Creation, MasterPort: true, RouterZones: true}
 	for _, arg := range args {
 		m, err := p.parseMachine(arg)
 		if err != nil {
 			return Plan{}, err
+		}
+		if o.Combined {
+			m.Mode = Combined
 		}
 		p.Machines = append(p.Machines, m)
 	}
@@ -178,6 +185,9 @@ func (p *Plan) add(arg string) (string, error) {
 	}
 	if !ok {
 		m.Added = true
+		if p.allCombined() {
+			m.Mode = Combined
+		}
 		p.Machines = append(p.Machines, m)
 	}
 	if err := p.validate(); err != nil {
@@ -202,6 +212,8 @@ func (p *Plan) validate() error {
 			return fmt.Errorf("%s is named twice: give each machine once", host)
 		case !zoneName.MatchString(m.Zone):
 			return fmt.Errorf("zone %q of %s: give 1 to 63 letters, digits, dots, dashes and underscores", m.Zone, host)
+		case m.Mode != "" && m.Mode != Separate && m.Mode != Combined:
+			return fmt.Errorf("mode %q of %s: choose %s or %s", m.Mode, host, Separate, Combined)
 		}
 	}
 	for _, d := range p.Departures {
@@ -225,6 +237,10 @@ func (p *Plan) Machine(host string) (Machine, bool) {
 		return p.Machines[i], true
 	}
 	return Machine{}, false
+}
+
+func (p *Plan) unknownHost(host string) error {
+	return badInput("%s is not in the plan, whose machines are %s", host, p.arguments(p.Machines))
 }
 
 func (p *Plan) drivers() []Machine {

@@ -20,6 +20,10 @@ type record struct {
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
 	Retired   bool      `json:"retired,omitempty"`
+	// Mode is that of the machine in the plan.
+	Mode Mode `json:"mode,omitempty"`
+	// Switching is set from before a switch changes miruvor.yaml until the services have stayed up.
+	Switching bool `json:"switching,omitempty"`
 	// Drivers is the plan's initial-cluster.
 	Drivers []string `json:"drivers,omitempty"`
 	// Recipient is the public key of the backup in the plan.

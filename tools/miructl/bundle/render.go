@@ -11,7 +11,7 @@ import (
 // minMemory is the least with which each daemon gets its minimum from divide.
 const minMemory = 1280 * memory.MiB
 
-// Shares is the --memory of each daemon of a machine. Driver is zero without a placement driver.
+// Shares is the memory of each daemon of a machine. Driver is zero without a placement driver.
 type Shares struct {
 	Driver memory.Size `json:"pd_bytes"`
 	Store  memory.Size `json:"store_bytes"`
@@ -33,10 +33,18 @@ func divide(total memory.Size, hasDriver bool) (Shares, error) {
 	return s, nil
 }
 
+// storeProcess returns the --memory of the store, which includes that of a router in its process.
+func (s Shares) storeProcess(mode Mode) memory.Size {
+	if mode == Combined {
+		return s.Store + s.Router
+	}
+	return s.Store
+}
+
 const configTitle = "# Configuration of the machine "
 
 // config returns miruvor.yaml. The daemons listen on the given IP address.
-func (b *Bundle) config(listen string, shares Shares) string {
+func (b *Bundle) config(listen string, shares Shares, mode Mode) string {
 	var text strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
 	addr := func(port string) {
@@ -68,7 +76,10 @@ func (b *Bundle) config(listen string, shares Shares) string {
 	}
 	line("\nkvnode:")
 	addr("7610")
-	line("  pd: %s\n  label: {zone: %q}\n  memory: %v", yamlList(pds), m.Zone, shares.Store)
+	line("  pd: %s\n  label: {zone: %q}\n  memory: %v", yamlList(pds), m.Zone, shares.storeProcess(mode))
+	if mode == Combined {
+		line("  %s: %s # this process runs the router, within the memory above", routerConfigKey, configFile)
+	}
 	line("\nrouter:")
 	addr("7400")
 	line("  redis-addr: %q", net.JoinHostPort(listen, "7401"))
@@ -76,6 +87,9 @@ func (b *Bundle) config(listen string, shares Shares) string {
 	line("  sentinel-addr: %q", net.JoinHostPort(listen, "7404"))
 	if b.Plan.MasterPort {
 		line("  sentinel-master-addr: %q", net.JoinHostPort(listen, "7406"))
+	}
+	if b.Plan.RouterZones {
+		line("  label: {zone: %q}", m.Zone)
 	}
 	line("  pd: %s\n  memory: %v", yamlList(pds), shares.Router)
 	return text.String()

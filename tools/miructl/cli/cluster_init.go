@@ -36,7 +36,8 @@ and AWS_SECRET_ACCESS_KEY.`,
 	location := cmd.Flags().String("backup", "", "keep a continuous backup at this `location`: s3://BUCKET/PREFIX, or a directory of the first machine")
 	cmd.Flags().StringSliceVar(&o.CertHosts, "cert-host", nil, "further `hosts` for all certificates, such as a load balancer")
 	cmd.Flags().StringVar(&o.Creation.RaftLog, "raft-log", "", "`where` stores keep the Raft log: memory or disk (default memory)")
-	cmd.Flags().BoolVar(&o.Creation.ReadsLease, "reads-lease", false, "leaders serve reads under leases; cannot be changed later")
+	cmd.Flags().BoolVar(&o.Creation.ReadsLease, "reads-lease", false, "leaders serve reads under leases; config set reads.lease changes it later")
+	cmd.Flags().BoolVar(&o.Combined, "combined", false, "run each router in the process of its store: faster, but the two fail together")
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) (err error) {
 		if *s3Options != (s3.Options{}) && !s3.Names(*location) {
 			return misuse{errors.New("the flags for S3 need --backup s3://BUCKET/PREFIX")}

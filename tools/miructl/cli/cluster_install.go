@@ -25,7 +25,8 @@ It needs root. A BUNDLE of - is read from standard input.
 
 It refuses the bundle of another machine, and a machine with another cluster's data.
 It fails if a service that it starts does not stay up. A later bundle of the same
-cluster keeps your edits or is refused, and restarts daemons only for a new address.`,
+cluster keeps your edits or is refused, and restarts daemons only for a new address
+or after cluster combine or separate.`,
 		Example: "  ssh root@10.0.0.2 miructl cluster install - <miruvor-cluster/10.0.0.2.bundle",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -43,6 +44,9 @@ cluster keeps your edits or is refused, and restarts daemons only for a new addr
 			}
 			if b.Retired {
 				return e.show(cmd, installed, func(out io.Writer) { fmt.Fprintf(out, "%s: all services are stopped and disabled\n", b.Host) })
+			}
+			if installed.Switched != "" && len(installed.Started) == 0 {
+				warnf(cmd, "the daemons still run as before: stop the router, restart the store, and start the router unless it is combined")
 			}
 			if installed.BackupIsLocal {
 				warnf(cmd, "%s is on this machine's own disk, so the backup would be lost with it: mount another file system there", b.Backup.Location)
@@ -96,6 +100,9 @@ func showInstalled(out io.Writer, v bundle.Installed, hasSystemd bool) {
 			fmt.Fprintf(out, ", placement driver %s", bytesText(uint64(m.Driver)))
 		}
 		fmt.Fprintln(out)
+	}
+	if v.Switched != "" {
+		fmt.Fprintf(out, "router and store: %s\n", v.Switched)
 	}
 	showList("started", v.Started)
 	showList("disabled", v.Disabled)

@@ -133,6 +133,9 @@ func (v bundlesView) show(out io.Writer) {
 			return table.Row{b.Host, "-", "none: it is retired", "-", b.File}
 		}
 		services := strings.ReplaceAll(strings.Join(b.Services, " "), "miruvor-", "")
+		if b.Combined {
+			services = strings.Replace(services, "kvnode", "kvnode+router", 1)
+		}
 		return table.Row{b.Host, b.Zone, services, b.Expires.Format(time.DateOnly), b.File}
 	})
 	if len(rows) > 0 {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,10 +66,12 @@ func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 }
 
 func parseStoreConfig(sections []input.Entry) (storeConfig, error) {
-	if len(sections) != 1 {
-		return storeConfig{}, errors.New("miruvor-kvnode --print-config did not print one section")
+	// A combined store prints the section of its router too.
+	at := slices.IndexFunc(sections, func(s input.Entry) bool { return s.Key == "kvnode" })
+	if at < 0 {
+		return storeConfig{}, errors.New("miruvor-kvnode --print-config did not print the section kvnode")
 	}
-	entries, err := sections[0].Entries("the section")
+	entries, err := sections[at].Entries("the section")
 	if err != nil {
 		return storeConfig{}, err
 	}

@@ -176,6 +176,15 @@ func looking(ctx context.Context, c Cluster, judge func(View) error) func() erro
 	}
 }
 
+// grantStop fails if the machine's store runs, and a shard needs it.
+func grantStop(ctx context.Context, c Cluster, v View, m bundle.Machine) error {
+	running, _ := v.storesOf(m)
+	if len(running) == 0 {
+		return nil
+	}
+	return c.GrantStop(ctx, running[0].Store.Id)
+}
+
 func steer(ctx context.Context, c Cluster, stores []*pdpb.StoreStatus, action pdpb.StoreAction, dryRun bool) error {
 	for _, s := range stores {
 		if err := c.SteerStore(ctx, &pdpb.SteerStoreRequest{Store: s.Store.Id, Action: action, DryRun: dryRun}); err != nil {

@@ -58,11 +58,23 @@ func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 		if r.skipped[b.Host] != nil {
 			continue
 		}
-		r.sayf("installing %s", b.File)
-		if err := r.Machines.Install(ctx, b); err != nil {
+		if err := r.deliver(ctx, result.Plan, b); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// deliver installs one bundle, and notes that no further one of this run switches the machine.
+func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) error {
+	r.sayf("installing %s", b.File)
+	if err := r.Machines.Install(ctx, b); err != nil {
+		return err
+	}
+	m, _ := p.Machine(b.Host)
+	d := r.described[b.Host]
+	d.Mode.Delivered, d.Mode.Unfinished = m.Mode, false
+	r.described[b.Host] = d
 	return nil
 }
 
@@ -90,11 +102,14 @@ func (r *Rollout) takesSeat(p bundle.Plan, m bundle.Machine) bool {
 }
 
 // checkSpare fails if the bundle of a host would stop a daemon that the cluster needs now. Any
-// command can deliver the bundles of a departure that an earlier one has left unfinished.
+// command can deliver the bundles of a departure or a switch that an earlier one has left unfinished.
 func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, retired bool) error {
 	d := r.described[host]
 	movesWhileServing := d.Cluster == s.Plan.ID && d.Host != host && d.HasHost
-	if !movesWhileServing && (!retired || !d.HasDriver) {
+	stopsDriver := movesWhileServing || retired && d.HasDriver
+	m, _ := s.Plan.Machine(host)
+	switches := d.Cluster == s.Plan.ID && d.Host == host && !retired && d.Mode.Switches(m.Mode)
+	if !stopsDriver && !switches {
 		return nil
 	}
 	c, err := r.cluster(s)
@@ -103,11 +118,12 @@ func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, r
 	}
 	old := bundle.Machine{Host: d.Host}
 	return r.retry(ctx, checkTimeout, looking(ctx, c, func(v View) error {
-		running, _ := v.storesOf(old)
-		if err := checkSpareDriver(v, s.Plan, old); err != nil || retired || len(running) == 0 {
-			return err
+		if stopsDriver {
+			if err := checkSpareDriver(v, s.Plan, old); err != nil || retired {
+				return err
+			}
 		}
-		return c.GrantStop(ctx, running[0].Store.Id)
+		return grantStop(ctx, c, v, old)
 	}))
 }
 

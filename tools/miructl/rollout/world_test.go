@@ -50,6 +50,8 @@ type world struct {
 	stores   []*pdpb.StoreStatus
 	// clientCA is what the applications trust.
 	clientCA string
+	// grants is the number of stops that the cluster will allow.
+	grants int
 	// interruptions makes each new bundle interrupt the command, just after its installation.
 	interruptions map[string]bool
 }
@@ -145,6 +147,9 @@ func (w *world) checkPeers() {
 			}
 			continue
 		}
+		if m.isCombined() == m.running["miruvor-router"] {
+			w.t.Errorf("%s runs two routers, or none", host)
+		}
 		name := m.setting("pd", "name")
 		if name != "" && seats[name] {
 			w.t.Errorf("%s runs twice", name)
@@ -196,7 +201,11 @@ func (w *world) SteerStore(_ context.Context, r *pdpb.SteerStoreRequest) error {
 }
 
 func (w *world) GrantStop(context.Context, uint64) error {
-	return errors.New("a shard needs the store")
+	if w.grants == 0 {
+		return errors.New("a shard needs the store")
+	}
+	w.grants--
+	return nil
 }
 
 func (w *world) ForgetRouter(context.Context, string) error { return nil }
@@ -230,6 +239,8 @@ func (m *machine) edit(path, from, to string) {
 func (m *machine) setting(section, key string) string {
 	return must(yamledit.Parse(m.text(configFile))).Section(section).Text(key)
 }
+
+func (m *machine) isCombined() bool { return m.setting("kvnode", "router-config") != "" }
 
 func (m *machine) certificate() *x509.Certificate {
 	return tlsconfig.Certificates([]byte(m.text(certFile)))[0]
