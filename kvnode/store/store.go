@@ -61,6 +61,8 @@ type Store struct {
 	EvictionFence EvictionFence
 	// Kept has the copies that wait for an administrator.
 	Kept *KeptCopies
+	// LocalReads serves a router in this process.
+	LocalReads *LocalReads
 
 	config   Config
 	log      *slog.Logger
@@ -149,6 +151,7 @@ func Open(c Config) (*Store, error) {
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
 	s.readers = &readers{jobs: newMailbox[*Request](), steps: make([]watchedStep, c.Readers)}
+	s.LocalReads = newLocalReads(s)
 	s.replies = newReplyBudget(&s.config)
 	for i := range c.Workers {
 		w := newWorker(s, i)
@@ -320,7 +323,8 @@ func (s *Store) halt() {
 
 // release frees the resources of the loops after they have ended.
 func (s *Store) release() {
-	s.replies.close() // first, or it would pass the reservations of refused requests to others
+	s.LocalReads.close()
+	s.replies.close() // before the workers, or it would pass the reservations of refused requests to others
 	for _, w := range s.workers {
 		w.close()
 		w.applier.close()
