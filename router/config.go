@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -121,6 +122,8 @@ type Config struct {
 	AdvertisePeer string
 	// PD lists placement drivers. Default 127.0.0.1:7510.
 	PD []string
+	// Labels say where the router runs, such as zone=a, in the terms of the stores' labels.
+	Labels map[string]string
 	// DefaultTimeout bounds a request whose client set no deadline. Default 10 s:
 	// long enough to live through an election.
 	DefaultTimeout time.Duration
@@ -281,6 +284,11 @@ func (c Config) validate() error {
 	}
 	if err := address.Form(address.Collector).Check("--otlp-endpoint", c.OTLPEndpoint); err != nil && c.OTLPEndpoint != "" {
 		return err
+	}
+	for name := range c.Labels {
+		if strings.TrimSpace(name) == "" {
+			return errors.New("--label has an empty name: write name=value")
+		}
 	}
 	if err := c.checkHosts(); err != nil {
 		return err

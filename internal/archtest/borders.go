@@ -55,7 +55,7 @@ var borders = []border{
 	{
 		imported: "router",
 		except:   []string{"router/client", "router/coord", "router/routing"},
-		only:     []string{"router", "internal/testutil/clustertest"}, // the last runs one for tests
+		only:     []string{"router", "kvnode/cmd", "internal/testutil/clustertest"}, // these run one beside a store, and for tests
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{

@@ -9,14 +9,13 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/spf13/pflag"
-
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 )
 
 // load reads all sources, and checks the flags that the daemons have in common.
-func (o *options) load(flags *pflag.FlagSet, d Daemon) (err error) {
+func (o *instance) load() (err error) {
+	d, flags := o.daemon, o.flags
 	if err := o.config.Load(os.Environ()); err != nil {
 		return err
 	}
@@ -34,7 +33,7 @@ func (o *options) load(flags *pflag.FlagSet, d Daemon) (err error) {
 	return nil
 }
 
-func (o *options) checkTuning() error {
+func (o *instance) checkTuning() error {
 	switch {
 	case o.timerSlack < 0 || o.timerSlack > maxTimerSlack:
 		return fmt.Errorf("--timer-slack is %v: give 0 to %v, well below a Raft tick", o.timerSlack, maxTimerSlack)
@@ -44,47 +43,63 @@ func (o *options) checkTuning() error {
 	return nil
 }
 
-// check divides the memory, and then checks the daemon's own flags.
-func (o *options) check(d Daemon) error {
+// check divides the memory, and then checks each daemon's own flags.
+func (o *instance) check() error {
 	o.config.Log(o.common.Log)
-	o.share = memory.ShareOf(d.Memory.apply(o.memory, o.config.OtherDaemons(), o.common.Log))
-	if d.Check == nil {
-		return nil
+	if e := o.embedded; e != nil {
+		if err := o.shareMemory(); err != nil {
+			return err
+		}
+		e.config.Log(e.common.Log)
+	} else {
+		o.share = memory.ShareOf(o.daemon.Memory.apply(o.memory, o.config.OtherDaemons(), o.common.Log))
 	}
-	return o.config.Locate(d.Check(o.common))
+	return o.each(func(i *instance) error {
+		if i.daemon.Check == nil {
+			return nil
+		}
+		return i.config.Locate(i.daemon.Check(i.common))
+	})
 }
 
 // dryRun is --print-config. It may run on another machine, as another user, or without the flags
 // of a systemd unit. So what is merely absent causes a warning, and what is wrong an error.
-func (o *options) dryRun(out io.Writer, flags *pflag.FlagSet, d Daemon) error {
+func (o *instance) dryRun(out io.Writer) error {
 	var text bytes.Buffer
-	if err := o.config.Print(&text); err != nil { // before check fills in the budgets
+	if err := o.each(func(i *instance) error { return i.config.Print(&text) }); err != nil { // before check fills in the budgets
 		return err
 	}
-	absent := func(err error) {
-		o.common.Log.Warn("the daemon would not start here", "cause", o.config.Locate(err))
-	}
-	for _, name := range d.Required {
-		if value := flags.Lookup(name).Value; value.String() == "" {
-			absent(fmt.Errorf("--%s is required", name))
+	for _, name := range o.daemon.Required {
+		if value := o.flags.Lookup(name).Value; value.String() == "" {
+			o.warnAbsent(fmt.Errorf("--%s is required", name))
 			_ = value.Set(name) // any text lets the other checks run
 		}
 	}
-	for _, name := range []string{"pid-file", "audit-log"} {
-		file, _ := flags.GetString(name)
-		if _, err := os.Stat(filepath.Dir(file)); err != nil && file != "" {
-			absent(fmt.Errorf("--%s: %w", name, err))
-		}
-	}
-	if err := o.check(d); err != nil {
+	if err := o.check(); err != nil {
 		return err
 	}
-	switch _, err := o.common.TLS.Open(advertisedHosts(flags)...); {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
-		absent(err)
-	case err != nil:
-		return o.config.Locate(err)
+	if err := o.each((*instance).checkFiles); err != nil {
+		return err
 	}
 	_, err := text.WriteTo(out)
 	return err
+}
+
+func (o *instance) checkFiles() error {
+	for _, name := range []string{"pid-file", "audit-log"} {
+		file, _ := o.flags.GetString(name)
+		if _, err := os.Stat(filepath.Dir(file)); err != nil && file != "" {
+			o.warnAbsent(fmt.Errorf("--%s: %w", name, err))
+		}
+	}
+	_, err := o.common.TLS.Open(advertisedHosts(o.flags)...)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		o.warnAbsent(err)
+		return nil
+	}
+	return o.config.Locate(err)
+}
+
+func (o *instance) warnAbsent(err error) {
+	o.common.Log.Warn("the daemon would not start here", "cause", o.config.Locate(err))
 }

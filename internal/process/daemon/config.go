@@ -10,4 +10,6 @@ const (
 	maxTimerSlack = 10 * time.Millisecond
 	// maxCores is the most that Linux supports. Go allocates memory for each.
 	maxCores = 8192
+	// embeddedMemoryDivisor gives a router a quarter of the memory that it shares with a store.
+	embeddedMemoryDivisor = 4
 )

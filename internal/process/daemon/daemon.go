@@ -10,12 +10,14 @@
 //	the format of the log                        internal/process/telemetry/log.go
 //	the memory limit; how it is divided          memory.go; internal/process/memory/plans.go
 //	timer slack; its default                     reexec.go; config.go
+//	a router in the process of a store           embedded.go
 package daemon
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -61,6 +63,8 @@ type Daemon struct {
 	Check func(Common) error
 	// Start opens ports and directories, before the pid file is written.
 	Start func(Common) (Runner, error)
+	// Embedded may be nil.
+	Embedded *Embedded
 }
 
 // Common holds the settings that all daemons receive.
@@ -71,6 +75,8 @@ type Common struct {
 	Insecure bool
 	// MetricsReach says from where metrics and profiles can be read.
 	MetricsReach telemetry.Reach
+	// HostHeap is the part of Go's limit that the host of an embedded daemon has planned for itself.
+	HostHeap memory.Size
 }
 
 // Runner serves until its context ends.
@@ -89,8 +95,14 @@ func Main(d Daemon) {
 	}
 }
 
-// options are the common flags.
-type options struct {
+// instance is a daemon with the values of the common flags.
+type instance struct {
+	daemon Daemon
+	flags  *pflag.FlagSet
+	runner Runner
+	// These link the two instances of a process that has an embedded daemon.
+	host, embedded *instance
+
 	common              Common
 	config              *flagconfig.Loader
 	printConfig         bool
@@ -105,7 +117,6 @@ type options struct {
 
 // Command is the daemon's command line.
 func Command(d Daemon) *cobra.Command {
-	var o options
 	cmd := &cobra.Command{
 		Use:           d.Name,
 		Short:         d.Short,
@@ -113,17 +124,26 @@ func Command(d Daemon) *cobra.Command {
 		Version:       d.version(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return o.run(cmd, d) },
 	}
 	cmd.SetVersionTemplate("{{.Version}}\n")
-	o.flags(cmd.Flags())
-	o.config = flagconfig.New(strings.TrimPrefix(d.Name, "miruvor-"), cmd.Flags())
-	d.Flags(cmd.Flags())
-	input.Flags(cmd.Flags(), o.config.Warn)
+	o := newInstance(d, cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return o.run(cmd.Context(), cmd.OutOrStdout()) }
 	groupHelp(cmd, d)
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return o.config.Locate(err) })
 	return cmd
 }
+
+func newInstance(d Daemon, flags *pflag.FlagSet) *instance {
+	o := &instance{daemon: d, flags: flags}
+	o.commonFlags(flags)
+	o.config = flagconfig.New(d.section(), flags)
+	d.Flags(flags)
+	input.Flags(flags, o.config.Warn)
+	return o
+}
+
+// section is the daemon's name in a configuration file.
+func (d Daemon) section() string { return strings.TrimPrefix(d.Name, "miruvor-") }
 
 func (d Daemon) version() string {
 	text := version.String(d.Name, d.Formats...)
@@ -133,7 +153,7 @@ func (d Daemon) version() string {
 	return text
 }
 
-func (o *options) flags(f *pflag.FlagSet) {
+func (o *instance) commonFlags(f *pflag.FlagSet) {
 	o.tlsFlags(f)
 	f.BoolVar(&o.common.Insecure, "insecure", false, "trust the network: do not warn about missing TLS or users, and allow users without --tls-require-role")
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
@@ -147,51 +167,75 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 }
 
-func (o *options) run(cmd *cobra.Command, d Daemon) error {
-	ctx, flags := cmd.Context(), cmd.Flags()
-	if err := o.load(flags, d); err != nil {
+func (o *instance) value(flag string) string { return o.flags.Lookup(flag).Value.String() }
+
+func (o *instance) run(ctx context.Context, out io.Writer) error {
+	if err := o.load(); err != nil {
+		return err
+	}
+	if err := o.loadEmbedded(); err != nil {
 		return err
 	}
 	if o.printConfig {
-		return o.dryRun(cmd.OutOrStdout(), flags, d)
+		return o.dryRun(out)
 	}
 	if err := bypassProxies(); err != nil {
 		return err
 	}
 	o.tune()
-	if err := o.check(d); err != nil {
+	if err := o.check(); err != nil {
 		return err
 	}
-	log := o.common.Log
 	// After tune: a signal caught before the program is re-executed would be lost.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // later signals have their usual effect
-	if err := o.openTLS(ctx, flags); err != nil {
+	if err := o.each(func(i *instance) error { return i.start(ctx) }); err != nil {
 		return err
 	}
-	o.common.MetricsReach.PublicFlags = publicFlags(flags)
-	runner, err := d.Start(o.common)
-	if err != nil {
+	if o.embedded != nil {
+		return o.serveBoth(ctx)
+	}
+	return o.serve(ctx)
+}
+
+// each takes a step for this daemon, and then for its embedded one.
+func (o *instance) each(step func(*instance) error) error {
+	if err := step(o); err != nil || o.embedded == nil {
+		return err
+	}
+	return o.embedded.attribute(step(o.embedded))
+}
+
+func (o *instance) start(ctx context.Context) (err error) {
+	if err := o.openTLS(ctx); err != nil {
+		return err
+	}
+	o.common.MetricsReach.PublicFlags = publicFlags(o.flags)
+	if o.runner, err = o.daemon.Start(o.common); err != nil {
 		return err
 	}
 	if !o.common.TLS.Enabled() && !o.common.Insecure {
-		log.Warn("serving without TLS; see docs/operations/security.md, or accept this with --insecure")
+		o.common.Log.Warn("serving without TLS; see docs/operations/security.md, or accept this with --insecure")
 	}
+	return nil
+}
+
+func (o *instance) serve(ctx context.Context) error {
 	if o.pidFile != "" {
 		if err := os.WriteFile(o.pidFile, []byte(strconv.Itoa(os.Getpid())+"\n"), 0o644); err != nil {
 			return fmt.Errorf("--pid-file: %w", err)
 		}
 		defer os.Remove(o.pidFile)
 	}
-	if err := runner.Run(memory.WithShare(ctx, o.share)); err != nil {
+	if err := o.runner.Run(memory.WithShare(ctx, o.share)); err != nil {
 		return err
 	}
-	log.Info("stopped")
+	o.common.Log.Info("stopped")
 	return nil
 }
 
 // tune applies the runtime flags. scripts/bench-runtime measures what each saves.
-func (o *options) tune() {
+func (o *instance) tune() {
 	if o.cores > 0 {
 		sched.SetProcs(int(o.cores))
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func (o *options) tlsFlags(f *pflag.FlagSet) {
+func (o *instance) tlsFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.common.TLS.Cert, "tls-cert", "", "PEM `file` of this process's certificate; all three files are reloaded when they change")
 	f.StringVar(&o.common.TLS.Key, "tls-key", "", "PEM `file` of its key")
 	f.StringVar(&o.common.TLS.CA, "tls-ca", "", "PEM `file` of the CAs that sign the certificates of peers and clients")
@@ -19,7 +19,7 @@ func (o *options) tlsFlags(f *pflag.FlagSet) {
 }
 
 // checkTLS checks the flags without reading their files.
-func (o *options) checkTLS() error {
+func (o *instance) checkTLS() error {
 	switch files := o.common.TLS; {
 	case o.tlsClientAuth != "require" && o.tlsClientAuth != "optional":
 		return fmt.Errorf("--tls-client-auth is %q: choose require or optional", o.tlsClientAuth)
@@ -32,9 +32,9 @@ func (o *options) checkTLS() error {
 }
 
 // openTLS checks the certificate files, and follows them until ctx ends.
-func (o *options) openTLS(ctx context.Context, flags *pflag.FlagSet) (err error) {
+func (o *instance) openTLS(ctx context.Context) (err error) {
 	o.common.TLS.ClientCertOptional = o.tlsClientAuth == "optional"
-	if o.common.TLS, err = o.common.TLS.Open(advertisedHosts(flags)...); err != nil {
+	if o.common.TLS, err = o.common.TLS.Open(advertisedHosts(o.flags)...); err != nil {
 		return err
 	}
 	go o.common.TLS.Watch(ctx, o.common.Log)

@@ -49,6 +49,9 @@ type Loader struct {
 	others []string
 	// unitDir is the directory that systemd gives the daemon for its data, if it runs as a unit.
 	unitDir string
+	// host is set by Embed, and gives its values to the inherited flags.
+	host      *Loader
+	inherited []string
 }
 
 type doubt struct{ flag, warning string }
@@ -65,11 +68,18 @@ func New(section string, flags *pflag.FlagSet) *Loader {
 	return l
 }
 
+// Embed precedes Load for a daemon that runs in the process of another, and so has no command line. It
+// reads the given file. The inherited flags that have no source of their own take the host's values.
+func (l *Loader) Embed(file string, host *Loader, inherited []string) {
+	l.file, l.host, l.inherited = file, host, inherited
+	l.flags.Lookup("config").Changed = true // no variable may replace it
+}
+
 // Load sets the flags that the command line left out, which then count as changed.
 // environ has the form of os.Environ.
 func (l *Loader) Load(environ []string) error {
 	l.flags.Visit(func(f *pflag.Flag) { l.sources[f.Name] = commandLine })
-	if err := errors.Join(l.loadEnvironment(environ), l.loadFile()); err != nil {
+	if err := errors.Join(l.loadEnvironment(environ), l.loadFile(), l.inherit()); err != nil {
 		return &Error{err}
 	}
 	l.flags.Visit(func(f *pflag.Flag) {
@@ -144,6 +154,22 @@ func (l *Loader) loadEnvironment(environ []string) error {
 		if rest, ok := strings.CutPrefix(name, variable(l.section+"-")); ok && !serviceLink.MatchString(name) {
 			l.ignored = append(l.ignored, fmt.Sprintf("$%s names no flag: %s", name, l.suggest(rest)))
 		}
+	}
+	return errors.Join(errs...)
+}
+
+func (l *Loader) inherit() error {
+	var errs []error
+	for _, name := range l.inherited {
+		if l.flags.Changed(name) || !l.host.flags.Changed(name) {
+			continue
+		}
+		from := l.host.flags.Lookup(name).Value
+		values := []string{from.String()}
+		if list, ok := from.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		errs = append(errs, l.set(l.flags.Lookup(name), l.host.sources[name], values...))
 	}
 	return errors.Join(errs...)
 }

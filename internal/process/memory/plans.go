@@ -1,6 +1,9 @@
 package memory
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // The least memory of each daemon. With less, its buffers would not hold the largest requests.
 const (
@@ -32,6 +35,22 @@ func (p Plan) Total() Size {
 		total += part.Size
 	}
 	return total
+}
+
+// Plus adds the plan of a second daemon in the same process, which has divided the given size. Its
+// parts get its name as a prefix.
+func (p Plan) Plus(name string, size Size, other Plan) Plan {
+	named := func(parts ...Part) (renamed []Part) {
+		for _, part := range parts {
+			renamed = append(renamed, Part{name + "_" + part.Name, part.Size})
+		}
+		return renamed
+	}
+	return Plan{
+		Go:      p.Go + other.Go,
+		Outside: slices.Concat(p.Outside, named(other.Outside...)),
+		Within:  slices.Concat(p.Within, named(Part{"memory", size}), named(other.Within...)),
+	}
 }
 
 // program covers code, thread stacks, sockets and the buffers of compactions.

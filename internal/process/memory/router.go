@@ -16,6 +16,8 @@ type Router struct {
 	Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size
 	// These are counts. Scans has no default here.
 	GRPCClients, RedisClients, HTTPClients, Watches, Scans int
+	// StoreHeap is the part of Go's limit that a store in the same process has planned.
+	StoreHeap Size
 
 	total, goLimit, ceiling Size
 }
@@ -69,7 +71,7 @@ func (r *Router) Divide(total Size) Plan {
 
 // MaxLive is the size of the live heap above which the router freezes its ceiling. The rest of Go's limit is
 // for the reserves, and for what arrives before the next collection measures the heap again.
-func (r *Router) MaxLive() Size { return wholeMiB(r.goLimit / 5 * 4) }
+func (r *Router) MaxLive() Size { return wholeMiB((r.goLimit + r.StoreHeap) / 5 * 4) }
 
 // Accounts has the account of each budget of a router. The zero value stands for a router without a ceiling.
 type Accounts struct {

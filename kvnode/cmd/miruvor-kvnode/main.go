@@ -1,5 +1,5 @@
 // Command miruvor-kvnode runs a storage node: it keeps replicas of shards in
-// RocksDB and agrees with its peers on every write.
+// RocksDB and agrees with its peers on every write. With --router-config it runs a router too.
 package main
 
 import (
@@ -19,7 +19,7 @@ func main() {
 		Formats:   append(kvnode.Formats(), version.Format{Name: "database", Version: rocks.Format}),
 		Linked:    rocks.Version(),
 		Flags:     o.flags,
-		Essential: []string{"data-dir", "pd", "addr", "advertise-addr", "metrics-addr", "label", "raft-log-dir"},
+		Essential: []string{"data-dir", "pd", "addr", "advertise-addr", "metrics-addr", "label", "raft-log-dir", "router-config"},
 		Obsolete:  []string{"malloc-tuning"},
 		Addresses: daemon.Addresses{
 			Listen: []string{"addr", "metrics-addr"},
@@ -28,6 +28,7 @@ func main() {
 		Memory:   daemon.Memory{Min: memory.MinStore, Divide: o.divide},
 		Required: []string{"data-dir"},
 		Check:    o.check,
+		Embedded: o.embeddedRouter(),
 		Start: func(c daemon.Common) (daemon.Runner, error) {
 			o.config.Log, o.config.TLS, o.config.MetricsReach = c.Log, c.TLS, c.MetricsReach
 			return kvnode.New(o.config)

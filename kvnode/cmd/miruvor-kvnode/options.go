@@ -89,6 +89,7 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr, "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringSliceVar(&c.PDs, "pd", defaults.PDs, "`addresses` of the placement drivers, comma-separated")
 	f.StringVar(&c.RaftLogDir, "raft-log-dir", "", "`directory` of the Raft log: on a tmpfs (default /dev/shm/miruvor-<uid>/<cluster>/<store>), or on a disk if the cluster has raft.log=disk (default <data-dir>/raft)")
+	f.String("router-config", "", "also run a router in this process, configured by the section router of this YAML `file`; the two share --memory and fail together")
 	f.Int64Var(&c.RetainBytes, "log-retain-bytes", 0, "`bytes` of log entries kept for followers to catch up from; the log's files take up to twice as much and 64 MiB (default 1/16 of --memory, at most 256 MiB)")
 	f.Int64Var(&c.SnapshotBytesPerSecond, "snapshot-bytes-per-second", defaults.SnapshotBytesPerSecond, "`bytes` per second for all outgoing snapshots, and for copying a shard that is split")
 	f.BoolVar(&c.NoQuiesce, "no-sleep", false, "do not quiesce idle shards; use the same value on all nodes")

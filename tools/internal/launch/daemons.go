@@ -53,6 +53,8 @@ type Store struct {
 	AdvertiseAddr string
 	// PD is the address of the placement driver.
 	PD string
+	// RouterConfig makes the store run a router in its process. WriteRouterConfig writes this file.
+	RouterConfig string
 }
 
 // Args returns the store's flags, followed by more.
@@ -64,6 +66,7 @@ func (s Store) Args(more ...string) []string {
 	f.add("advertise-addr", s.AdvertiseAddr)
 	f.add("metrics-addr", s.MetricsAddr)
 	f.add("pd", s.PD)
+	f.add("router-config", s.RouterConfig)
 	return append(f, more...)
 }
 

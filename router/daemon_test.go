@@ -1,4 +1,4 @@
-package main
+package router_test
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ func TestConnectionLimitsFollowTheMemoryUnlessSet(t *testing.T) {
 	for total, want := range map[memory.Size]int{256 * memory.MiB: 1024, 4096 * memory.MiB: 10_000} {
 		var c router.Config
 		f := pflag.NewFlagSet("", pflag.ContinueOnError)
-		flags(f, &c)
+		router.Daemon(&c).Flags(f)
 		if err := f.Parse([]string{"--http-max-clients=20000"}); err != nil {
 			t.Fatal(err)
 		}

@@ -1,15 +1,11 @@
-package main
+package router
 
-import (
-	"github.com/spf13/pflag"
-
-	"github.com/miruvor/miruvor/router"
-)
+import "github.com/spf13/pflag"
 
 const clientsDefault = " (default 4 per MiB of --memory, at most 10,000)"
 
-func flags(f *pflag.FlagSet, c *router.Config) {
-	defaults := router.DefaultConfig()
+func (c *Config) flags(f *pflag.FlagSet) {
+	defaults := DefaultConfig()
 	f.StringVar(&c.Addr, "addr", defaults.Addr, "serve gRPC on this `address`")
 	f.IntVar(&c.MaxClients, "max-clients", 0, "maximum gRPC client `connections`"+clientsDefault)
 	f.Int64Var(&c.MaxHeldBytes, "max-held-bytes", 0, "maximum `bytes` of large responses that gRPC clients have not read; further reads get BUSY (default 1/8 of --memory, at most 256 MiB)")
@@ -38,6 +34,7 @@ func flags(f *pflag.FlagSet, c *router.Config) {
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")
 	f.StringVar(&c.AdvertisePeer, "advertise-peer-addr", "", "`address` at which other routers reach --addr, if --advertise-addr is a load balancer")
 	f.StringSliceVar(&c.PD, "pd", defaults.PD, "comma-separated `addresses` of the placement drivers")
+	f.StringToStringVar(&c.Labels, "label", nil, "where the router runs, `name=value`, such as zone=a; leaders move toward their traffic")
 	f.StringVar(&c.AuditLog, "audit-log", "", "append refusals and administrative actions to this `file` instead of the log")
 	f.DurationVar(&c.MaxAccessAge, "max-access-age", 0, "refuse all clients while no placement driver has confirmed the users for this `time` (default: keep serving)")
 	f.DurationVar(&c.DefaultTimeout, "default-timeout", defaults.DefaultTimeout, "`timeout` for requests without a deadline")

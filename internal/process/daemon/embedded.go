@@ -1,0 +1,149 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/process/memory"
+)
+
+// Embedded is a second daemon that can run in the process of another, its host.
+//
+// It reads its file and its variables as it would in a process of its own, and has its own ports,
+// certificate, metrics and readiness. Only what a process has once is the host's: see processFlags
+// and shareMemory. It starts after the host and stops before it, so it may use the host.
+type Embedded struct {
+	Daemon
+
+	// ConfigFlag is the host's flag that names the configuration file. If it is empty, the host runs alone.
+	ConfigFlag string
+}
+
+var (
+	// inheritedFlags default to the host's values.
+	inheritedFlags = []string{"pd", "insecure", "log-level", "log-format"}
+	// processFlags have no effect on an embedded daemon.
+	processFlags = []string{"cores", "timer-slack", "pid-file"}
+)
+
+// loadEmbedded sets o.embedded, if the host's flags ask for it.
+func (o *instance) loadEmbedded() error {
+	if o.daemon.Embedded == nil {
+		return nil
+	}
+	file := o.value(o.daemon.Embedded.ConfigFlag)
+	if file == "" {
+		return nil
+	}
+	if _, err := os.Stat(file); err != nil {
+		err = fmt.Errorf("--%s %s: %w", o.daemon.Embedded.ConfigFlag, file, errors.Unwrap(err))
+		if o.printConfig {
+			o.warnAbsent(err)
+			return nil
+		}
+		return o.config.Locate(err)
+	}
+	e := newInstance(o.daemon.Embedded.Daemon, pflag.NewFlagSet("", pflag.ContinueOnError))
+	o.embedded, e.host = e, o
+	e.config.Embed(file, o.config, inheritedFlags)
+	if err := e.load(); err != nil {
+		return e.attribute(err)
+	}
+	e.common.Log = e.common.Log.With("daemon", e.daemon.section())
+	for _, name := range processFlags {
+		if e.flags.Changed(name) && e.value(name) != o.value(name) {
+			e.config.Warn(name, fmt.Sprintf("it has no effect, because --%s of %s applies to the whole process", name, o.daemon.Name))
+		}
+	}
+	e.pidFile = ""
+	return e.attribute(e.config.Locate(errors.Join(e.checkHostPorts(), e.checkHostTLS())))
+}
+
+// attribute says that an error is the embedded daemon's, since both have flags of the same names.
+func (o *instance) attribute(err error) error {
+	if err == nil || o.host == nil {
+		return err
+	}
+	return fmt.Errorf("the %s of --%s: %w", o.daemon.section(), o.host.daemon.Embedded.ConfigFlag, err)
+}
+
+func (o *instance) checkHostPorts() error {
+	for _, name := range slices.Concat(o.daemon.Addresses.Listen, o.daemon.Addresses.Optional) {
+		for _, other := range o.host.daemon.Addresses.Listen {
+			if address.Collide(o.value(name), o.host.value(other)) {
+				return fmt.Errorf("--%s %s has the same port as --%s of %s: give each its own", name, o.value(name), other, o.host.daemon.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// checkHostTLS catches certificates on the host's command line that were meant for both daemons.
+func (o *instance) checkHostTLS() error {
+	if o.host.common.TLS.Enabled() && !o.common.TLS.Enabled() {
+		return fmt.Errorf("it has no certificate, but %s uses TLS: set tls-cert, tls-key and tls-ca in %s", o.host.daemon.Name, o.value("config"))
+	}
+	return nil
+}
+
+// shareMemory divides the host's --memory, which is that of the process, between both daemons. Each
+// reports its own part, so that the parts of a machine add up as they do for separate processes.
+func (o *instance) shareMemory() error {
+	e := o.embedded
+	both := Memory{Min: o.daemon.Memory.Min + e.daemon.Memory.Min}
+	if err := both.check(o.memory.Size); err != nil {
+		return o.config.Locate(fmt.Errorf("%w, because the %s shares it", err, e.daemon.section()))
+	}
+	part, err := e.partOfMemory(both.Min)
+	if err != nil {
+		return e.attribute(e.config.Locate(err))
+	}
+	both.Divide = func(total memory.Size) memory.Plan {
+		plan := o.daemon.Memory.Divide(total - part)
+		e.common.HostHeap = plan.Go
+		return plan.Plus(e.daemon.section(), part, e.daemon.Memory.Divide(part))
+	}
+	others := slices.DeleteFunc(slices.Clone(o.config.OtherDaemons()), func(name string) bool { return name == e.daemon.Name })
+	total := both.apply(o.memory, others, o.common.Log)
+	o.share, e.share = memory.ShareOf(total-part), memory.ShareOf(part)
+	return nil
+}
+
+// partOfMemory returns what an embedded daemon gets of the process's memory, which is at least minTotal.
+func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
+	available, _ := memory.Available()
+	total := max(cmp.Or(o.host.memory.Of(available), available), minTotal)
+	part := o.memory.Of(available)
+	if part != 0 && o.memory == o.host.memory { // as from a key outside the sections
+		o.config.Warn("memory", "it is the memory of the whole process, which both daemons share")
+		part = 0
+	}
+	part = max(cmp.Or(part, total/embeddedMemoryDivisor/memory.MiB*memory.MiB), o.daemon.Memory.Min)
+	if host := o.host.daemon; total-part < host.Memory.Min {
+		return 0, fmt.Errorf("--memory takes %v of the %v of the whole process, and leaves %s less than %v: remove it, or give %[3]s the sum of both",
+			part, total, host.Name, host.Memory.Min)
+	}
+	return part, nil
+}
+
+// serveBoth runs until ctx ends or one of the daemons does. The embedded daemon then finishes its
+// requests, and only afterwards is the host told to stop.
+func (o *instance) serveBoth(ctx context.Context) error {
+	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
+	ctx, stopEmbedded := context.WithCancel(ctx)
+	hostErr := make(chan error, 1)
+	go func() {
+		defer stopEmbedded()
+		hostErr <- o.serve(hostCtx)
+	}()
+	err := o.embedded.attribute(o.embedded.serve(ctx))
+	stopHost()
+	return errors.Join(<-hostErr, err)
+}

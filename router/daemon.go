@@ -1,0 +1,33 @@
+package router
+
+import (
+	"github.com/miruvor/miruvor/internal/net/address"
+	"github.com/miruvor/miruvor/internal/process/daemon"
+	"github.com/miruvor/miruvor/internal/process/memory"
+)
+
+// Daemon describes the router as a program, for its own process and for that of a store. Its flags fill c.
+func Daemon(c *Config) daemon.Daemon {
+	return daemon.Daemon{
+		Name: "miruvor-router", Short: "Run the stateless proxy that directs each request to its shard's leader",
+		Flags: c.flags,
+		Essential: []string{
+			"pd", "addr", "advertise-addr", "redis-addr", "http-addr", "sentinel-addr", "sentinel-master-addr", "metrics-addr",
+			"redis-namespace", "redis-pipelines", "admin-actions",
+		},
+		Addresses: daemon.Addresses{
+			Listen: []string{"addr", "metrics-addr"}, Optional: []string{"redis-addr", "sentinel-addr", "sentinel-master-addr", "sentinel-replica-addr", "http-addr"},
+			Dial: map[string]address.Form{
+				"advertise-addr": address.Router, "advertise-peer-addr": address.GRPC, "pd": address.GRPC, "otlp-endpoint": address.Collector,
+			},
+		},
+		Memory: daemon.Memory{Min: memory.MinRouter, Divide: c.DivideMemory},
+		Check:  func(daemon.Common) error { return c.Check() },
+		Start: func(common daemon.Common) (daemon.Runner, error) {
+			c.Log, c.TLS, c.MetricsReach = common.Log, common.TLS, common.MetricsReach
+			c.Insecure = common.Insecure
+			c.Memory.StoreHeap = common.HostHeap
+			return New(*c)
+		},
+	}
+}

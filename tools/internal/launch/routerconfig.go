@@ -1,0 +1,31 @@
+package launch
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// WriteRouterConfig writes a router's command line as the file for Store.RouterConfig. Each flag
+// is one word, --name=value or --name. Of a repeated flag the last value counts.
+func WriteRouterConfig(path string, args []string) error {
+	section := map[string]string{}
+	for _, arg := range args {
+		flag, isFlag := strings.CutPrefix(arg, "--")
+		if !isFlag {
+			return fmt.Errorf("%q is not a flag of the router: write --name=value", arg)
+		}
+		name, value, hasValue := strings.Cut(flag, "=")
+		if !hasValue {
+			value = "true"
+		}
+		section[name] = value
+	}
+	text, err := yaml.Marshal(map[string]any{"router": section})
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, text, 0o644)
+}
