@@ -182,6 +182,8 @@ type Config struct {
 	Log *slog.Logger
 	// Placement is the placement driver. Nil means a client of PD.
 	Placement Placement
+	// LocalStore is the store in this process, or nil.
+	LocalStore LocalStore
 }
 
 // DefaultConfig returns the values that unset fields get. The flags take their defaults from it.

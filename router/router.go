@@ -227,6 +227,7 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 		MaxInflight:   r.config.MaxInflightPerStore,
 		MaxQueueDelay: r.config.MaxQueueDelay,
 		Credentials:   creds,
+		Local:         r.config.LocalStore,
 		Cluster:       r.cache.Cluster,
 		Sent:          registerBatches(registry),
 		Notice:        func(list *kvpb.Response) { r.dispatcher.Adopt(list) },
@@ -248,6 +249,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.dispatcher = dispatch.New(dispatch.Config{
 		Routes:           r.cache,
 		Stores:           r.pool,
+		Local:            r.config.LocalStore,
 		MaxInflight:      r.config.MaxInflight,
 		MaxInflightBytes: r.config.MaxInflightBytes,
 		Memory:           r.accounts,

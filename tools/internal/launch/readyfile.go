@@ -32,7 +32,7 @@ type ReadyStore struct {
 	Command string `json:"command"`
 }
 
-// ReadyRouter is a router.
+// ReadyRouter is a router. In a combined cluster, router n has the PID and Command of store n.
 type ReadyRouter struct {
 	GRPC  string `json:"grpc"`
 	Redis string `json:"redis,omitempty"`

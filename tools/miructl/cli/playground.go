@@ -66,6 +66,7 @@ func addPlaygroundFlags(cmd *cobra.Command, c *playground.Config) {
 	flags.IntVar(&c.Shards, "shards", 16, "shards of a new cluster, at most 1024 for every three stores")
 	flags.StringVar(&c.RaftLog, "raft-log", "", "where the stores of a new cluster keep their Raft logs: memory (default) or disk")
 	flags.BoolVar(&c.ReadsLease, "reads-lease", false, "enable lease reads in a new cluster")
+	flags.BoolVar(&c.Combined, "combined", false, "run a router in the process of each store, in place of the separate one")
 	flags.StringVar(&c.DataDir, "data-dir", filepath.Join("data", "playground"), "`directory` of the data and logs")
 	flags.IntVar(&c.PortBase, "port-base", 7400, "the router's port; all other ports are relative to it")
 	flags.TextVar(&c.Listen, "listen", netip.MustParseAddr("127.0.0.1"), "IP `address` of the ports for gRPC, Redis and HTTP; 0.0.0.0 for all")

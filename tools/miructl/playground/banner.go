@@ -25,16 +25,19 @@ func (p *Playground) banner(took time.Duration) {
 		data = "from an earlier run, kept"
 	}
 	p.say("Ready after %.1f s.\n", took.Seconds())
-	p.say("  console            http://%s/console/", p.plan.http())
+	p.say("  console            http://%s/console/", p.plan.router.http())
 	p.say("  gRPC               %s", p.plan.router.addr)
-	p.say("  Redis protocol     %s", p.plan.redis())
-	p.say("  HTTP               http://%s/v1/kv/{key} (see /v1/openapi.json)", p.plan.http())
-	p.say("  Redis Sentinel     %s (master mymaster)", p.plan.sentinel())
+	p.say("  Redis protocol     %s", p.plan.router.redis())
+	p.say("  HTTP               http://%s/v1/kv/{key} (see /v1/openapi.json)", p.plan.router.http())
+	p.say("  Redis Sentinel     %s (master mymaster)", p.plan.router.sentinel())
 	p.say("  placement driver   %s", p.plan.pd.addr)
-	for _, s := range p.ready.Stores {
+	for i, s := range p.ready.Stores {
 		p.say("  store %-12d %s (pid %d)", s.ID, s.Addr, s.PID)
+		if r := p.plan.stores[i].router; r != nil {
+			p.say("    its router       gRPC %s, Redis %s, HTTP %s", r.addr, r.redis(), r.http())
+		}
 	}
-	p.say("  metrics            http://%s/metrics (router), likewise %s", p.plan.router.ports[len(p.plan.router.ports)-1], p.otherMetrics())
+	p.say("  metrics            http://%s/metrics (router), likewise %s", p.plan.router.metrics(), p.otherMetrics())
 	p.say("  data               %s (%s)", p.plan.dir, data)
 	p.say("  Raft logs          %s", filepath.Dir(p.plan.stores[0].raftLogDir))
 	p.say("  logs               %s\n", p.plan.logDir())
@@ -57,11 +60,15 @@ func (p *Playground) banner(took time.Duration) {
 		p.say("  REDISCLI_AUTH=$(cat %s) redis-cli %s set hello there", shellPath(p.plan.demoTokenFile()), p.redisFlags())
 		p.say("      OK, in the namespace %s: it has its own keys, and pipelines keep Redis's order there", demoName)
 	}
-	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.http())
+	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.router.http())
 	p.say("  %s cluster status", ctl)
 	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
 	if len(p.plan.stores) >= 3 {
-		p.say("Kill a store (kill -9 %d) and try again: two of three are enough.", p.ready.Stores[0].PID)
+		victim := p.ready.Stores[0]
+		if p.plan.combined() { // the examples need the router of the first
+			victim = p.ready.Stores[1]
+		}
+		p.say("Kill a store (kill -9 %d) and try again: two of three are enough.", victim.PID)
 	}
 	p.say("Ctrl-C stops everything.")
 }
@@ -95,18 +102,18 @@ func shellPath(path string) string {
 }
 
 func (p *Playground) redisFlags() string {
-	if host, _, _ := net.SplitHostPort(p.plan.redis()); host != loopback {
-		return "-h " + host + " -p " + port(p.plan.redis())
+	if host, _, _ := net.SplitHostPort(p.plan.router.redis()); host != loopback {
+		return "-h " + host + " -p " + port(p.plan.router.redis())
 	}
-	return "-p " + port(p.plan.redis())
+	return "-p " + port(p.plan.router.redis())
 }
 
 func port(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }
 
 func (p *Playground) otherMetrics() string {
-	pages := []string{p.plan.pd.ports[len(p.plan.pd.ports)-1]}
+	pages := []string{p.plan.pd.metrics()}
 	for _, s := range p.plan.stores {
-		pages = append(pages, s.ports[len(s.ports)-1])
+		pages = append(pages, s.metrics())
 	}
 	return strings.Join(pages, ", ")
 }

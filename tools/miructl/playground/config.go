@@ -22,6 +22,8 @@ type Config struct {
 	RaftLog string
 	// ReadsLease has the leaders of a new cluster serve reads under leases.
 	ReadsLease bool
+	// Combined runs a router in the process of each store, and no separate one.
+	Combined bool
 	// Memory is divided among the processes. Default: enough for 1 GiB per store, or what is
 	// available.
 	Memory memory.Size
@@ -110,12 +112,26 @@ func (c Config) validate() error {
 	case !c.Listen.IsLoopback() && c.AdminPassword == "" && !c.NoPassword:
 		return fmt.Errorf("--listen %v lets other machines read, write and administer everything: add --admin-password-file, or accept this with --no-password", c.Listen)
 	case c.PortBase < 1024 || c.PortBase > 65535-1000:
-		return fmt.Errorf("--port-base %d: choose 1024 to %d, the ports up to %d above it are used", c.PortBase, 65535-1000, 200+10*maxStores+1)
+		return fmt.Errorf("--port-base %d: choose 1024 to %d, the ports up to %d above it are used", c.PortBase, 65535-1000, storeOffset(maxStores+1)-1)
 	}
 	return nil
 }
 
 func (c Config) replicasPerStore() int { return share(c.Shards*min(copies, c.Stores), c.Stores) }
+
+func (c Config) routers() int {
+	if c.Combined {
+		return c.Stores
+	}
+	return 1
+}
+
+func (c Config) processes() int {
+	if c.Combined {
+		return c.Stores + 1
+	}
+	return c.Stores + 2
+}
 
 // reused reports whether an earlier run has created the cluster.
 func (c Config) reused() bool {

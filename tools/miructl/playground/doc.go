@@ -17,6 +17,7 @@
 //	to change                                     edit
 //	a flag and its default; limits                tools/miructl/cli/playground.go; config.go
 //	ports and the children's flags; memory        plan.go; memory.go
+//	a router in each store                        combined.go
 //	what is printed at the start; the ready file  banner.go, progress.go; tools/internal/launch/readyfile.go
 //	waiting for the start; for a stop             start.go; stop.go
 //	a process that has died; its restart          watch.go; restart.go

@@ -4,19 +4,27 @@ import "github.com/miruvor/miruvor/internal/process/memory"
 
 // minMemory is the sum of the least memory of all processes.
 func (c Config) minMemory() memory.Size {
-	return memory.Size(c.Stores)*memory.MinStore + memory.MinRouter + memory.MinDriver
+	return memory.Size(c.Stores)*memory.MinStore + memory.Size(c.routers())*memory.MinRouter + memory.MinDriver
+}
+
+// minStoreMemory is the least memory of a store's process.
+func (c Config) minStoreMemory() memory.Size {
+	if c.Combined {
+		return memory.MinStore + memory.MinRouter
+	}
+	return memory.MinStore
 }
 
 // defaultMemory leaves most of a large machine to its other programs. On a small machine it
 // exceeds what is available: a playground without heavy load uses far less.
 func (c Config) defaultMemory(available memory.Size) memory.Size {
 	const extra = 512 * memory.MiB // per process
-	return max(c.minMemory(), min(available, c.minMemory()+memory.Size(c.Stores+2)*extra))
+	return max(c.minMemory(), min(available, c.minMemory()+memory.Size(c.processes())*extra))
 }
 
 // memoryOf gives a process its minimum and an equal share of the rest.
 func (c Config) memoryOf(least memory.Size) memory.Size {
-	return least + (c.Memory-c.minMemory())/memory.Size(c.Stores+2)/memory.MiB*memory.MiB
+	return least + (c.Memory-c.minMemory())/memory.Size(c.processes())/memory.MiB*memory.MiB
 }
 
 func (c Config) memoryFlag(least memory.Size) string { return "--memory=" + c.memoryOf(least).String() }

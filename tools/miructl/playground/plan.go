@@ -18,6 +18,8 @@ type node struct {
 	ports []string // every address it listens on
 
 	dataDir, raftLogDir string // of a store
+	// router is the one in the process of a combined store. Of its spec only Args is set.
+	router *node
 }
 
 // plan is all that will run. Everything follows from it.
@@ -25,7 +27,7 @@ type plan struct {
 	dir    string // of the data, an absolute path
 	pd     node
 	stores []node
-	router node
+	router node // in a combined cluster, that of the first store
 }
 
 // ports allocates addresses: at fixed offsets from the base, or on any free port.
@@ -36,11 +38,14 @@ type ports struct {
 
 const routerPorts, pdPorts, storePorts = 6, 4, 2
 
+// storeOffset is where the ten ports of store n begin.
+func storeOffset(n int) int { return 200 + 10*n }
+
 func newPorts(c Config) (*ports, error) {
 	if !c.Ephemeral {
 		return &ports{base: c.PortBase}, nil
 	}
-	free, err := launch.FreeAddrs(routerPorts + pdPorts + c.Stores*storePorts)
+	free, err := launch.FreeAddrs(c.routers()*routerPorts + pdPorts + c.Stores*storePorts)
 	return &ports{free: free}, err
 }
 
@@ -74,22 +79,27 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	for n := 1; n <= c.Stores; n++ {
 		name := fmt.Sprintf("store-%d", n)
 		data, log := filepath.Join(dir, name), filepath.Join(raftLogs, name)
-		addrs := []string{p.allocate(200 + 10*n), p.allocate(201 + 10*n)}
+		addrs := []string{p.allocate(storeOffset(n)), p.allocate(storeOffset(n) + 1)}
 		flags := launch.Store{DataDir: data, RaftLogDir: log, Addr: addrs[0], MetricsAddr: addrs[1], PD: made.pd.addr}
 		store := made.node(c, fmt.Sprintf("store %d", n), name, launch.StoreBinary, addrs,
-			flags.Args(c.memoryFlag(memory.MinStore), fmt.Sprintf("--max-replicas=%d", maxShards)))
+			flags.Args(c.memoryFlag(c.minStoreMemory()), fmt.Sprintf("--max-replicas=%d", maxShards)))
 		store.spec.Args = append(store.spec.Args, c.StoreFlags...)
 		store.dataDir, store.raftLogDir = data, log
 		made.stores = append(made.stores, store)
 	}
 
-	made.router = made.routerNode(c, []string{p.allocate(0), p.allocate(1), p.allocate(2), p.allocate(4), p.allocate(3)}, p.allocate(6))
+	made.router = made.routerNode(c, p, 0)
+	if c.Combined {
+		made.combine(c, p)
+	}
 	return made, nil
 }
 
 // routerNode moves the four ports for clients to Config.Listen. For a wildcard, the node keeps the
 // loopback addresses, under which this machine reaches it.
-func (p plan) routerNode(c Config, addrs []string, masterAddr string) node {
+func (p plan) routerNode(c Config, ports *ports, offset int) node {
+	at := func(n int) string { return ports.allocate(offset + n) }
+	addrs, masterAddr := []string{at(0), at(1), at(2), at(4), at(3)}, at(6)
 	var bound []string
 	for i, addr := range addrs[:4] {
 		bound = append(bound, net.JoinHostPort(c.Listen.String(), port(addr)))
@@ -105,8 +115,10 @@ func (p plan) routerNode(c Config, addrs []string, masterAddr string) node {
 		router.SentinelMasterAddr = net.JoinHostPort(c.Listen.String(), port(masterAddr))
 		addrs = slices.Insert(addrs, 4, router.SentinelMasterAddr)
 	}
-	n := p.node(c, "router", "router", launch.RouterBinary, addrs,
-		router.Args("--redis-allow-flush", "--admin-actions", c.memoryFlag(memory.MinRouter)))
+	n := node{addr: addrs[0], ports: addrs, spec: proc.Spec{Args: router.Args("--redis-allow-flush", "--admin-actions")}}
+	if !c.Combined {
+		n = p.node(c, "router", "router", launch.RouterBinary, addrs, append(n.spec.Args, c.memoryFlag(memory.MinRouter)))
+	}
 	if c.AdminPassword == "" {
 		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost") // stops DNS rebinding
 	}
@@ -136,20 +148,25 @@ func (p plan) node(c Config, name, file, binary string, addrs, args []string) no
 	}
 }
 
-// http is where the router serves HTTP.
-func (p plan) http() string { return p.router.ports[2] }
+// http is where a router serves HTTP.
+func (n node) http() string { return n.ports[2] }
 
-// redis is where the router serves the Redis protocol.
-func (p plan) redis() string { return p.router.ports[1] }
+// redis is where a router serves the Redis protocol.
+func (n node) redis() string { return n.ports[1] }
 
-// sentinel is where the router serves Redis Sentinel's discovery.
-func (p plan) sentinel() string { return p.router.ports[3] }
+// sentinel is where a router serves Redis Sentinel's discovery.
+func (n node) sentinel() string { return n.ports[3] }
+
+func (n node) metrics() string { return n.ports[len(n.ports)-1] }
 
 func (p plan) logDir() string { return filepath.Join(p.dir, "logs") }
 
-// nodes lists all in the order of their start.
+// nodes lists all processes in the order of their start.
 func (p plan) nodes() []node {
 	all := append([]node{p.pd}, p.stores...)
+	if p.combined() {
+		return all
+	}
 	return append(all, p.router)
 }
 

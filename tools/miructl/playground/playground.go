@@ -68,7 +68,10 @@ func (p *Playground) prepare(dir string) error {
 			return fmt.Errorf("remove the old --ready-file: %w", err)
 		}
 	}
-	return p.plan.preflight()
+	if err := p.plan.preflight(); err != nil {
+		return err
+	}
+	return p.plan.writeRouterConfigs()
 }
 
 // Run starts the cluster and watches it until ctx ends, which is not an error. Always call

@@ -34,6 +34,24 @@ func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	})
 }
 
+// protectBeforeStores keeps the routers in the stores from serving an open cluster. A new cluster can have
+// no users before its stores have joined, so its driver creates it with a random password (plan.combine).
+func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Client) error {
+	if !p.plan.combined() || p.config.AdminPassword == "" {
+		return nil
+	}
+	var exists bool
+	err := p.await(ctx, func() (bool, stage) {
+		status, err := pd.ClusterStatus(ctx)
+		exists = status.GetShardsTotal() > 0
+		return err == nil, stage{text: fmt.Sprintf("waiting for the placement driver: %v", err)}
+	})
+	if err != nil || !exists {
+		return err
+	}
+	return p.protect(ctx, pd)
+}
+
 // shareWithDefaultUser lets Redis clients log in with the password alone. It leaves a user of that
 // name alone that was set up for another purpose.
 func shareWithDefaultUser(policy *pdpb.AccessPolicy, password *pdpb.Secret) {

@@ -26,7 +26,11 @@ func (p *Playground) startCluster(ctx context.Context) error {
 	// Authentication may have been enabled in an earlier run.
 	ctx = pdclient.OnBehalfOf(ctx, tlsconfig.NodeName, "playground")
 
-	p.say("Starting a placement driver, %s and a router; logs in %s", stores(len(p.plan.stores)), p.plan.logDir())
+	routers := "a router"
+	if p.plan.combined() {
+		routers = "a router in each store"
+	}
+	p.say("Starting a placement driver, %s and %s; logs in %s", stores(len(p.plan.stores)), routers, p.plan.logDir())
 	if n := p.config.replicasPerStore(); n > slowReplicas && !p.reused {
 		p.say("Each store must create %d replicas, which can take minutes. Half as many --shards start four times as fast.", n)
 	}
@@ -40,6 +44,9 @@ func (p *Playground) startCluster(ctx context.Context) error {
 		return err
 	}
 	if err := p.awaitFirstKeys(p.asAdministrator(ctx)); err != nil {
+		return err
+	}
+	if err := p.awaitEmbeddedRouters(ctx); err != nil {
 		return err
 	}
 	if err := p.prepareDemo(ctx, pd); err != nil {
@@ -65,6 +72,9 @@ func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 	if err := p.start(p.plan.pd); err != nil {
 		return err
 	}
+	if err := p.protectBeforeStores(ctx, pd); err != nil {
+		return err
+	}
 	for _, s := range p.plan.stores {
 		_, err := os.Stat(s.dataDir)
 		isNew := os.IsNotExist(err)
@@ -80,6 +90,9 @@ func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 	}
 	if err := p.protect(ctx, pd); err != nil {
 		return err
+	}
+	if p.plan.combined() {
+		return nil
 	}
 	return p.start(p.plan.router)
 }
@@ -152,18 +165,27 @@ func (p *Playground) readiness(known []*pdpb.StoreStatus) launch.Ready {
 	}
 	r := launch.Ready{
 		PD: []launch.ReadyPD{{Addr: p.plan.pd.addr, PID: p.pid(p.plan.pd), Command: p.plan.pd.spec.Command()}},
-		Routers: []launch.ReadyRouter{{
-			GRPC: p.plan.router.addr, Redis: p.plan.redis(), HTTP: p.plan.http(), Sentinel: p.plan.sentinel(),
-			PID: p.pid(p.plan.router), Command: p.plan.router.spec.Command(),
-		}},
+	}
+	if !p.plan.combined() {
+		r.Routers = append(r.Routers, p.readyRouter(p.plan.router, p.plan.router))
 	}
 	for _, s := range p.plan.stores {
 		r.Stores = append(r.Stores, launch.ReadyStore{
 			ID: ids[s.addr], Addr: s.addr, PID: p.pid(s),
 			DataDir: s.dataDir, LogDir: s.raftLogDir, Command: s.spec.Command(),
 		})
+		if s.router != nil {
+			r.Routers = append(r.Routers, p.readyRouter(*s.router, s))
+		}
 	}
 	return r
+}
+
+func (p *Playground) readyRouter(router, process node) launch.ReadyRouter {
+	return launch.ReadyRouter{
+		GRPC: router.addr, Redis: router.redis(), HTTP: router.http(), Sentinel: router.sentinel(),
+		PID: p.pid(process), Command: process.spec.Command(),
+	}
 }
 
 func (p *Playground) pid(n node) int { return p.children[n.spec.Name].Pid() }

@@ -23,8 +23,13 @@ const (
 // the rest. It is safe to call after any outcome of Run.
 func (p *Playground) Stop(ctx context.Context) {
 	p.say("\nStopping.")
-	killed := p.end(ctx, routerGrace, p.plan.router)
-	killed = append(killed, p.end(ctx, storeGrace, p.plan.stores...)...)
+	var killed []string
+	if p.plan.combined() {
+		killed = p.end(ctx, routerGrace+storeGrace, p.plan.stores...)
+	} else {
+		killed = p.end(ctx, routerGrace, p.plan.router)
+		killed = append(killed, p.end(ctx, storeGrace, p.plan.stores...)...)
+	}
 	killed = append(killed, p.end(ctx, pdGrace, p.plan.pd)...)
 	p.stopLogs()
 	if p.config.ReadyFile != "" {

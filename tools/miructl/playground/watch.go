@@ -68,6 +68,9 @@ func (p *Playground) noteNewPid(n node, pid int) {
 	for i, s := range p.ready.Stores {
 		if s.Addr == n.addr {
 			p.ready.Stores[i].PID = pid
+			if n.router != nil {
+				p.ready.Routers[i].PID = pid
+			}
 		}
 	}
 	switch n.addr {

@@ -1,0 +1,70 @@
+package playground
+
+import (
+	"context"
+	"net/http"
+	"path/filepath"
+	"slices"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
+)
+
+// combine puts a router into each store. The first has the ports of a playground's only router, and
+// the others have ports beside those of their stores.
+func (p *plan) combine(c Config, ports *ports) {
+	if c.AdminPassword != "" { // see protectBeforeStores
+		p.pd.spec.Args = append(p.pd.spec.Args, "--admin-password-file="+filepath.Join(p.dir, "run", "temporary-password"))
+	}
+	for i := range p.stores {
+		store, router := &p.stores[i], p.router
+		if i > 0 {
+			router = p.routerNode(c, ports, storeOffset(i+1)+storePorts)
+		}
+		store.router = &router
+		store.ports = slices.Concat(router.ports, store.ports)
+		store.spec.Args = append(store.spec.Args, launch.Store{RouterConfig: p.routerConfig(*store)}.Args()...)
+	}
+}
+
+func (p plan) combined() bool { return len(p.stores) > 0 && p.stores[0].router != nil }
+
+func (p plan) routerConfig(store node) string {
+	return filepath.Join(p.dir, "run", filepath.Base(store.dataDir)+"-router.yaml")
+}
+
+func (p plan) writeRouterConfigs() error {
+	if !p.combined() {
+		return nil
+	}
+	for _, s := range p.stores {
+		if err := launch.WriteRouterConfig(p.routerConfig(s), s.router.spec.Args); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitEmbeddedRouters waits until the router of each store has its routes.
+func (p *Playground) awaitEmbeddedRouters(ctx context.Context) error {
+	return p.await(ctx, func() (bool, stage) {
+		for _, s := range p.plan.stores {
+			if s.router != nil && !s.router.isReady(ctx) {
+				return false, stage{text: "the router of " + s.spec.Name + " is not ready"}
+			}
+		}
+		return true, stage{}
+	})
+}
+
+func (n node) isReady(ctx context.Context) bool {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.metrics()+"/readyz", nil)
+	if err != nil {
+		return false
+	}
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	return response.StatusCode == http.StatusOK
+}
