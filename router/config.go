@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/net/address"
@@ -246,6 +247,26 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	return plan
 }
 
+// FitConnections lowers the limits of client connections in proportion, until their sum is at most the
+// given number. It follows DivideMemory, and returns the sum that they had.
+func (c *Config) FitConnections(most int) (wanted int) {
+	wanted = c.MaxClients
+	for _, listener := range []struct {
+		addr    string
+		clients int
+	}{{c.RedisAddr, c.RedisMaxClients}, {c.SentinelAddr, c.RedisMaxClients}, {c.HTTPAddr, c.HTTPMaxClients}} {
+		if listener.addr != Off {
+			wanted += listener.clients
+		}
+	}
+	if wanted > most {
+		for _, clients := range []*int{&c.MaxClients, &c.RedisMaxClients, &c.HTTPMaxClients} {
+			*clients = max(1, *clients*most/wanted)
+		}
+	}
+	return wanted
+}
+
 // Check returns the error that New would return for a setting, and opens nothing.
 func (c Config) Check() error { return c.withDefaults().validate() }
 
@@ -287,7 +308,10 @@ func (c Config) validate() error {
 	if err := address.Form(address.Collector).Check("--otlp-endpoint", c.OTLPEndpoint); err != nil && c.OTLPEndpoint != "" {
 		return err
 	}
-	for name := range c.Labels {
+	for name, value := range c.Labels {
+		if !utf8.ValidString(name + "=" + value) {
+			return fmt.Errorf("--label %q is not UTF-8", name+"="+value)
+		}
 		if strings.TrimSpace(name) == "" {
 			return errors.New("--label has an empty name: write name=value")
 		}

@@ -23,3 +23,12 @@ func TestConnectionLimitsFollowTheMemoryUnlessSet(t *testing.T) {
 		}
 	}
 }
+
+func TestConnectionLimitsShrinkToFitTheOpenFiles(t *testing.T) {
+	for most, want := range map[int][2]int{1000: {200, 100}, 200: {100, 50}} {
+		c := router.Config{MaxClients: 200, RedisMaxClients: 100, SentinelAddr: ":7404", HTTPMaxClients: 900, HTTPAddr: router.Off}
+		if wanted := c.FitConnections(most); wanted != 400 || [2]int{c.MaxClients, c.RedisMaxClients} != want {
+			t.Errorf("%d of %d connections leave %d and %d", most, wanted, c.MaxClients, c.RedisMaxClients)
+		}
+	}
+}

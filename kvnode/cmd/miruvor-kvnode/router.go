@@ -1,6 +1,9 @@
 package main
 
 import (
+	"log/slog"
+	"syscall"
+
 	"github.com/miruvor/miruvor/internal/process/daemon"
 	"github.com/miruvor/miruvor/router"
 )
@@ -8,5 +11,26 @@ import (
 // embeddedRouter describes the router of --router-config. This is the only place where a store and a router meet.
 func (o *options) embeddedRouter() *daemon.Embedded {
 	var c router.Config
-	return &daemon.Embedded{Daemon: router.Daemon(&c), ConfigFlag: "router-config"}
+	d := router.Daemon(&c)
+	start := d.Start
+	d.Start = func(common daemon.Common) (daemon.Runner, error) {
+		leaveFilesToStore(&c, common.Log)
+		return start(common)
+	}
+	return &daemon.Embedded{Daemon: d, ConfigFlag: "router-config"}
+}
+
+// leaveFilesToStore gives clients a third of the files that the process may open, because a store that
+// cannot open one must stop. RocksDB's tables take half, and the rest is for logs, snapshots and peers.
+func leaveFilesToStore(c *router.Config, log *slog.Logger) {
+	const divisor = 3
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return
+	}
+	most := int(limit.Cur / divisor)
+	if wanted := c.FitConnections(most); wanted > most {
+		log.Warn("accepting fewer connections, so that the store can open its files", "connections", most, "open_files", limit.Cur,
+			"needed", wanted*divisor, "remedy", "raise the limit of open files (LimitNOFILE, ulimit -n)")
+	}
 }
