@@ -68,7 +68,7 @@ type Config struct {
 	RaftLog, WALSync string
 	WALSyncInterval  time.Duration
 
-	// ReadsLease enables lease reads. It is fixed at cluster creation.
+	// ReadsLease is the setting reads.lease of a new cluster.
 	ReadsLease bool
 
 	// LeaseTTL is how long the others wait before they replace a leader that

@@ -58,14 +58,15 @@ func (c Config) durability() (d *metapb.Durability, errs []error) {
 func (s *Server) findIgnoredFlags(t *term) (issues []cluster.Issue) {
 	if e := s.election.Load(); e != nil {
 		for _, driver := range e.All {
-			issues = append(issues, ignoredFlags(driver, t.cluster.Settings, t.durabilityTarget())...)
+			issues = append(issues, ignoredFlags(driver, t.cluster.Settings, t.durabilityPlan())...)
 		}
 	}
 	return issues
 }
 
 // ignoredFlags asks for action only where a flag promises more durability than the cluster has.
-func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, target *metapb.Durability) (issues []cluster.Issue) {
+func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *metapb.DurabilityPlan) (issues []cluster.Issue) {
+	target := plan.Target
 	ignored := func(flag, actual string) cluster.Issue {
 		return cluster.Issue{
 			Kind: pdpb.FindingFlagIgnored, Notice: true,
@@ -85,8 +86,13 @@ func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, target *
 		}
 		issues = append(issues, issue)
 	}
+	// Once reads.lease has been set, a missing --reads-lease says nothing about what the administrator expects.
+	leases := strconv.FormatBool(plan.LeaseStage(created.GetReads().GetLease()).Next().Used())
+	wasSet := plan.Leases != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED
+	if flag := driver.Flags["reads-lease"]; flag != leases && (flag == "true" || flag == "false" && !wasSet) {
+		issues = append(issues, ignored("reads-lease", pdpb.LeaseSetting+"="+leases+", which `miructl config set` changes"))
+	}
 	for _, fixed := range []struct{ flag, value string }{
-		{"reads-lease", strconv.FormatBool(created.GetReads().GetLease())},
 		{"shards", fmt.Sprint(created.GetShards())},
 		{"initial-stores", fmt.Sprint(created.GetInitialStores())},
 	} {

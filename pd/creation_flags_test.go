@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 func TestANewClusterSurvivesAPowerFailureByDefault(t *testing.T) {
@@ -32,12 +33,36 @@ func TestHealthNamesAnIgnoredFlagAndAsksForActionIfItPromisesSafety(t *testing.T
 		{Config{ReadsLease: true}, "ignores --reads-lease=true", ""},
 		{Config{Shards: 8}, "this one has --shards=4", ""},
 	} {
-		issues := ignoredFlags(meta.Candidate{Name: "pd-2", Flags: c.flags.withDefaults().creationFlags()}, created, created.Durability)
+		issues := ignoredFlags(meta.Candidate{Name: "pd-2", Flags: c.flags.withDefaults().creationFlags()}, created, metapb.FirstPlan(created.Durability))
 		if c.what == "" && len(issues) == 0 {
 			continue
 		}
 		if c.what == "" || len(issues) != 1 || !strings.Contains(issues[0].What, c.what) || !strings.Contains(issues[0].Todo, c.todo) || issues[0].Notice != (c.todo == "") {
 			t.Errorf("want %q and %q, got %+v", c.what, c.todo, issues)
+		}
+	}
+}
+
+func TestAMissingLeaseFlagIsNoIssueAfterAChange(t *testing.T) {
+	for _, c := range []struct {
+		created, flag bool
+		stage         metapb.LeaseStage
+		notices       int
+	}{
+		{created: true, flag: true},
+		{created: true, notices: 1},
+		{stage: metapb.LeaseStage_LEASE_STAGE_STARTING},
+		{stage: metapb.LeaseStage_LEASE_STAGE_ON},
+		{flag: true, stage: metapb.LeaseStage_LEASE_STAGE_ON},
+		{created: true, stage: metapb.LeaseStage_LEASE_STAGE_OFF},
+		{created: true, flag: true, stage: metapb.LeaseStage_LEASE_STAGE_OFF, notices: 1},
+	} {
+		created := Config{ReadsLease: c.created}.withDefaults().settings()
+		plan := metapb.FirstPlan(created.Durability)
+		plan.Leases = c.stage
+		driver := meta.Candidate{Flags: Config{ReadsLease: c.flag}.withDefaults().creationFlags()}
+		if issues := ignoredFlags(driver, created, plan); len(issues) != c.notices {
+			t.Errorf("%+v: %v", c, issues)
 		}
 	}
 }

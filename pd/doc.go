@@ -29,6 +29,7 @@
 //	who may make a call; users and roles               authorize.go; access.go
 //	when the feature level rises                       cluster/levels.go (levels.go writes it)
 //	the delay before it rises                          placement/rules.go (RaiseAfter)
+//	how the durability and reads.lease change          cluster/durability.go, cluster/leases.go
 //	when a shard is recovered                          cluster/outage.go (reforming.go writes it)
 //	when and how a shard is split                      cluster/split*.go (split.go writes it, split_admin.go)
 //	which replicas move; where to; the steps           schedule/; placement/filters.go; operation/plan.go

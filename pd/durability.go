@@ -13,21 +13,21 @@ import (
 
 // durabilitySettings lists the settings of the durability with their target values.
 func (c *coordinator) durabilitySettings() (list []*pdpb.Setting) {
-	target := c.durabilityTarget()
+	target := c.durabilityPlan().Target
 	for _, s := range pdpb.DurabilitySettings() {
 		list = append(list, &pdpb.Setting{Name: s.Name, About: s.About, Value: s.Value(target), DefaultValue: s.Value(pdpb.DefaultDurability())})
 	}
 	return list
 }
 
-func (t *term) durabilityTarget() (target *metapb.Durability) {
-	t.withView(func(v *cluster.View) { target = v.Durability().Plan().Target })
-	return target
+func (t *term) durabilityPlan() (plan *metapb.DurabilityPlan) {
+	t.withView(func(v *cluster.View) { plan = v.Durability().Plan() })
+	return plan
 }
 
 // setDurability begins a change (R53), and returns what to tell the administrator.
 func (c *coordinator) setDurability(ctx context.Context, s pdpb.DurabilitySetting, req *pdpb.SetConfigRequest) ([]string, error) {
-	before := c.durabilityTarget()
+	before := c.durabilityPlan().Target
 	next, err := c.planDurability(s, req)
 	if err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (c *coordinator) setDurability(ctx context.Context, s pdpb.DurabilitySettin
 
 // planDurability returns the plan that a request asks for, nil if it changes nothing, or a refusal.
 func (c *coordinator) planDurability(s pdpb.DurabilitySetting, req *pdpb.SetConfigRequest) (next *metapb.DurabilityPlan, err error) {
-	before := c.durabilityTarget()
+	before := c.durabilityPlan().Target
 	target, err := s.With(before, req.Value)
 	if err != nil {
 		return nil, meta.Refuse("%s cannot be %q: %v", s.Name, req.Value, err)
@@ -69,14 +69,18 @@ func (c *coordinator) planDurability(s pdpb.DurabilitySetting, req *pdpb.SetConf
 	case next == nil:
 		return nil, nil
 	case current < level.Durability:
-		return nil, meta.Refuse("changing %s needs feature level %d, and the cluster is at level %d: upgrade all processes, then run `miructl cluster level raise`",
-			s.Name, level.Durability, current)
+		return nil, refuseBelowLevel(s.Name, level.Durability, current)
 	case before.LogOnDisk() && !target.LogOnDisk() && c.modeName() == pdpb.ModeStandby:
 		return nil, meta.Refuse("a standby needs raft.log=disk, or a power failure could lose changes unnoticed; promote it first")
 	case before.SurvivesPowerFailure() && !target.SurvivesPowerFailure() && !req.Confirmed:
 		return nil, meta.Refuse("%s=%s needs a confirmation, which the miructl of this release asks for. %s", s.Name, s.Value(target), pdpb.DurabilityConsequence)
 	}
 	return next, nil
+}
+
+func refuseBelowLevel(setting string, needed, current level.Level) error {
+	return meta.Refuse("changing %s needs feature level %d, and the cluster is at level %d: upgrade all processes, then run `miructl cluster level raise`",
+		setting, needed, current)
 }
 
 // advanceDurability takes the next step of a change, if the stores have confirmed the last.
@@ -97,7 +101,7 @@ func (c *coordinator) writeDurability(ctx context.Context, next *metapb.Durabili
 	}
 	c.applyDurability(written)
 	c.instructions.notify()
-	c.log.Info("the plan for the durability changed", "target", next.Target.Describe(), "certain", next.Certain.Describe())
+	c.log.Info("the plan for the durability changed", "target", next.Target.Describe(), "certain", next.Certain.Describe(), "leases", next.Leases)
 	return nil
 }
 

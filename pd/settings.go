@@ -30,6 +30,7 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 			})
 		}
 		resp.Settings = append(resp.Settings, c.durabilitySettings()...)
+		resp.Settings = append(resp.Settings, leaseSetting{c}.get())
 		return nil
 	})
 	return resp, err
@@ -41,6 +42,10 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 	err := a.do(ctx, func(c *coordinator) (err error) {
 		if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok {
 			resp.Statement, err = c.setDurability(ctx, s, req)
+			return err
+		}
+		if req.Name == pdpb.LeaseSetting {
+			resp.Statement, err = leaseSetting{c}.set(ctx, req.Value)
 			return err
 		}
 		if err := c.checkConfirmed(req); err != nil {
@@ -120,6 +125,10 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 	in.Paused = func(name string) bool { return name == "admin" }
 	if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok { // it moves no replica
 		_, err := c.planDurability(s, req)
+		return in, err
+	}
+	if req.Name == pdpb.LeaseSetting {
+		_, err := leaseSetting{c}.plan(req.Value)
 		return in, err
 	}
 	settings, err := placement.Change(c.placing.config.GetSettings(), req.Name, req.Value)

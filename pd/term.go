@@ -112,7 +112,7 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		return nil, err
 	}
 	t.view.Durability().Apply(durability.Plan)
-	for _, issue := range ignoredFlags(s.candidate(), c.Settings, t.durabilityTarget()) {
+	for _, issue := range ignoredFlags(s.candidate(), c.Settings, t.durabilityPlan()) {
 		t.log.Warn(issue.String())
 	}
 	t.setPolicy(policy)

@@ -39,10 +39,10 @@ func (r *Replica) Suspect(store ident.StoreID) bool {
 	}
 	r.suspicion = suspicion{leader: leader, term: basic.Term, leftTicks: r.config.ElectionTicks}
 	r.suspicion.waitTicks = staggerTicks * r.rank(r.id)
-	if r.lease.on() {
+	if r.lease.honoured() {
 		return false
 	}
-	r.votes.promised = 0
+	r.votes.promised = r.votes.leased
 	_ = r.node.ForgetLeader() // a follower cannot refuse it
 	r.advanceSuspicion()
 	return true

@@ -32,6 +32,7 @@ const (
 	hintDeclines = 1 << iota // the follower would ignore a transfer
 	hintFrozen               // it applies nothing
 	hintWait                 // the leader feeds another member, so the follower should not freeze (R73)
+	hintLease                // the leader may have a lease (R81)
 )
 
 // Fitness returns the part of the replica that decides who should lead.
@@ -116,7 +117,7 @@ func (f *Fitness) send(m *raftpb.Message) {
 	case isResponseToLeader(m) && f.declines():
 		m.Vote = hintDeclines
 	case isFromLeader(m) && f.followers[to] != 0 && f.replica.catchUps.FeedsOtherThan(to):
-		m.Vote = hintWait
+		m.Vote |= hintWait
 	}
 }
 

@@ -3,6 +3,8 @@ package shard
 import (
 	"sync/atomic"
 	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // A leader with a lease serves reads without a quorum round (R16, R17).
@@ -25,43 +27,69 @@ type LeaseConfig struct {
 	// Tick is the least time between two ticks of any replica of the group, by
 	// its own store's clock.
 	Tick time.Duration
+	// Switch turns leases on and off while the replica runs. Without one, they are on.
+	Switch *LeaseSwitch
 }
 
 func (c *LeaseConfig) length(electionTicks int) Instant {
 	return Instant(electionTicks-1) * Instant(c.Tick) / driftParts * (driftParts - 1)
 }
 
+// LeaseSwitch is shared by the replicas of a store, and safe for concurrent use. Its zero value is off.
+type LeaseSwitch struct {
+	honoured, used atomic.Bool
+}
+
+// Set says whether voters assume that their leader has a lease, and whether leaders use leases.
+// Once it has turned off their use, no lease of the store holds (R80).
+func (s *LeaseSwitch) Set(honoured, used bool) {
+	s.honoured.Store(honoured)
+	s.used.Store(used)
+}
+
+// Get returns the values of the last Set.
+func (s *LeaseSwitch) Get() (honoured, used bool) { return s.honoured.Load(), s.used.Load() }
+
 // Lease is a leader's right to serve reads locally. Each term has its own.
 type Lease struct {
 	// Written by the worker, loaded by readers.
 	until atomic.Int64
+	mode  *LeaseSwitch
 }
+
+// InUse reports whether the lease can hold at all, which saves reading the clock. The lease may be nil.
+func (l *Lease) InUse() bool { return l != nil && (l.mode == nil || l.mode.used.Load()) }
 
 // Holds reports whether no other leader can have been elected before now. Read the value
 // first, then the clock, then call Holds: the process may pause in between.
-func (l *Lease) Holds(now Instant) bool { return now < Instant(l.until.Load()) }
+func (l *Lease) Holds(now Instant) bool { return l.InUse() && now < Instant(l.until.Load()) }
 
 // leasing is a replica's lease state.
 type leasing struct {
 	now    func() Instant
 	length Instant
+	mode   *LeaseSwitch
 	// current is this term's lease; nil on a follower and once a transfer has started.
 	current *Lease
 	// renew asks for a round though no read waits for it.
 	renew bool
+	// announceTicks counts down from the last round that could extend the lease. It begins at
+	// lengthTicks, which outlast a lease.
+	announceTicks, lengthTicks int
 }
 
 func newLeasing(c LeaseConfig, electionTicks int) leasing {
-	return leasing{now: c.Now, length: c.length(electionTicks)}
+	return leasing{now: c.Now, length: c.length(electionTicks), mode: c.Switch, lengthTicks: electionTicks + 1}
 }
 
-func (l *leasing) on() bool { return l.now != nil }
+// honoured reports whether the replica must assume a lease that its leader has not announced.
+func (l *leasing) honoured() bool { return l.now != nil && (l.mode == nil || l.mode.honoured.Load()) }
 
 // begin creates the lease of a new term. The first confirmed round makes it valid.
 func (l *leasing) begin() {
 	l.end()
-	if l.on() {
-		l.current = &Lease{}
+	if l.now != nil {
+		l.current = &Lease{mode: l.mode}
 	}
 }
 
@@ -74,13 +102,25 @@ func (l *leasing) end() {
 	l.current, l.renew = nil, false
 }
 
-// sending returns a time no later than that at which the round is sent.
+// sending returns a time no later than that at which the round is sent, or 0 if the round extends no lease.
 func (l *leasing) sending() Instant {
-	if l.current == nil {
+	l.renew = false
+	if !l.current.InUse() {
 		return 0
 	}
-	l.renew = false
+	l.announceTicks = l.lengthTicks
 	return l.now()
+}
+
+func (l *leasing) tick() { l.announceTicks = max(l.announceTicks-1, 0) }
+
+// announce tells a follower that a lease may rely on it. The follower then honours the lease even if its
+// store has another plan than this one, as after a restore of etcd (R81). Appends announce it too, because
+// a voter that is added during a lease may see no round.
+func (l *leasing) announce(m *raftpb.Message) {
+	if l.announceTicks > 0 && isFromLeader(m) {
+		m.Vote |= hintLease
+	}
 }
 
 // extend renews the lease. A quorum must have confirmed a round of this term, and its commit
@@ -99,7 +139,7 @@ func (l *leasing) extend(sent Instant) {
 // Only reads trigger a renewal; an idle lease expires.
 func (r *Replica) readUnderLease(out *Outbox) {
 	l, q := &r.lease, &r.reads
-	if l.current == nil || len(q.queued) == 0 {
+	if len(q.queued) == 0 || !l.current.InUse() {
 		return
 	}
 	now := l.now()

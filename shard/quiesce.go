@@ -113,5 +113,5 @@ func (q *reads) open() bool {
 
 // leased reports whether a lease may still hold.
 func (r *Replica) leased() bool {
-	return r.lease.current != nil && r.lease.current.Holds(r.lease.now())
+	return r.lease.current.InUse() && r.lease.current.Holds(r.lease.now())
 }

@@ -168,6 +168,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	if m.Type == raftpb.MsgHeartbeat {
 		message.Message.LogTerm, _ = r.log.Term(m.Commit) // Raft does not use the field; see CheckAcknowledged
 	}
+	r.lease.announce(&message.Message)
 	if !r.commitIsUrgent() && r.commitUpdates.hold(message) {
 		return
 	}

@@ -177,6 +177,7 @@ func (r *Replica) Tick() {
 	}
 	r.idle++
 	r.votes.tick()
+	r.lease.tick()
 	r.reads.tick()
 	r.receivers.tick(r.reads.inFlight.number != 0)
 	r.sending.tick()

@@ -15,6 +15,8 @@ type votes struct {
 	// promised counts the ticks in which only a transferee gets a vote. Each append or heartbeat
 	// from the leader resets it to silence.
 	promised, silence int
+	// leased is the part of promised for which the leader has announced a lease (R81).
+	leased int
 }
 
 // cast reports whether hard carries a vote that must be recorded first.
@@ -49,6 +51,7 @@ func (v *votes) release(recorded raftpb.HardState) []raftpb.Message {
 func (v *votes) tick() {
 	v.held = max(v.held-1, 0)
 	v.promised = max(v.promised-1, 0)
+	v.leased = max(v.leased-1, 0)
 }
 
 // withheld reports whether a lease may still rely on this replica.
@@ -65,6 +68,9 @@ func (r *Replica) heard(m *raftpb.Message) {
 	if basic := r.node.BasicStatus(); basic.Term == m.Term && basic.Lead == m.From {
 		r.votes.promised = r.votes.silence
 		r.suspicion = suspicion{}
+		if m.Vote&hintLease != 0 {
+			r.votes.leased = r.votes.silence
+		}
 	}
 }
 

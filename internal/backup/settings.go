@@ -59,7 +59,7 @@ func (c Change) MarshalJSON() ([]byte, error) {
 
 // Settings is the attachment with a cluster's settings.
 type Settings struct {
-	// Dynamic has the settings of miructl config, except those of durability.
+	// Dynamic has the settings of miructl config, except those in Fixed.
 	Dynamic []Setting `json:"dynamic"`
 	// Fixed has the settings that a restore only compares and never changes: the durability and the read mode.
 	Fixed adminview.Settled `json:"fixed"`
@@ -77,8 +77,8 @@ type Setting struct {
 func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusResponse) Settings {
 	all := Settings{Fixed: adminview.ClusterOf(cluster).Settled}
 	for _, s := range config.Settings {
-		if _, isDurability := pdpb.LookupDurabilitySetting(s.Name); isDurability {
-			continue // Fixed has the durability, and an older release would fail to restore it from Dynamic
+		if isFixed(s.Name) {
+			continue // an older release would fail to restore it from Dynamic
 		}
 		value := s.Value
 		if s.Name == replicasSetting && cluster.ReplicasWanted > 0 { // if the setting is unset, a flag of the driver decides
@@ -87,6 +87,11 @@ func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusRespo
 		all.Dynamic = append(all.Dynamic, Setting{s.Name, value, s.DefaultValue})
 	}
 	return all
+}
+
+func isFixed(setting string) bool {
+	_, isDurability := pdpb.LookupDurabilitySetting(setting)
+	return isDurability || setting == pdpb.LeaseSetting
 }
 
 // SettingsTarget describes the cluster to which the settings of a backup are applied.
@@ -109,8 +114,8 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 	left := slices.DeleteFunc(slices.Clone(s.Dynamic), func(setting Setting) bool {
 		own, known := current[setting.Name]
-		_, isDurability := pdpb.LookupDurabilitySetting(setting.Name) // the miructl of release 0.4 saves these here
-		return isDurability || setting.Value == setting.Default || known && setting.Value == own.Value
+		// An older miructl saves the fixed settings that it does not know here.
+		return isFixed(setting.Name) || setting.Value == setting.Default || known && setting.Value == own.Value
 	})
 	// A value may be valid only after another one is set, so failed settings are retried as long as any succeeds.
 	var changes []Change
@@ -197,14 +202,11 @@ func (to SettingsTarget) lacksStores(replicas int, label string) string {
 }
 
 // fixedChanges reports the differences in the fixed settings, which a restore leaves to the administrator. The right
-// durability depends on the cluster's machines, and not on its data.
+// durability and read mode depend on the cluster's machines, and not on its data.
 func fixedChanges(saved, own adminview.Settled) (changes []Change) {
 	compare := func(flag, setting string, saved, own any) {
-		note := fmt.Sprintf("the cluster was created with %v, which cannot change", own)
-		if setting != "" {
-			note = fmt.Sprintf("the cluster has %v; to change that, run miructl config set %s %v", own, setting, saved)
-		}
 		if saved != own {
+			note := fmt.Sprintf("the cluster has %v; to change that, run miructl config set %s %v", own, setting, saved)
 			changes = append(changes, Change{fmt.Sprintf("setting --%s=%v", flag, saved), Skipped, note})
 		}
 	}
@@ -213,6 +215,6 @@ func fixedChanges(saved, own adminview.Settled) (changes []Change) {
 	if saved.WALSync == own.WALSync {
 		compare("wal-sync-interval", "wal.sync-interval", fmt.Sprint(saved.WALSyncIntervalMS, "ms"), fmt.Sprint(own.WALSyncIntervalMS, "ms"))
 	}
-	compare("reads-lease", "", saved.ReadsLease, own.ReadsLease)
+	compare("reads-lease", pdpb.LeaseSetting, saved.ReadsLease, own.ReadsLease)
 	return changes
 }

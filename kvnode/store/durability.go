@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard"
 )
 
 // Durability is a store's part in changing wal.sync and raft.log (R53).
@@ -22,9 +23,13 @@ import (
 //  3. It adopts the rules of the new plan, and confirms the plan to the placement driver.
 //
 // The log stays where it is until the next start.
+//
+// The plan also has the stage of the read leases (R80). The store adopts it in step 3, so a stage that
+// it has confirmed is in force, and survives a power failure.
 type Durability struct {
-	store *Store
-	rules atomic.Pointer[syncRules]
+	store  *Store
+	rules  atomic.Pointer[syncRules]
+	leases shard.LeaseSwitch
 	// confirmed is the plan that is synced and in force. Pending is the newest that has arrived.
 	confirmed, pending atomic.Pointer[metapb.DurabilityPlan]
 }
@@ -53,9 +58,12 @@ func SyncOf(d *metapb.Durability) (SyncPolicy, time.Duration) {
 	}
 }
 
+// newDurability must run before the store has replicas, because it completes their configuration.
 func newDurability(s *Store) *Durability {
 	d, plan := &Durability{store: s}, s.config.Local.DurabilityPlan()
 	d.rules.Store(d.rulesOf(plan, s.config.Sync, s.config.SyncEvery))
+	s.config.Raft.Lease = shard.LeaseConfig{Now: s.config.Boottime, Tick: s.config.TickEvery, Switch: &d.leases}
+	d.switchLeases(plan)
 	d.confirmed.Store(plan)
 	d.pending.Store(plan)
 	return d
@@ -82,11 +90,22 @@ func (d *Durability) applyPending() error {
 		return err
 	}
 	d.rules.Store(next)
+	d.switchLeases(plan)
 	d.confirmed.Store(plan)
 	d.store.syncNow.notify()
 	d.store.changed()
-	d.store.log.Info("following a change of the durability", "assigned", plan.Assigned.Describe(), "revision", plan.Revision)
+	d.store.log.Info("following a change of the durability or the leases", "assigned", plan.Assigned.Describe(),
+		"leases", d.leaseStage(plan).Used(), "revision", plan.Revision)
 	return nil
+}
+
+func (d *Durability) switchLeases(plan *metapb.DurabilityPlan) {
+	stage := d.leaseStage(plan)
+	d.leases.Set(stage.Honoured(), stage.Used())
+}
+
+func (d *Durability) leaseStage(plan *metapb.DurabilityPlan) metapb.LeaseStage {
+	return plan.LeaseStage(d.store.config.Leases)
 }
 
 // rulesOf derives the rules of a plan. Until the first change, all stores have the settings of this one.
@@ -121,8 +140,11 @@ func (d *Durability) Report() *pdpb.DurabilityReport {
 	plan := d.confirmed.Load()
 	running := proto.CloneOf(plan.Assigned)
 	running.RaftLog = d.raftLog()
-	return &pdpb.DurabilityReport{Revision: plan.Revision, Running: running}
+	return &pdpb.DurabilityReport{Revision: plan.Revision, Running: running, Leases: d.leaseStage(plan)}
 }
+
+// Leases reports whether the store's voters honour leases, and whether its leaders use them.
+func (d *Durability) Leases() (honoured, used bool) { return d.leases.Get() }
 
 func (d *Durability) syncsAlways() bool { return d.rules.Load().sync == SyncAlways }
 

@@ -111,20 +111,20 @@ func (l *Local) SetDurability(created *metapb.Durability, plan *metapb.Durabilit
 	l.plan = plan
 }
 
-// SetReads sets the cluster's read mode; Admit persists it. It cannot change after admission,
-// because leases depend on all stores.
+// SetReads sets the read mode that the cluster was created with; Admit persists it. Only a plan can
+// override it after admission, because leases depend on all stores.
 func (l *Local) SetReads(r *metapb.Reads) error {
 	switch {
 	case l.Identity.Store == 0:
 		l.Identity.Reads = r
 	case r.GetLease() != l.Leases():
-		return fmt.Errorf("the placement driver says that reads.lease is %v, and this store was admitted with %v: "+
+		return fmt.Errorf("the placement driver says that the cluster was created with reads.lease %v, and this store was admitted with %v: "+
 			"the placement driver's data was replaced; restore it, or start the store on an empty directory", r.GetLease(), l.Leases())
 	}
 	return nil
 }
 
-// Leases reports whether leaders serve reads under leases.
+// Leases reports whether the cluster was created with leases.
 func (l *Local) Leases() bool { return l.Identity.Reads.GetLease() }
 
 // DurabilityPlan returns the plan that the store followed when its previous boot ended.

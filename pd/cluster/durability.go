@@ -78,6 +78,9 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 	next := d.successor()
 	next.Change = change
 	next.Target = target
+	if len(d.Leases().lost()) > 0 {
+		next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING // the plan will replace theirs, and off assumes least
+	}
 	next.Certain = d.Certain().Weaker(target)
 	next.Assigned = proto.CloneOf(target)
 	if plan.Assigned.LogOnDisk() {
@@ -89,11 +92,13 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 // Advance returns the next plan of the change, or nil if none is due. The view must know all stores.
 func (d Durability) Advance() *metapb.DurabilityPlan {
 	plan := d.Plan()
-	if !plan.IsChanging() || len(d.unconfirmed()) > 0 {
+	if !plan.IsChanging() && !plan.Leases.IsChanging() || len(d.unconfirmed()) > 0 {
 		return nil
 	}
 	next := d.successor()
 	switch {
+	case plan.Leases.IsChanging():
+		next.Leases = plan.Leases.Next()
 	case !proto.Equal(plan.Assigned, plan.Target):
 		next.Assigned = plan.Target
 	case len(d.unmoved()) == 0:
@@ -122,16 +127,20 @@ func (d Durability) reportOf(id ident.StoreID) *pdpb.DurabilityReport {
 // unconfirmed lists the stores that are not known to follow the plan.
 func (d Durability) unconfirmed() (ids []ident.StoreID) {
 	for _, id := range d.view.StoreIDs() {
-		if d.reportOf(id).GetRevision() != d.Plan().Revision {
+		if d.reportOf(id).GetRevision() != d.Plan().Revision || d.Leases().differs(id) {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// ahead lists the stores that follow a plan which etcd has lost. They ignore the present one.
+// ahead lists the stores that follow a plan which etcd has lost. They ignore the present one, even if it has
+// reached the same revision.
 func (d Durability) ahead() []ident.StoreID {
-	return slices.DeleteFunc(d.view.StoreIDs(), func(id ident.StoreID) bool { return d.reportOf(id).GetRevision() <= d.Plan().Revision })
+	return slices.DeleteFunc(d.view.StoreIDs(), func(id ident.StoreID) bool {
+		revision := d.reportOf(id).GetRevision()
+		return revision < d.Plan().Revision || revision == d.Plan().Revision && !d.Leases().differs(id)
+	})
 }
 
 // unmoved lists the stores that must restart to move their logs.
@@ -146,7 +155,8 @@ func (d Durability) unmoved() (ids []ident.StoreID) {
 
 // issues says what a change waits for, and names the stores' flags that a change has outdated.
 func (d Durability) issues(now time.Time) (all []Issue) {
-	if ahead := d.ahead(); len(ahead) > 0 {
+	all = d.Leases().issues(now)
+	if ahead := slices.DeleteFunc(d.ahead(), d.differsOnlyInLeases); len(ahead) > 0 {
 		all = append(all, issuef("%s a durability that etcd does not record, and only %s is certain: etcd was restored from an old copy",
 			have(ahead), d.Certain().Describe()).do("set wal.sync again with `miructl config set`, even to the same value"))
 	} else if d.Plan().IsChanging() {
@@ -171,21 +181,34 @@ func (d Durability) issues(now time.Time) (all []Issue) {
 	return all
 }
 
-// progress is an issue that needs no action while all stores that it waits for are connected.
+func (d Durability) differsOnlyInLeases(id ident.StoreID) bool {
+	return d.Leases().differs(id) && d.runsWithTarget(id)
+}
+
+func (d Durability) runsWithTarget(id ident.StoreID) bool {
+	return proto.Equal(d.reportOf(id).GetRunning(), d.Plan().Target)
+}
+
+// progress says what a change of wal.sync or raft.log waits for.
 func (d Durability) progress(now time.Time) Issue {
 	issue := issuef("the durability is changing to %s, and only %s is certain", d.Plan().Target.Describe(), d.Certain().Describe())
 	issue.Kind = pdpb.FindingDurabilityChanging
-	unconfirmed, unmoved := d.unconfirmed(), d.unmoved()
-	switch {
-	case len(unconfirmed) > 0:
-		issue.What += fmt.Sprintf(": %s not confirmed the change", have(unconfirmed))
-		for _, id := range unconfirmed {
-			if s := d.view.stores[id]; !d.view.unheard(s, now) && !d.view.connected(s, now) {
-				return issue.do("start store %v, or remove it", id)
-			}
-		}
-	case len(unmoved) > 0 && proto.Equal(d.Plan().Assigned, d.Plan().Target):
+	if unmoved := d.unmoved(); len(unmoved) > 0 && len(d.unconfirmed()) == 0 && proto.Equal(d.Plan().Assigned, d.Plan().Target) {
 		return issue.do("restart %s, one at a time, to move the Raft log; `miructl store ok-to-stop` says when a store may stop", storesInWords(unmoved))
+	}
+	return d.withUnconfirmed(issue, now)
+}
+
+// withUnconfirmed adds the stores that a change waits for. The issue needs no action while all of them are connected.
+func (d Durability) withUnconfirmed(issue Issue, now time.Time) Issue {
+	unconfirmed := d.unconfirmed()
+	if len(unconfirmed) > 0 {
+		issue.What += fmt.Sprintf(": %s not confirmed the change", have(unconfirmed))
+	}
+	for _, id := range unconfirmed {
+		if s := d.view.stores[id]; !d.view.unheard(s, now) && !d.view.connected(s, now) {
+			return issue.do("start store %v, or remove it", id)
+		}
 	}
 	return issue
 }

@@ -26,7 +26,7 @@ func (w *world) confirm(log metapb.RaftLog, stores ...int) {
 	running := plan.Assigned.Settled()
 	running.RaftLog = log
 	for _, store := range stores {
-		w.reportStats(store, &pdpb.StoreStats{Durability: &pdpb.DurabilityReport{Revision: plan.Revision, Running: running}})
+		w.reportStats(store, &pdpb.StoreStats{Durability: &pdpb.DurabilityReport{Revision: plan.Revision, Running: running, Leases: plan.LeaseStage(false)}})
 	}
 	if next := w.Durability().Advance(); next != nil {
 		w.Durability().Apply(next)

@@ -36,6 +36,7 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 		Level:          v.levelStatus(now),
 	}
 	status.Settings.Durability = v.Durability().Certain()
+	status.Settings.Reads = &metapb.Reads{Lease: v.Durability().Leases().mayBeUsed()}
 	AddIssues(status, slices.Concat(v.Issues(now), v.noticeAvoided(now), v.noticeGrant(now), v.noticeNamespaces(now)))
 	reported, stores := v.reported()
 	status.StoresReported, status.StoresTotal = uint32(reported), uint32(stores)

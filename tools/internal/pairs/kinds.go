@@ -58,6 +58,7 @@ func kinds() []kind {
 		{name: "rebuild", strike: rebuild, underWay: isRebuilding},
 		{name: "recovery", strike: func(t *trial, _ *host) error { return t.reboot(t.stores...) }, underWay: isRecovering},
 		{name: "durability", strike: weakenDurability},
+		{name: "leases", strike: enableLeases},
 	}
 }
 
@@ -164,6 +165,11 @@ func rebuild(t *trial, h *host) error {
 func weakenDurability(t *trial, _ *host) error {
 	t.ledger.unsyncedMayVanish = true
 	t.request(func() error { return t.miructl("config", "set", "wal.sync", "interval", "--yes") })
+	return nil
+}
+
+func enableLeases(t *trial, _ *host) error {
+	t.request(func() error { return t.miructl("config", "set", pdpb.LeaseSetting, "true") })
 	return nil
 }
 

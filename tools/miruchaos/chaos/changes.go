@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -29,8 +30,8 @@ var changeCycle = []struct{ name, value string }{
 	{"raft.log", "memory"},
 }
 
-// runChanges cuts the power of all machines during changes of the durability. A write may be lost only if the
-// status showed a mode that allows it, and the cluster then reports the loss.
+// runChanges cuts the power of all machines during changes of the durability and the leases. A write may be lost
+// only if the status showed a mode that allows it, and the cluster then reports the loss.
 func runChanges(ctx context.Context, c *cluster, r *rand.Rand) error {
 	err := c.runRounds(ctx, r, func(ctx context.Context, _ namedFault, r *rand.Rand) (string, error) {
 		next := changeCycle[(c.round-1)%len(changeCycle)]
@@ -89,7 +90,9 @@ func (d *durabilityChange) interrupt(ctx context.Context, _ *cluster, r *rand.Ra
 			return said, err
 		}
 	}
-	if err := d.set(ctx); err != nil {
+	leases := &pdpb.SetConfigRequest{Name: pdpb.LeaseSetting, Value: strconv.FormatBool(d.wantsLeases())}
+	said += fmt.Sprintf(", and %s to %s", leases.Name, leases.Value)
+	if err := errors.Join(d.set(ctx, d.request), d.set(ctx, leases)); err != nil {
 		return said, err
 	}
 	sleepRandom(r, 0, 2500)
@@ -114,14 +117,16 @@ func (d *durabilityChange) interrupt(ctx context.Context, _ *cluster, r *rand.Ra
 	return fmt.Sprintf("%s; the status showed %s; %s", said, d.shown.Describe(), cut), err
 }
 
-func (d *durabilityChange) set(ctx context.Context) error {
+func (d *durabilityChange) wantsLeases() bool { return d.round%2 == 1 }
+
+func (d *durabilityChange) set(ctx context.Context, request *pdpb.SetConfigRequest) error {
 	pd, err := d.placement()
 	if err != nil {
 		return err
 	}
 	defer pd.Close()
 	return launch.Await(ctx, mendTakes, func(ctx context.Context) error {
-		_, err := pd.Placement().ChangeSetting(ctx, d.request)
+		_, err := pd.Placement().ChangeSetting(ctx, request)
 		return err
 	})
 }
@@ -149,6 +154,9 @@ func (d *durabilityChange) finish(ctx context.Context) error {
 	for next := 0; ; next++ {
 		ended := false
 		err := d.expectStatus(ctx, "the change does not end", func(status *pdpb.ClusterStatusResponse) error {
+			if stage := status.Durability.GetLeases(); stage.IsChanging() || stage.Used() != d.wantsLeases() {
+				return fmt.Errorf("the leases are at %v, and the issues are %q", stage, status.Findings)
+			}
 			ended = !status.Durability.IsChanging()
 			if !ended && (next == len(d.stores) || !strings.Contains(strings.Join(status.Findings, "\n"), "to move the Raft log")) {
 				return fmt.Errorf("the plan is %v, and the issues are %q", status.Durability, status.Findings)

@@ -13,7 +13,9 @@ import (
 type durabilityChanges struct {
 	// enabled says that the run changes the durability. Its power failures then spare the logs on disk.
 	enabled bool
-	plan    *metapb.DurabilityPlan // nil before the first change
+	// changesLeases says that the run turns leases on and off, with the same plan.
+	changesLeases bool
+	plan          *metapb.DurabilityPlan // nil before the first change
 }
 
 // created is the durability that the run begins with.

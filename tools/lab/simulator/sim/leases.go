@@ -12,7 +12,7 @@ import (
 // drift is how much longer a second takes by the node's clock, in percent.
 func (n *node) drift() Time {
 	most := 10
-	if n.world.shape.leases {
+	if n.world.shape.leases || n.world.durability.changesLeases {
 		most = 5
 	}
 	return Time(int(uint64(n.id)*37+n.world.seed)%(2*most+1) - most)

@@ -146,7 +146,8 @@ func (p *pd) lead() {
 	w := p.world
 	p.terms++
 	d := &driver{pd: p, number: p.terms, heard: map[ident.StoreID]bool{}, moves: map[ident.ShardID]*move{}}
-	d.view = cluster.New(clusterID, &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas), Durability: w.shape.created()}, p.terms, w.wallTime())
+	settings := &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas), Durability: w.shape.created(), Reads: &metapb.Reads{Lease: w.shape.leases}}
+	d.view = cluster.New(clusterID, settings, p.terms, w.wallTime())
 	d.view.SetTiming(driverTiming)
 	w.releases.install(d)
 	w.verification.install(d)

@@ -57,6 +57,10 @@ func (w *World) scenario() scenario {
 		w.durability.enabled = true
 		return scenario{name: "durability changes", act: changeDurability}
 	}
+	if changesLeases(w) {
+		w.durability.changesLeases = true
+		return scenario{name: "lease changes", act: changeLeases, chaos: w.odds(0.3)}
+	}
 	if w.quorumLoss() {
 		p = pick(w, scenario{}, scenario{}, scenario{name: "majority log loss", act: majorityLogLoss}, scenario{name: "majority log loss", act: majorityLogLoss},
 			scenario{name: "without leader", act: withoutLeader}, scenario{name: "without later leader", act: withoutLaterLeader},

@@ -1,0 +1,82 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Leases leads the stores through a change of reads.lease (R80).
+//
+// The stage of the leases is a field of the plan for the durability, so stores receive, sync and confirm
+// it in the same way. Every change, also one that reverses another, begins with a stage in which voters
+// honour leases and leaders use none. Durability.Advance ends that stage once all stores have confirmed it.
+//
+// Invariant: while any store uses leases, all stores honour them, also those that are down.
+type Leases struct{ durability Durability }
+
+// Leases returns the plan's part in changes of reads.lease.
+func (d Durability) Leases() Leases { return Leases{d} }
+
+// Target returns the value that the administrator has asked for.
+func (l Leases) Target() bool { return l.stage().Next().Used() }
+
+// Change returns the plan that begins a change, or nil if that is the target already.
+func (l Leases) Change(on bool) (*metapb.DurabilityPlan, error) {
+	d := l.durability
+	if on == l.Target() && len(d.ahead()) == 0 {
+		return nil, nil
+	}
+	if lost := slices.DeleteFunc(d.ahead(), d.runsWithTarget); len(lost) > 0 {
+		return nil, fmt.Errorf("%s a durability that etcd does not record, and this change would replace it; "+
+			"first set wal.sync again with `miructl config set`", have(lost))
+	}
+	next := d.successor()
+	next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING
+	if on {
+		next.Leases = metapb.LeaseStage_LEASE_STAGE_STARTING
+	}
+	return next, nil
+}
+
+func (l Leases) stage() metapb.LeaseStage {
+	return l.durability.Stored().LeaseStage(l.durability.view.settings.GetReads().GetLease())
+}
+
+// mayBeUsed reports whether reads may depend on clocks. The plan alone would not know of a store
+// that is ahead of a restored etcd.
+func (l Leases) mayBeUsed() bool {
+	d := l.durability
+	return l.stage().Honoured() || slices.ContainsFunc(d.view.StoreIDs(), func(id ident.StoreID) bool { return d.reportOf(id).GetLeases().Used() })
+}
+
+// differs reports whether a store has reported another stage than that of the plan. Older releases report none.
+func (l Leases) differs(id ident.StoreID) bool {
+	reported := l.durability.reportOf(id).GetLeases()
+	return reported != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED && reported != l.stage()
+}
+
+// lost lists the stores whose stage comes from a plan that etcd has lost.
+func (l Leases) lost() []ident.StoreID {
+	return slices.DeleteFunc(l.durability.ahead(), func(id ident.StoreID) bool { return !l.differs(id) })
+}
+
+// issues says which stores a change waits for.
+func (l Leases) issues(now time.Time) []Issue {
+	var issue Issue
+	switch lost := l.lost(); {
+	case len(lost) > 0:
+		issue = issuef("%s a value of reads.lease that etcd does not record: etcd was restored from an old copy", have(lost)).
+			do("set reads.lease again with `miructl config set`, to true or false")
+	case l.stage().IsChanging():
+		issue = l.durability.withUnconfirmed(issuef("reads.lease is changing to %t", l.Target()), now)
+	default:
+		return nil
+	}
+	issue.Kind = pdpb.FindingLeasesChanging
+	return []Issue{issue}
+}

@@ -1,0 +1,148 @@
+package sim
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/metapb"
+)
+
+// leaseChanges turns leases on and off under faults (R80), and then lets the stores disagree (R81).
+type leaseChanges struct {
+	*World
+	// planLost suspends the check that the stores' stages fit together.
+	planLost bool
+}
+
+// changesLeases selects the seeds of changeLeases. It must be called before the level is raised.
+func changesLeases(w *World) bool {
+	s := &w.shape
+	return w.seed%4 == 3 && s.replicas == 3 && !s.quorumLoss && !s.early && w.releases.level >= level.Leases
+}
+
+func changeLeases(w *World) {
+	c := &leaseChanges{World: w}
+	c.checkStages()
+	on := w.shape.leases
+	for range 4 {
+		on = !on
+		c.delayOneStore()
+		c.set(on)
+		w.disturbChange()
+		c.cutPower()
+		if w.odds(0.6) { // otherwise the next change may reverse this one midway
+			refusalDuringLease(w)
+			c.finish(on)
+		}
+	}
+	c.set(true)
+	c.finish(true)
+	c.losePlan()
+	on = w.odds(0.5)
+	c.set(on)
+	c.finish(on)
+	c.planLost = false
+}
+
+// checkStages runs for the rest of the seed.
+func (c *leaseChanges) checkStages() {
+	c.after(2*millisecond, c.checkStages)
+	var user, ignorer *node
+	for _, n := range c.nodes {
+		if !n.up() {
+			continue
+		}
+		switch honoured, used := n.store.Durability.Leases(); {
+		case used:
+			user = n
+		case !honoured:
+			ignorer = n
+		}
+	}
+	if user != nil && ignorer != nil && !c.planLost {
+		c.fail("store %v uses leases, and store %v does not honour them", user.id, ignorer.id)
+	}
+}
+
+// delayOneStore keeps the next plan from a store for a while.
+func (c *leaseChanges) delayOneStore() {
+	n, delay := pick(c.World, c.nodes...), c.between(50*millisecond, 600*millisecond)
+	switch c.rng.IntN(4) {
+	case 0:
+		n.crash()
+		c.after(delay, n.start)
+	case 1:
+		c.mute(n, delay)
+	case 2:
+		n.stall(recorderLoop, delay/2)
+	}
+}
+
+func (c *leaseChanges) mute(n *node, d Time) {
+	n.mute = true
+	c.after(d, func() { n.mute = false })
+}
+
+func (c *leaseChanges) set(on bool) {
+	c.pd.ensureLeader()
+	d := c.pd.newest()
+	next, err := d.view.Durability().Leases().Change(on)
+	if err != nil {
+		c.fail("set reads.lease to %t: %v", on, err)
+	}
+	d.writeDurability(next)
+}
+
+// cutPower restarts a store without the driver, after a power failure if its shards can afford one.
+func (c *leaseChanges) cutPower() {
+	n := pick(c.World, c.nodes...)
+	switch {
+	case n.logOnDisk:
+		c.powerCut(n)
+	case c.canLoseLog(n):
+		n.losePower(0)
+	default:
+		n.crash()
+	}
+	c.mute(n, c.between(20*millisecond, 200*millisecond))
+	n.start()
+}
+
+// finish expects the change to reach every store.
+func (c *leaseChanges) finish(on bool) {
+	ended := c.poll(recoveryTimeout, func() bool {
+		c.startAll()
+		c.pd.ensureLeader()
+		for _, n := range c.nodes {
+			if !n.up() || n.store.Durability.Report().Revision != c.durability.plan.GetRevision() {
+				return false
+			}
+			if honoured, used := n.store.Durability.Leases(); honoured != on || used != on {
+				return false
+			}
+		}
+		return true
+	})
+	if !ended {
+		c.fail("reads.lease is not %t on all stores after %v: %v", on, recoveryTimeout, c.durability.plan)
+	}
+}
+
+// losePlan turns leases off at a leader's followers alone, as a driver with a restored etcd could.
+func (c *leaseChanges) losePlan() {
+	_, followers := c.roles()
+	if c.failure != "" {
+		return
+	}
+	c.planLost = true
+	stray := proto.CloneOf(c.durability.plan)
+	stray.Revision++
+	stray.Leases = metapb.LeaseStage_LEASE_STAGE_OFF
+	for _, n := range followers {
+		if n.up() {
+			n.store.Durability.Follow(stray)
+			n.kick()
+		}
+	}
+	refusalDuringLease(c.World)
+}
