@@ -51,7 +51,7 @@ func (c *cluster) readsUnderLease(stores []*process) bool {
 	before, kv := count(), c.open()
 	defer kv.Close()
 	for range 20 {
-		if _, err := kv.Get(c.t.Context(), []byte("greeting")); err != nil {
+		if _, _, err := kv.Get(c.t.Context(), []byte("greeting")); err != nil {
 			c.t.Fatal(err)
 		}
 	}
