@@ -27,7 +27,8 @@
 //	the settings; leader transfers at a stop       durability.go
 //	the default durability                         proto/pdpb/durability.go
 //	a router's stream; its unsent responses        serve.go
-//	keepalive and timeouts of those streams        internal/net/hop
+//	a router in the same process                   serve_local.go
+//	keepalive and timeouts of streams              internal/net/hop
 //	when the disk counts as low or full            diskguard.go
 //	the disk threshold for new replicas            pd/placement/rules.go
 //	readiness; when a link counts as broken        monitor.go, readiness.go; links.go

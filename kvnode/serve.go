@@ -92,16 +92,30 @@ func (d *drainer) signalIfDrained() {
 
 // Serve carries the calls of one router's stream to the store.
 func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
-	if !s.node.drainer.tryAdd() {
-		return status.Error(codes.Unavailable, "this store is stopping")
-	}
-	defer s.node.drainer.done()
-	serving := callstream.Serving{
-		Name: "store", MaxInflight: maxInflightPerStream,
-		Stopping: s.node.stopping, Abort: s.node.drainer.nextAbort(), Start: s.start,
-		Opened: func(answers *callstream.Answers) func() { return s.node.announcer.add(answers) },
+	serving, err := s.accept()
+	if err != nil {
+		return err
 	}
 	return serving.Serve(stream)
+}
+
+// accept counts a new stream until it ends. The caller must start it.
+func (s *shardsServer) accept() (*callstream.Serving, error) {
+	if !s.node.drainer.tryAdd() {
+		return nil, status.Error(codes.Unavailable, "this store is stopping")
+	}
+	return &callstream.Serving{
+		Name: "store", MaxInflight: maxInflightPerStream,
+		Stopping: s.node.stopping, Abort: s.node.drainer.nextAbort(), Start: s.start, Opened: s.opened,
+	}, nil
+}
+
+func (s *shardsServer) opened(answers *callstream.Answers) (closed func()) {
+	remove := s.node.announcer.add(answers)
+	return func() {
+		remove()
+		s.node.drainer.done()
+	}
 }
 
 // requestBatch is the context shared by the requests of one message.

@@ -5,7 +5,7 @@ package shard
 // term. The lease is nil if the replica can have none.
 func KeepLease(r *Replica) (lease *Lease, term uint64) {
 	l := &r.lease
-	if l.current == nil {
+	if !l.current.InUse() {
 		return nil, 0
 	}
 	r.Wake()

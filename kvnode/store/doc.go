@@ -45,6 +45,7 @@
 //	a page of many shards; confirming them all      scan_shards.go, scan_merge.go; scan_terms.go
 //	the number of readers                           config.go, limits.go (diskReads)
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
+//	reads on a router's goroutine; their leases     read_local.go; read_local_leaders.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/limits.go (MaxReap)
 //	a step of eviction; what counts as a use        eviction.go; eviction_recency.go
 //	which routers may evict                         eviction_fence.go

@@ -11,9 +11,6 @@ func (c *Config) configureLeases() {
 	if c.Boottime == nil {
 		c.Boottime = boottime
 	}
-	if c.Leases {
-		c.Raft.Lease = shard.LeaseConfig{Now: c.Boottime, Tick: c.TickEvery}
-	}
 }
 
 // boottime is monotonic and runs during suspend, so a suspend cannot extend a lease.

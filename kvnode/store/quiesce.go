@@ -125,6 +125,7 @@ func (w *worker) wakeForExpiry() {
 func (w *worker) tickReplicas() {
 	v := &w.liveness
 	w.checkLiveness()
+	w.store.LocalReads.leaders.tick(w)
 	ticking := v.ticking
 	v.ticking = nil // replicas woken during the loop are appended
 	awake := ticking[:0]

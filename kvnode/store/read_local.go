@@ -194,7 +194,7 @@ func (l *LocalRead) account() {
 	}
 	r.bytes = int64(r.Call.SizeVT()) + requestOverhead
 	r.reportCost(r.found)
-	r.replica.served.count(true)
+	r.replica.served.count(r)
 	s.recency.noteUses(r, s.config.Raft.Elapsed())
 	s.metrics.leasedReads.Inc()
 	l.reads.served.Inc()

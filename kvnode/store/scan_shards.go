@@ -153,7 +153,7 @@ func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	if h.end.Load() != nil || p.isLocked(ask) {
 		return
 	}
-	h.served.count(true)
+	h.served.reads.Add(1)
 	h.view.Retain()
 	p.view = h.view
 }

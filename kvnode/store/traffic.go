@@ -8,9 +8,10 @@ import (
 // served counts a replica's admitted requests, by which the placement driver balances load.
 type served struct{ reads, writes atomic.Uint64 }
 
-func (s *served) count(read bool) {
-	if read {
-		s.reads.Add(1)
+// count takes each key of a fetch for a read, because a router may send many gets as one fetch.
+func (s *served) count(r *Request) {
+	if r.isRead() {
+		s.reads.Add(uint64(max(1, len(r.Call.GetFetch().GetKeys()))))
 		return
 	}
 	s.writes.Add(1)

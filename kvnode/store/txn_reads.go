@@ -19,6 +19,9 @@ type txnRead struct {
 
 // readAtLeader starts a read that only a leader serves. An unconfirmed one sees what is applied now (X23).
 func (w *worker) readAtLeader(h *replicaHandle, r *Request) {
+	if local := w.store.LocalReads; local.wanted.Load() {
+		local.leaders.publish(w, h)
+	}
 	if request.Unconfirmed(r.Call) && h.raft.Leads() && h.locks.Loaded() {
 		w.confirm(&r.read)
 		return

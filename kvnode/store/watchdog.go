@@ -120,6 +120,9 @@ func newWatchdog(s *Store) *watchdog {
 	for i := range s.readers.steps {
 		d.watch(&s.readers.steps[i], readStep, "a read")
 	}
+	for i := range s.LocalReads.slots {
+		d.watch(&s.LocalReads.slots[i].step, readStep, "a read")
+	}
 	d.watch(&s.responseSyncer.syncing.step, foregroundWrite, "a sync that responses wait for")
 	d.watch(&d.stateSync, backgroundWrite, "a sync of its database")
 	d.watch(&s.recorder.step, backgroundWrite, "recording a vote or a log file")

@@ -44,7 +44,7 @@ func (w *worker) handleRequests(requests []*Request) {
 		}
 		r.replica = h
 		h.inFlight.Add(r.bytes)
-		h.served.count(r.isRead())
+		h.served.count(r)
 		w.store.recency.noteUses(r, now)
 		if r.isRead() {
 			w.read(h, r)
