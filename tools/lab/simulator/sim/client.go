@@ -175,7 +175,7 @@ func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 	if merged {
 		a.mergeWithOthers(n, call)
 	}
-	n.store.Submit(&store.Request{Call: call, Respond: func(_ *store.Request, r *kvpb.Response) {
+	n.submit(&store.Request{Call: call, Respond: func(_ *store.Request, r *kvpb.Response) {
 		if n.incarnation != incarnation || !n.up() {
 			return
 		}

@@ -74,6 +74,7 @@ func (n *node) stop(reboot bool, then func()) {
 func (n *node) stopNow(reboot bool) {
 	w := n.world
 	is := n.raftState()
+	n.dropLocalRead()
 	err := n.store.Close()
 	switch {
 	case err == nil:

@@ -70,6 +70,7 @@ type node struct {
 	local       *store.Local
 	files       *segment.Dir
 	loops       []*loop
+	localRead   *store.LocalRead // in progress; the store has one slot
 
 	ticks           int                   // since the last start
 	resumed         map[ident.PeerID]bool // replicas that kept their IDs over the restart
@@ -237,7 +238,7 @@ func (n *node) crash() {
 	n.files.Close()
 	n.engine = n.engine.ProcessCrash()
 	n.store, n.local, n.files, n.loops, n.crashAfterSends, n.fault = nil, nil, nil, nil, 0, nil
-	n.sending, n.struck = 0, false
+	n.sending, n.struck, n.localRead = 0, false, nil
 	if n.world.odds(0.3) {
 		n.tear()
 	}

@@ -29,6 +29,7 @@ type Result struct {
 	Hash     uint64 // equal for two runs of one seed
 
 	Answered, Unknown, Refused int // operations
+	LocalReads                 int
 	Effects, Crashes, Events   int
 	Snapshots, Failed          int  // snapshots installed and failed
 	Departed                   int  // stores dropped from a shard
@@ -248,6 +249,7 @@ func (w *World) shardIDs() (ids []ident.ShardID) {
 func (w *World) result(scenario string) Result {
 	r := Result{Seed: w.seed, Scenario: scenario, Failure: w.failure, Hash: w.hash, Events: w.steps, Length: w.now}
 	r.Snapshots, r.Failed, r.Departed, r.Recovered = w.installed, w.failedSnapshots, w.departed, w.recovered
+	r.LocalReads = w.localReads
 	r.Splits, r.VoidSplits = w.splits.ended, w.splits.void
 	for _, o := range w.checker.operations {
 		r.count(o.outcome)

@@ -105,7 +105,7 @@ func (f *flight) arrive(try int, n *node, sent *kvpb.Request) {
 		return
 	}
 	b.tracef("router %d asks store %v for %v: %v", f.router.number, n.id, f.call, sent)
-	n.store.Submit(&store.Request{Call: sent, Respond: func(_ *store.Request, response *kvpb.Response) {
+	n.submit(&store.Request{Call: sent, Respond: func(_ *store.Request, response *kvpb.Response) {
 		if n.incarnation != incarnation || !n.up() {
 			return
 		}

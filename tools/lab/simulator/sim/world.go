@@ -44,6 +44,7 @@ type World struct {
 	staged, installed, failedSnapshots int // snapshots
 	departed                           int // stores dropped from a shard
 	recovered                          int // generations after the first
+	localReads                         int // that were served
 
 	sessions            uint64 // that clients have
 	leastSkew, mostSkew int64  // of any clock, ever
