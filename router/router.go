@@ -15,6 +15,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/process/daemon"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	pd "github.com/miruvor/miruvor/pd/client"
@@ -195,7 +196,7 @@ func (r *Router) Run(ctx context.Context) error {
 	g.Go(func() error {
 		defer endTraces()
 		<-ctx.Done()
-		r.stop()
+		r.stop(context.Cause(ctx))
 		return nil
 	})
 	r.config.Log.Info("router started", "addr", r.Addr(), "redis", r.RedisAddr(), "http", r.HTTPAddr(), "metrics", r.MetricsAddr(), "pd", r.config.PD)
@@ -329,11 +330,13 @@ func (r *Router) advertised(addr string) string {
 }
 
 // stop reports not ready, waits for LeaveDelay, rejects new requests and drains the frontends.
-func (r *Router) stop() {
+func (r *Router) stop(cause error) {
 	r.config.Log.Info("router stopping", "inflight", r.dispatcher.Inflight())
 	r.grpc.SetLeaving()
 	close(r.leaving)
-	<-time.After(r.config.LeaveDelay)
+	if !errors.Is(cause, daemon.ErrHostEnded) { // a failed store must restart soon
+		<-time.After(r.config.LeaveDelay)
+	}
 
 	close(r.stopping)
 	ctx, cancel := context.WithTimeout(context.Background(), r.config.StopTimeout)

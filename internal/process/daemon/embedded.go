@@ -26,6 +26,9 @@ type Embedded struct {
 	ConfigFlag string
 }
 
+// ErrHostEnded is the cause with which the context of an embedded daemon ends if its host has failed.
+var ErrHostEnded = errors.New("the other daemon of this process has ended")
+
 var (
 	// inheritedFlags default to the host's values.
 	inheritedFlags = []string{"pd", "insecure", "log-level", "log-format"}
@@ -137,10 +140,10 @@ func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 // requests, and only afterwards is the host told to stop.
 func (o *instance) serveBoth(ctx context.Context) error {
 	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
-	ctx, stopEmbedded := context.WithCancel(ctx)
+	ctx, stopEmbedded := context.WithCancelCause(ctx)
 	hostErr := make(chan error, 1)
 	go func() {
-		defer stopEmbedded()
+		defer stopEmbedded(ErrHostEnded)
 		hostErr <- o.serve(hostCtx)
 	}()
 	err := o.embedded.attribute(o.embedded.serve(ctx))

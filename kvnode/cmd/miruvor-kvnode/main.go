@@ -29,9 +29,6 @@ func main() {
 		Required: []string{"data-dir"},
 		Check:    o.check,
 		Embedded: o.embeddedRouter(),
-		Start: func(c daemon.Common) (daemon.Runner, error) {
-			o.config.Log, o.config.TLS, o.config.MetricsReach = c.Log, c.TLS, c.MetricsReach
-			return kvnode.New(o.config)
-		},
+		Start:    o.start,
 	})
 }

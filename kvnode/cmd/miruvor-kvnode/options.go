@@ -21,6 +21,13 @@ import (
 type options struct {
 	config kvnode.Config
 	rocks  rocks.Config
+	node   *kvnode.Node // set by start
+}
+
+func (o *options) start(c daemon.Common) (_ daemon.Runner, err error) {
+	o.config.Log, o.config.TLS, o.config.MetricsReach = c.Log, c.TLS, c.MetricsReach
+	o.node, err = kvnode.New(o.config)
+	return o.node, err
 }
 
 func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.Engine, error) {

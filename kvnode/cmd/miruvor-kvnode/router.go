@@ -14,6 +14,7 @@ func (o *options) embeddedRouter() *daemon.Embedded {
 	d := router.Daemon(&c)
 	start := d.Start
 	d.Start = func(common daemon.Common) (daemon.Runner, error) {
+		c.LocalStore = o.node
 		leaveFilesToStore(&c, common.Log)
 		return start(common)
 	}

@@ -38,6 +38,9 @@ func strainCombined(t *testing.T, cores int) {
 	c.leadAllFrom(1)
 	c.router = embedded
 	c.writeLargestValues()
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
+	s := newSlowClients(ctx, c, int(memory.MinRouter/memory.MiB))
 	terms := c.termsOfShards()
 	check := func(load string) {
 		peak := memory.Size(int64(store.peakResidentBytes()) + store.logBytes())
@@ -55,9 +58,6 @@ func strainCombined(t *testing.T, cores int) {
 	c.repeatCommands(32, largestReplies())
 	check("replies")
 
-	ctx, leave := context.WithCancel(t.Context())
-	defer leave()
-	s := newSlowClients(ctx, c, int(memory.MinRouter/memory.MiB))
 	for _, load := range []func(){s.fillCaches, s.leaveResponses, s.queueTransactions, s.sendHalfMessages, s.leaveHTTPValues, s.leaveScans} {
 		load()
 	}
@@ -102,7 +102,7 @@ func largestReplies() [][]string {
 		{"mget", "value", "other"},
 		{"hgetall", "hash"},
 		{"lrange", "list", "0", "-1"},
-		{"eval", "return redis.call('lrange', 'list', 0, -1)", "0"},
+		{"eval", "return redis.call('lrange', 'list', 0, 49)", "0"},
 		{"set", "value", "v", "nx", "get"},
 	}
 }

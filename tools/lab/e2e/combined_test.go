@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -28,6 +29,7 @@ func TestEndToEndAStoreRunsARouter(t *testing.T) {
 	c, _ := planProtected(t, authority)
 	store, own := c.stores[0], authority.Node(t)
 	store.embed(c.router, "--tls-cert="+own.Cert, "--tls-key="+own.Key)
+	c.pd.spec.Args = append(c.pd.spec.Args, "--reads-lease")
 
 	store.start()
 	store.awaitUnready("placement driver")
@@ -45,6 +47,13 @@ func TestEndToEndAStoreRunsARouter(t *testing.T) {
 			t.Errorf("miruload %s: %v\n%s", line, err, out)
 		}
 	}
+	eventually(t, time.Minute, "a read without a socket", func() error {
+		c.run("kv get k")
+		if c.router.metric(t, "miruvor_router_local_reads_total", "") == 0 {
+			return errors.New("the router has counted none")
+		}
+		return nil
+	})
 
 	store.kill()
 	store.start()
@@ -73,7 +82,7 @@ func TestEndToEndAStoreWithARouterIsReplaced(t *testing.T) {
 	skipIfShort(t)
 	c := planCluster(t, 3, 2)
 	store, embedded := c.stores[0], newRouter(t, t.TempDir(), "")
-	store.embed(embedded)
+	store.embed(embedded, "--leave-delay=1h") // a store that has failed does not wait for it
 	c.begin()
 	kv := c.open()
 	defer kv.Close()
