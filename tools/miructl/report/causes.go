@@ -27,6 +27,7 @@ const (
 	errNoEndpoint    cause = "no endpoint has answered"
 	errOtherCluster  cause = "it belongs to another cluster"
 	errTimeout       cause = "no answer in time: it is frozen, overloaded or behind a firewall"
+	errProfiling     cause = "another CPU profile is being taken"
 	errStopped       cause = "the report was interrupted, or has reached its time limit"
 	errUnexpected    cause = "an unexpected error, whose text was shown only on the terminal"
 )
@@ -62,7 +63,7 @@ var causesByText = []struct {
 	{"no such host", "its name does not resolve"},
 	{"no route to host", "its machine is unreachable"},
 	{"network is unreachable", "its machine is unreachable"},
-	{"profiling already in use", "another CPU profile is being taken"},
+	{"profiling already in use", errProfiling},
 	{"deadline exceeded", errTimeout},
 	{"i/o timeout", errTimeout},
 }

@@ -17,6 +17,8 @@ const (
 	maxProcesses    = 1000
 	// parallelProcesses is as many pages as a router fetches at once.
 	parallelProcesses = 8
+	// profileSlack is the time that a process needs to finish a CPU profile, beyond its length.
+	profileSlack = 2 * time.Second
 	// maxRelays is how many routers are tried for a process. The second covers a broken link of the first.
 	maxRelays = 2
 	// maxRelayCandidates is how many of the routers that the cluster lists are asked whether they can relay.

@@ -74,7 +74,7 @@ func (c *collector) readPage(ctx context.Context, sources []*source, p page) (co
 			s.contacted = true
 		}
 		if why = s.failure; why == "" {
-			content, why = c.readFrom(ctx, s, p, c.config.Timeout)
+			content, why = c.readInTurn(ctx, s, p)
 		}
 		switch {
 		case why == "":
@@ -85,6 +85,20 @@ func (c *collector) readPage(ctx context.Context, sources []*source, p page) (co
 		causes = append(causes, s.name+": "+why)
 	}
 	return nil, strings.Join(causes, "\n")
+}
+
+// readInTurn waits for one other CPU profile to end. A store and a router in one process share its
+// profiler, and the report asks both at once.
+func (c *collector) readInTurn(ctx context.Context, s *source, p page) (content []byte, why string) {
+	if content, why = c.readFrom(ctx, s, p, c.config.Timeout); why != string(errProfiling) {
+		return content, why
+	}
+	select {
+	case <-time.After(c.config.CPUProfile + profileSlack):
+		return c.readFrom(ctx, s, p, c.config.Timeout)
+	case <-ctx.Done():
+		return nil, why
+	}
 }
 
 func (c *collector) readFrom(ctx context.Context, s *source, p page, timeout time.Duration) (content []byte, why string) {
