@@ -26,7 +26,7 @@ func TestEndToEndShippedConfigurationsLoad(t *testing.T) {
 	if documented == nil {
 		t.Fatal("the reference shows no configuration")
 	}
-	texts := append(bundledConfigurations(t), deployed(t, "package/miruvor.yaml"), documented[1])
+	texts := append(bundledConfigurations(t, false), deployed(t, "package/miruvor.yaml"), documented[1])
 	file := filepath.Join(t.TempDir(), "miruvor.yaml")
 	printConfig := func(daemon, text string) (string, error) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -49,8 +49,28 @@ func TestEndToEndShippedConfigurationsLoad(t *testing.T) {
 	}
 }
 
+func TestEndToEndEitherTheStoreOrTheUnitRunsABundlesRouter(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "miruvor.yaml")
+	relocate := strings.NewReplacer("/etc/miruvor/miruvor.yaml", file).Replace
+	condition := regexp.MustCompile(`(?m)^ExecCondition=(.*)`).FindStringSubmatch(deployed(t, "systemd/miruvor-router.service"))
+	if condition == nil {
+		t.Fatal("the router's unit has no condition")
+	}
+	for _, combined := range []bool{false, true} {
+		if err := os.WriteFile(file, []byte(relocate(bundledConfigurations(t, combined)[0])), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		inStore := strings.Contains(output(t, built(t, "miruvor-kvnode"), "--config", file, "--print-config"), "10.0.0.1:7401")
+		inUnit := exec.Command("sh", "-c", relocate(condition[1])).Run() == nil
+		if inStore != combined || inUnit == combined {
+			t.Errorf("combined %t: in the store %t, in its own unit %t", combined, inStore, inUnit)
+		}
+	}
+}
+
 // bundledConfigurations installs bundles for each kind of host, and returns their miruvor.yaml.
-func bundledConfigurations(t *testing.T) (texts []string) {
+func bundledConfigurations(t *testing.T, combined bool) (texts []string) {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()
@@ -59,7 +79,7 @@ func bundledConfigurations(t *testing.T) (texts []string) {
 		}
 	}
 	result, err := bundle.Dir(t.TempDir()).Init([]string{"10.0.0.1=no", "fd00::2=010", "kv3.test=c"},
-		bundle.Options{Creation: bundle.Creation{RaftLog: "disk", ReadsLease: true}})
+		bundle.Options{Combined: combined, Creation: bundle.Creation{RaftLog: "disk", ReadsLease: true}})
 	must(err)
 	for _, written := range result.Bundles {
 		file, err := os.ReadFile(written.File)
