@@ -26,10 +26,14 @@ func changeLeases(w *World) {
 	on := w.shape.leases
 	for range 4 {
 		on = !on
-		c.delayOneStore()
-		c.set(on)
-		w.disturbChange()
-		c.cutPower()
+		if w.odds(0.3) {
+			c.cutPowerAfterConfirmation(on)
+		} else {
+			c.delayOneStore()
+			c.set(on)
+			w.disturbChange()
+			c.cutPower(pick(w, w.nodes...))
+		}
 		if w.odds(0.6) { // otherwise the next change may reverse this one midway
 			refusalDuringLease(w)
 			c.finish(on)
@@ -64,6 +68,17 @@ func (c *leaseChanges) checkStages() {
 	}
 }
 
+// cutPowerAfterConfirmation strikes a store as soon as the driver has acted on its confirmation.
+func (c *leaseChanges) cutPowerAfterConfirmation(on bool) {
+	const limit = 200 * millisecond
+	n := pick(c.World, c.nodes...)
+	n.stall(syncerLoop, limit)
+	c.set(on)
+	c.until(limit, func() bool { return !c.durability.plan.GetLeases().IsChanging() })
+	c.cutPower(n)
+	c.advance(2 * reportEvery)
+}
+
 // delayOneStore keeps the next plan from a store for a while.
 func (c *leaseChanges) delayOneStore() {
 	n, delay := pick(c.World, c.nodes...), c.between(50*millisecond, 600*millisecond)
@@ -94,8 +109,7 @@ func (c *leaseChanges) set(on bool) {
 }
 
 // cutPower restarts a store without the driver, after a power failure if its shards can afford one.
-func (c *leaseChanges) cutPower() {
-	n := pick(c.World, c.nodes...)
+func (c *leaseChanges) cutPower(n *node) {
 	switch {
 	case n.logOnDisk:
 		c.powerCut(n)
