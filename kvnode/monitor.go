@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
@@ -32,6 +33,8 @@ type monitor struct {
 	store monitored
 	disk  diskGuard
 	log   *slog.Logger
+	// kernel identifies the machine.
+	kernel string
 	// changed is called when a problem begins or ends.
 	changed func()
 
@@ -45,7 +48,8 @@ type monitor struct {
 func (n *Node) startMonitor(ctx context.Context) {
 	n.monitor = &monitor{
 		store: withConflicts{n.store, &n.refusals}, log: n.config.Log, changed: func() { signal(n.reportNow) },
-		disk: diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.log.dir, measure: diskspace.Of},
+		disk:   diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.log.dir, measure: diskspace.Of},
+		kernel: client.KernelID(),
 	}
 	if e, ok := n.engine.(interface{ DiskReserve() diskspace.Reserve }); ok {
 		n.monitor.disk.reserve = e.DiskReserve
@@ -91,7 +95,7 @@ func (m *monitor) check() {
 	m.store.SetDiskRoom(m.disk.room)
 	now := &pdpb.StoreStats{
 		CapacityBytes: m.disk.space.CapacityBytes, AvailableBytes: m.disk.space.FreeBytes, DiskLow: m.disk.low,
-		Problems: append(m.store.Problems(), problems...),
+		Problems: append(m.store.Problems(), problems...), Kernel: m.kernel,
 	}
 	before := m.latest.Swap(now)
 	if err != nil {

@@ -126,7 +126,7 @@ func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardR
 	case pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER:
 		to, err := chooseLeader(pc, sh, to)
 		request.From, request.To = 0, uint64(to)
-		return layout.LedBy(to), nil, err
+		return layout.LedBy(to), warnOfLocality(c.input(), sh, to), err
 	case pdpb.ShardAction_SHARD_ACTION_MOVE:
 		if !layout.Has(from) {
 			return layout, nil, meta.Refuse("shard %v has no replica on store %v, but on %v", sh.ID, from, layout)
@@ -157,6 +157,15 @@ func (c *coordinator) warn(voters int) []string {
 			plural.Choose(wanted, "replica is", "replicas are"))}
 	}
 	return nil
+}
+
+// warnOfLocality says that a leader which is taken away from its traffic will return.
+func warnOfLocality(in schedule.Input, sh *cluster.ShardInfo, to ident.StoreID) []string {
+	if in.Paused(schedule.LocalityScheduler) || !in.Locality.Holds(sh, to, in.Snapshot.At) {
+		return nil
+	}
+	return []string{fmt.Sprintf("store %v is nearer to the shard's traffic, so the scheduler locality may undo this: "+
+		"to prevent that, pause it (miructl scheduler pause locality)", sh.Leader.Store())}
 }
 
 // chooseHost checks the requested store, or picks the best one if none is named.

@@ -44,6 +44,8 @@ type placing struct {
 	splitting bool
 	// history is the load that automatic splits depend on.
 	history schedule.History
+	// locality is where the traffic of each shard comes from.
+	locality schedule.Locality
 }
 
 // pendingRemoval holds the fence under which stores leave a shard. It is later than the last
@@ -206,6 +208,11 @@ func (c *coordinator) dropHosts(ctx context.Context, sh *cluster.ShardInfo, f pe
 
 // pass runs the schedulers once and starts their operations.
 func (c *coordinator) pass(ctx context.Context, now time.Time) error {
+	if c.paused(schedule.LocalityScheduler) {
+		c.placing.locality = schedule.Locality{}
+	} else {
+		c.placing.locality = c.placing.locality.Observe(c.placing.snapshot, c.placing.rules)
+	}
 	in := c.input()
 	if err := c.dropFinishedRequests(ctx, now); err != nil {
 		return err
@@ -268,6 +275,7 @@ func (c *coordinator) input() schedule.Input {
 		Paused:     func(name string) bool { return c.paused(everything) || c.paused(name) },
 		Requests:   c.adminRequests(),
 		History:    &c.placing.history,
+		Locality:   c.placing.locality,
 		MaySplit:   func(id ident.ShardID) error { return c.maySplit(id, time.Now()) },
 	}
 }

@@ -27,9 +27,10 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 	host, _ := os.Hostname() // without it, address and port identify the router
 	_, port, _ := net.SplitHostPort(r.Addr())
 	instance := strings.ToValidUTF8(net.JoinHostPort(host, port), "?")
+	kernel := pd.KernelID()
 	return p.ReportRouter(ctx, self, func() (*pdpb.RouterState, <-chan struct{}) {
 		changed := r.guard.Changed() // before the policy is read, so that no change is missed
-		state := &pdpb.RouterState{Instance: instance, Mode: r.grpc.ObservedMode()}
+		state := &pdpb.RouterState{Instance: instance, Mode: r.grpc.ObservedMode(), Traffic: r.traffic(kernel)}
 		if policy := r.guard.Policy(); policy != nil {
 			state.AccessRevision = r.guard.SettledRevision()
 			r.reportNamespaces(state, policy)
@@ -41,4 +42,15 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 		}
 		return state, changed
 	})
+}
+
+// traffic says where the router runs, and which shards it uses.
+func (r *Router) traffic(kernel string) *pdpb.RouterTraffic {
+	traffic := r.recorder.Traffic(time.Now())
+	traffic.Labels, traffic.Kernel = r.config.Labels, kernel
+	if local := r.config.LocalStore; local != nil {
+		_, store := local.Identity()
+		traffic.Store = uint64(store)
+	}
+	return traffic
 }

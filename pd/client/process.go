@@ -49,6 +49,12 @@ func describeAuthorities(a tlsconfig.Ancestry) *pdpb.Authorities {
 	return described
 }
 
+// KernelID is equal for all processes on one machine, also in different containers. It is empty if unknown.
+func KernelID() string {
+	kernel, _ := machineIDs()
+	return kernel
+}
+
 // machineIDs identify the running kernel, and the network namespace in it, which tells containers apart.
 // Host names and /etc/machine-id would not do: machines cloned from one image share them.
 func machineIDs() (kernel, container string) {

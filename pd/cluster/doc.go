@@ -33,7 +33,7 @@
 //	when a store; a router finds a link broken      kvnode/links.go; router/internal/request/backend/links.go
 //	an issue of cluster health; status and lists    issues.go, issues_store.go; status.go
 //	the disk threshold for new replicas             pd/placement/rules.go
-//	what the schedulers see                         snapshot.go, snapshot_build.go
+//	what the schedulers see                         snapshot.go, snapshot_build.go, locality.go
 //	the lag at which a follower is caught up        readiness.go
 //	which replica may lead, host or count           internal/fitness/table.go
 //	when a copy makes room for its snapshot         room.go

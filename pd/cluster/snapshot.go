@@ -27,6 +27,7 @@ type Snapshot struct {
 	BrokenLinks BrokenLinks
 	// SplitHazard says why a split can break programs; empty if it cannot (S28).
 	SplitHazard string
+	Origins     Origins
 
 	// place is each store's index in Stores plus one, by id: ids are given from
 	// one upwards, so there are few gaps.
@@ -40,6 +41,8 @@ type StoreInfo struct {
 	// Draining is recorded in etcd, so it holds even while the store is down.
 	Draining bool
 	Labels   map[string]string
+	// Kernel identifies its machine. It is empty if unknown.
+	Kernel string
 	// Weight is the store's share beside others: 2 carries twice what 1 does.
 	Weight float64
 

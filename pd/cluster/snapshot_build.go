@@ -17,6 +17,7 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 	snap := Snapshot{At: now, Revision: v.revision, Obstacle: v.unsettled(now), BrokenLinks: v.brokenLinks(now)}
 	snap.Settled = snap.Obstacle == ""
 	snap.SplitHazard = v.splitHazard()
+	snap.Origins = originsOf(v, now)
 	for _, s := range v.sortedStores() {
 		snap.Stores = append(snap.Stores, v.storeInfo(s, now))
 	}
@@ -54,6 +55,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		State:          v.state(s, now),
 		Draining:       s.record.State == metapb.StoreState_STORE_STATE_DRAINING,
 		Labels:         labels(s.record),
+		Kernel:         s.stats.GetKernel(),
 		Weight:         1,
 		CapacityBytes:  s.stats.GetCapacityBytes(),
 		AvailableBytes: s.stats.GetAvailableBytes(),

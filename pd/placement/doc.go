@@ -16,5 +16,6 @@
 //	which allowed store is chosen                    context.go (Host, Leader)
 //	how a store's load is counted                    ledger.go
 //	how labels separate stores; label issues         isolation.go; labels.go
+//	how near a router is to a store                  locality.go
 //	when a drain is refused                          leave.go
 package placement

@@ -10,6 +10,9 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
+// maxLabels bounds Rules.Labels.
+const maxLabels = 8
+
 // Rules are the placement settings.
 type Rules struct {
 	// Replicas is the target number of voters per shard. Default 3. With fewer stores it is a
@@ -123,7 +126,7 @@ func (r Rules) Validate() error {
 		}
 	}
 	check(r.Replicas >= 1 && r.Replicas <= 7, "replicas %d: %s", r.Replicas, replicasHint)
-	check(len(r.Labels) <= 8, "placement.labels has %d labels: give at most 8", len(r.Labels))
+	check(len(r.Labels) <= maxLabels, "placement.labels has %d labels: give at most %d", len(r.Labels), maxLabels)
 	check(r.Isolation == "" || slices.Contains(r.Labels, r.Isolation),
 		"placement.isolation %q must be one of placement.labels %v", r.Isolation, r.Labels)
 	check(r.DiskStop > 0 && r.DiskStop <= 0.98, "disk stop %v: choose a part of the disk up to 0.98", r.DiskStop)

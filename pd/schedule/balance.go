@@ -114,7 +114,8 @@ func (ps *pass) gap(from, to int) float64 {
 }
 
 // pick chooses the shard whose size is nearest to targetBytes, so that counts and bytes even
-// out together. Ties prefer one that the source does not lead. -1 if there is none.
+// out together. Ties prefer one that the source does not lead, and a leader that is near its traffic
+// comes last. -1 if there is none.
 func (ps *pass) pick(from, to int, limit float64) int {
 	held, _ := ps.shardsOf()
 	leaver, want := ps.Stores[from].ID, ps.targetBytes(from, to)
@@ -128,6 +129,9 @@ func (ps *pass) pick(from, to int, limit float64) int {
 		}
 		sh := &ps.Shards[i]
 		off, led := math.Abs(float64(sh.Bytes)-want), sh.Leader.Store() == leaver
+		if led && ps.locality.holdsLeader(sh, ps.At) {
+			off = math.Inf(1)
+		}
 		if ps.Burden(sh) > limit || best >= 0 && (off > bestOff || off == bestOff && (led || !bestLed)) {
 			continue
 		}

@@ -11,6 +11,9 @@
 //	the list and order of schedulers               pass.go (All)
 //	when a lost replica is replaced; isolation     repair.go; spread.go
 //	balancing of replicas; leaders; traffic        balance.go; leaders.go; hot.go
+//	when a leader follows its traffic              locality.go, locality_history.go
+//	how much traffic a store may attract           locality_headroom.go
+//	how near a router is to a store                pd/placement/locality.go
 //	drains; moves that an administrator asked for  drain.go; admin.go
 //	when a shard splits; on which stores           split.go; pd/placement/split.go
 //	the forecast of a rebalance; a health issue    forecast.go; issues.go

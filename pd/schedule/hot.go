@@ -39,7 +39,16 @@ func (ps *pass) hottest() (hottest int, limit float64) {
 }
 
 // heatLimit is the traffic from which a store is hot.
-func (ps *pass) heatLimit() float64 {
+func (ps *pass) heatLimit() float64 { return max(ps.Rules.HotFloor, ps.Rules.HotShare*ps.meanHeat()) }
+
+// fillLimit is the traffic up to which other schedulers may give a store leaders. It is above the
+// mean, and so far below heatLimit that noise does not make this scheduler take them away again.
+func (ps *pass) fillLimit() float64 {
+	hot := ps.heatLimit()
+	return max(fillShare*hot, (ps.meanHeat()+hot)/2)
+}
+
+func (ps *pass) meanHeat() float64 {
 	sum, stores := 0.0, 0
 	for at := range ps.Stores {
 		sum += ps.Accounts[at].Heat
@@ -47,21 +56,24 @@ func (ps *pass) heatLimit() float64 {
 			stores++
 		}
 	}
-	return max(ps.Rules.HotFloor, ps.Rules.HotShare*sum/float64(max(1, stores)))
+	return sum / float64(max(1, stores))
 }
 
 // wouldBeHot reports whether a store would have too much traffic if it led the
 // shard as well. Evening out the number of leaders must not undo what was done
 // for traffic.
 func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
-	return sh.Heat() > 0 && ps.Accounts[at].Heat+sh.Heat() > limit
+	return !ps.cold(sh) && ps.Accounts[at].Heat+sh.Heat() > limit
 }
 
+// cold reports whether a shard has next to no traffic. A measured rate only approaches zero.
+func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat() <= ps.coldRate }
+
 // cools reports whether the receiver of a shard would have less traffic than the
-// source had, by a margin that noise does not reach. An idle shard cools nothing, and
-// wouldBeHot would let the leaders scheduler move it back.
+// source had, by a margin that noise does not reach. A cold or nearly cold shard cools nothing, and
+// wouldBeHot could let the leaders scheduler move it back.
 func (ps *pass) cools(sh *cluster.ShardInfo, from, to int) bool {
-	return sh.Heat() > 0 && ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
+	return sh.Heat() > 2*ps.coldRate && ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
 }
 
 // coolByLeader chooses the shard with the most traffic that a follower's store

@@ -15,6 +15,9 @@ import (
 // fewest. The target never ends above the source, so moves do not oscillate.
 func planLeaders(ps *pass) {
 	ps.freeUnfit()
+	if ps.Origins.Awaited {
+		return // the numbers may be uneven for the sake of those routers
+	}
 	spent := make([]bool, len(ps.Stores))
 	for !ps.full(false) && ps.probes >= 0 {
 		source := ps.leadsMost(spent)
@@ -119,7 +122,7 @@ func (ps *pass) evenOut(source int) bool {
 // even after it received one. Empty if there is none.
 func (ps *pass) chain(source int) []handover {
 	_, led := ps.shardsOf()
-	ceiling, heatLimit := ps.LeaderShare(source, -1), ps.heatLimit()
+	ceiling, fillLimit := ps.LeaderShare(source, -1), ps.fillLimit()
 	came := map[int]handover{source: {shard: -1}}
 	for queue := []int{source}; len(queue) > 0; queue = queue[1:] {
 		at := queue[0]
@@ -130,7 +133,7 @@ func (ps *pass) chain(source int) []handover {
 			if !ps.movable(int(i)) {
 				continue
 			}
-			for _, to := range ps.transferees(int(i), heatLimit) {
+			for _, to := range ps.transferees(int(i), fillLimit) {
 				if _, seen := came[to]; seen {
 					continue
 				}
@@ -145,14 +148,15 @@ func (ps *pass) chain(source int) []handover {
 	return nil
 }
 
-// transferees are the stores that could lead a shard instead, without becoming hot.
-func (ps *pass) transferees(i int, heatLimit float64) []int {
+// transferees are the stores that could lead a shard instead, without becoming hot or taking the
+// leader away from its traffic.
+func (ps *pass) transferees(i int, fillLimit float64) []int {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh}
 	var transferees []int
 	for j := range sh.Peers {
 		at := ps.Place(sh.Peers[j].Store())
-		if at >= 0 && ps.AdmitsLeader(q, at) && !ps.wouldBeHot(at, sh, heatLimit) {
+		if at >= 0 && ps.AdmitsLeader(q, at) && !ps.wouldBeHot(at, sh, fillLimit) && !ps.locality.Holds(sh, ps.Stores[at].ID, ps.At) {
 			transferees = append(transferees, at)
 		}
 	}
@@ -175,7 +179,10 @@ func explainLeaders(ps *pass, sh *cluster.ShardInfo) {
 	i, from := ps.Index(sh.ID), ps.Place(sh.Leader.Store())
 	ps.say("store %v leads it and %s in all", sh.Leader.Store(), plural.Of(ps.Accounts[from].Leaders, "shard"))
 	ps.show(func() []placement.Verdict { return ps.LeaderVerdicts(&placement.Question{Shard: sh}) })
-	for _, at := range ps.transferees(i, ps.heatLimit()) {
+	if ps.Origins.Awaited {
+		ps.say("leaders are not balanced until the routers have reported to this placement driver")
+	}
+	for _, at := range ps.transferees(i, ps.fillLimit()) {
 		verdict := "which would not improve the balance"
 		if ps.LeaderShare(at, 1) <= ps.LeaderShare(from, -1) {
 			verdict = "which improves the balance"

@@ -1,5 +1,7 @@
 package schedule
 
+import "time"
+
 // For balance.go.
 const (
 	// gapShare is the part of a move's effect on both ends that the gap between them
@@ -13,6 +15,41 @@ const (
 const (
 	// maxForecast bounds how many operations a forecast lists.
 	maxForecast = 10_000
+)
+
+// For hot.go.
+const (
+	// fillShare is the part of the hot limit up to which a store is given leaders.
+	fillShare = 0.85
+	// A shard is cold with up to coldShare of the mean traffic of all shards.
+	coldShare = 0.05
+)
+
+// For locality_headroom.go.
+const (
+	// negligibleShare of a shard's traffic is half the margin by which a move must cool a store.
+	negligibleShare = 0.05
+	// outweighFactor keeps shards of similar traffic from displacing each other in turn.
+	outweighFactor = 2
+)
+
+// For locality_history.go.
+const (
+	// localityShare of a shard's requests must come through one place. Two of three equal routers
+	// reach it, and one of two does not.
+	localityShare = 0.6
+	// localityDeviations is by how many standard deviations of the sampling error that place must lead.
+	localityDeviations = 4
+	// localityFloor is the requests per second below which a shard counts as idle.
+	localityFloor = 5
+	// localityWait is longer than the 20 s for which a router reports a burst. With that lag, a leader
+	// follows a shift within 45 s.
+	localityWait = 25 * time.Second
+	// localityHold keeps a leader in place through the pauses and restarts of an application.
+	localityHold = 5 * time.Minute
+	// The pause after a move doubles with each move.
+	firstLocalityPause   = 30 * time.Second
+	longestLocalityPause = 16 * time.Minute
 )
 
 // For pass.go.

@@ -34,6 +34,8 @@ type model struct {
 	wrong string
 
 	mSplits
+	origins  cluster.Origins
+	locality Locality
 }
 
 type mStore struct {
@@ -130,6 +132,7 @@ func (m *model) tick() {
 		m.live(sh)
 	}
 	snap := m.paint()
+	m.locality = m.locality.Observe(snap, m.rules)
 	acts, _ := m.controller.Advance(snap)
 	for _, act := range acts {
 		m.check(snap, act)
@@ -147,14 +150,14 @@ func (m *model) tick() {
 
 func (m *model) input(snap *cluster.Snapshot) Input {
 	return Input{
-		Snapshot: snap, Rules: m.rules, Controller: m.controller,
+		Snapshot: snap, Rules: m.rules, Controller: m.controller, Locality: m.locality,
 		Paused:  func(name string) bool { return slices.Contains(m.paused, name) },
 		History: &m.history, MaySplit: func(ident.ShardID) error { return m.refusal },
 	}
 }
 
 func (m *model) paint() *cluster.Snapshot {
-	snap := cluster.Snapshot{At: m.now, Settled: true}
+	snap := cluster.Snapshot{At: m.now, Settled: true, Origins: m.origins}
 	for _, s := range m.stores {
 		info := s.StoreInfo
 		info.SteadyFor = m.now.Sub(s.downSince)

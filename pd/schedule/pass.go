@@ -28,6 +28,7 @@ func All() []Scheduler {
 		{"admin", "carries out the shard changes that an administrator requested", planRequests, explainRequests, nil},
 		{"repair", "keeps every shard at its target number of live, isolated voters", planRepair, explainRepair, nil},
 		{"drain", "empties stores that are being drained", planDrain, explainDrain, explainDrainOf},
+		{LocalityScheduler, "moves leaders near the routers that send most of their requests", planLocality, explainLocality, explainLocalityOf},
 		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
 		{"balance", "balances replicas across stores, by number and size", planBalance, explainBalance, explainBalanceOf},
 		{"hot", "moves traffic off hot stores", planHot, explainHot, explainHotOf},
@@ -51,6 +52,8 @@ type Input struct {
 	Requests []AdminRequest
 	// History is the load that was observed before this cluster snapshot. Nil is an empty one.
 	History *History
+	// Locality must be empty while its scheduler is paused, so that it holds no leader.
+	Locality Locality
 	// MaySplit says why a split of a shard would be refused even to an administrator. It is
 	// needed only with a History.
 	MaySplit func(ident.ShardID) error
@@ -79,6 +82,7 @@ type pass struct {
 	controller *operation.Controller
 	requests   []AdminRequest
 	history    *History
+	locality   Locality
 	maySplit   func(ident.ShardID) error
 	// busy shards, by index, have an operation or were given one in this pass.
 	busy    []bool
@@ -88,6 +92,8 @@ type pass struct {
 	// probes is the current scheduler's remaining search budget. It bounds the cost of passes that
 	// find no improvement.
 	probes int
+	// coldRate is the traffic up to which a shard does not matter for that of its store.
+	coldRate float64
 
 	// held and led are the shards of each store, by index, made when first
 	// asked for.
@@ -100,6 +106,7 @@ func open(in Input) *pass {
 		controller:  in.Controller,
 		requests:    in.Requests,
 		history:     cmp.Or(in.History, &History{}),
+		locality:    in.Locality,
 		maySplit:    in.MaySplit,
 		busy:        make([]bool, len(in.Snapshot.Shards)),
 		probes:      maxProbes,
@@ -107,6 +114,7 @@ func open(in Input) *pass {
 	in.Controller.Book(ps.PlanContext)
 	for i := range ps.Shards {
 		ps.busy[i] = in.Controller.On(ps.Shards[i].ID) != nil
+		ps.coldRate += coldShare * ps.Shards[i].Heat() / float64(len(ps.Shards))
 	}
 	return ps
 }

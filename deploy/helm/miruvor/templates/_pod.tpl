@@ -34,7 +34,7 @@ spec:
         - --advertise-addr=$(ADDRESS)
         {{- if $pd }}
         - --name=$(POD)
-        {{- else if $store }}
+        {{- else }}
         - --label=host=$(NODE),zone=$(ZONE)
         {{- end }}
       env:
@@ -44,7 +44,7 @@ spec:
           value: $(POD).{{ include "miruvor.domain" $ }}:{{ $ports.rpc }}
         - name: MIRUVOR_PROFILE
           value: /etc/miruvor/config/profile.yaml
-        {{- if $store }}
+        {{- if not $pd }}
         - name: NODE
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - name: ZONE

@@ -11,6 +11,7 @@
 //	how many keys are tracked; their eviction   keys.go
 //	who may see what                            report.go, slow.go; router/internal/tenant/guard/load.go
 //	the size and traffic of a namespace         namespace.go; router/internal/tenant/keycount
+//	what the placement driver learns            traffic.go
 //	how responses of routers are added up       merge.go
 //	how other routers are asked; the timeout    peers.go
 //	the limits on lists; filters                service.go; filter.go

@@ -54,6 +54,9 @@ type window struct {
 	users  map[string]counts
 
 	namespaces map[keyspace.Namespace]counts // by the prefixes of keys
+
+	// longestInterval is the most keys that one of its samples stands for.
+	longestInterval int
 }
 
 // counts are estimates.
@@ -98,6 +101,7 @@ func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
 	bytes := uint64(q.bytes()) * weight / uint64(p.keys)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.current.longestInterval = max(r.current.longestInterval, p.interval)
 	for i := p.first; i < p.keys; i += p.interval {
 		key, writes := q.operation(i)
 		c := counts{reads: weight, bytes: bytes}
@@ -160,7 +164,7 @@ func (r *Recorder) Tick(now time.Time) {
 
 // reset keeps the memory, so that samples allocate nothing under a steady load.
 func (w *window) reset(now time.Time) {
-	w.began = now
+	w.began, w.longestInterval = now, 0
 	w.keys.reset()
 	clear(w.shards)
 	clear(w.users)

@@ -1,0 +1,50 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Origins says through which routers the requests come.
+type Origins struct {
+	Routers []RouterInfo
+	// Unknown says why Routers may lack a part of the traffic. It is usually empty.
+	Unknown string
+	// Awaited is set while a new driver expects routers of the former term to report.
+	Awaited bool
+}
+
+// RouterInfo is one router that reports its traffic.
+type RouterInfo struct {
+	Traffic *pdpb.RouterTraffic
+	// Unreachable are the stores to which it has no direct connection.
+	Unreachable []ident.StoreID
+}
+
+// originsOf shares the routers' reports, which the view replaces and never changes.
+func originsOf(v *View, now time.Time) Origins {
+	var o Origins
+	silent := v.routersWithoutState()
+	for _, id := range v.Roster() {
+		switch r := v.roster[id]; {
+		case r.lastReport.IsZero():
+			o.Awaited = o.Awaited || now.Sub(v.began) <= settleTime
+		case !v.routerPresent(r, now):
+		case r.state.Traffic == nil:
+			silent = append(silent, id.Addr)
+		default:
+			info := RouterInfo{Traffic: r.state.Traffic}
+			for _, l := range r.state.BrokenLinks {
+				info.Unreachable = append(info.Unreachable, ident.StoreID(l.Store))
+			}
+			o.Routers = append(o.Routers, info)
+		}
+	}
+	if len(silent) > 0 {
+		o.Unknown = fmt.Sprintf("router %s does not report its traffic, probably because its release is older", silent[0])
+	}
+	return o
+}

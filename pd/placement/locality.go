@@ -1,0 +1,92 @@
+package placement
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// Nearness is the narrowest place that a router shares with a store. Zero is none, and 1 is the
+// widest of Rules.Labels.
+type Nearness uint8
+
+// These are nearer than any label.
+const (
+	SameMachine Nearness = maxLabels + 1 + iota
+	SameProcess
+)
+
+// Describe names the place, which must not be zero. It continues the words "come through".
+func (n Nearness) Describe(store *cluster.StoreInfo, labels []string) string {
+	switch n {
+	case SameProcess:
+		return fmt.Sprintf("the router inside store %v", store.ID)
+	case SameMachine:
+		return fmt.Sprintf("routers on the machine of store %v", store.ID)
+	}
+	return fmt.Sprintf("routers that share %s=%s with store %v", labels[n-1], store.Labels[labels[n-1]], store.ID)
+}
+
+// Locate returns how near a router is to each of the stores.
+func Locate(router *pdpb.RouterTraffic, stores []cluster.StoreInfo, labels []string) []Nearness {
+	kernel := router.Kernel
+	// A store that does not name its machine may be as near as one that does.
+	if slices.ContainsFunc(stores, func(s cluster.StoreInfo) bool { return s.Connected() && s.Kernel == "" }) {
+		kernel = ""
+	}
+	inProcess := func(s *cluster.StoreInfo) bool { return s.ID == ident.StoreID(router.Store) }
+	onMachine := func(s *cluster.StoreInfo) bool { return kernel != "" && s.Kernel == kernel && !s.Gone() }
+
+	// The labels of stores take precedence, because an administrator can correct them.
+	own := map[string]string{}
+	maps.Copy(own, router.Labels)
+	maps.Copy(own, commonLabels(stores, onMachine))
+	maps.Copy(own, commonLabels(stores, inProcess))
+
+	all := make([]Nearness, len(stores))
+	for at := range stores {
+		switch shared, differ := compareLabels(own, stores[at].Labels, labels); {
+		case inProcess(&stores[at]):
+			all[at] = SameProcess
+		case onMachine(&stores[at]) && !differ: // labels can divide a machine
+			all[at] = SameMachine
+		default:
+			all[at] = shared
+		}
+	}
+	return all
+}
+
+// commonLabels returns the labels on which all selected stores agree.
+func commonLabels(stores []cluster.StoreInfo, selected func(*cluster.StoreInfo) bool) (common map[string]string) {
+	first := true
+	for at := range stores {
+		switch s := &stores[at]; {
+		case !selected(s):
+		case first:
+			common, first = maps.Clone(s.Labels), false
+		default:
+			maps.DeleteFunc(common, func(name, value string) bool { return s.Labels[name] != value })
+		}
+	}
+	return common
+}
+
+// compareLabels skips the labels that either side lacks. It stops at the first difference, because
+// racks in two zones may have the same name.
+func compareLabels(a, b map[string]string, labels []string) (shared Nearness, differ bool) {
+	for i, name := range labels {
+		switch {
+		case a[name] == "" || b[name] == "":
+		case a[name] != b[name]:
+			return shared, true
+		default:
+			shared = Nearness(i + 1)
+		}
+	}
+	return shared, false
+}

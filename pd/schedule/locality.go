@@ -1,0 +1,119 @@
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/operation"
+	"github.com/miruvor/miruvor/pd/placement"
+)
+
+// LocalityScheduler is the name of the scheduler that moves leaders toward their traffic.
+const LocalityScheduler = "locality"
+
+// localityPlanner is that scheduler during one pass. Locality describes its rules.
+type localityPlanner struct {
+	*pass
+	// fillTo is the fillLimit, which no transfer changes.
+	fillTo float64
+}
+
+// planLocality transfers leaders to voters that are nearer to their routers, the busiest shards first.
+func planLocality(ps *pass) {
+	if ps.Origins.Unknown != "" {
+		return
+	}
+	p := localityPlanner{ps, ps.fillLimit()}
+	var blocked []handover
+	for _, i := range p.misplaced() {
+		if ps.full(false) {
+			return
+		}
+		if options := p.options(i); len(options) > 0 && !slices.ContainsFunc(options, p.try) {
+			blocked = append(blocked, options[0])
+		}
+	}
+	for _, h := range p.exchanges(blocked) {
+		p.follow(h)
+	}
+}
+
+// misplaced lists the movable shards that have a nearer voter, the busiest first.
+func (p localityPlanner) misplaced() (shards []int) {
+	for i := range p.Shards {
+		if slices.ContainsFunc(p.locality.shards[p.Shards[i].ID].voters, voterAffinity.nearer) && p.movable(i) {
+			shards = append(shards, i)
+		}
+	}
+	slices.SortStableFunc(shards, func(a, b int) int { return cmp.Compare(p.Shards[b].Heat(), p.Shards[a].Heat()) })
+	return shards
+}
+
+// options lists the transfers of a shard that are due: to the nearest store first, then to the least busy.
+func (p localityPlanner) options(i int) (options []handover) {
+	sh := &p.Shards[i]
+	a := p.locality.shards[sh.ID]
+	if a.leader != sh.Leader.Store() || p.busy[i] {
+		return nil
+	}
+	for _, v := range a.voters {
+		switch wait := a.dueAt(v).Sub(p.At); {
+		case !v.nearer():
+		case v.unreachable:
+			p.say("store %v is nearer, but a router that uses the shard cannot reach it", v.store)
+		case !p.AdmitsLeader(&placement.Question{Shard: sh}, p.Place(v.store)):
+			p.say("store %v is nearer, but cannot lead now", v.store)
+			p.show(func() []placement.Verdict { return p.LeaderVerdicts(&placement.Question{Shard: sh}) })
+		case wait > localityWait:
+			p.say("store %v is nearer, but the leader has followed its traffic %s lately, and stays for another %v",
+				v.store, plural.Of(a.moves, "time"), wait.Round(time.Second))
+		case wait > 0:
+			p.say("store %v is nearer, and can take the leader if that lasts for another %v", v.store, wait.Round(time.Second))
+		default:
+			options = append(options, handover{i, p.Place(a.leader), p.Place(v.store)})
+		}
+	}
+	nearness := func(h handover) placement.Nearness { return a.voter(p.Stores[h.to].ID).nearness }
+	slices.SortStableFunc(options, func(x, y handover) int {
+		return cmp.Or(cmp.Compare(nearness(y), nearness(x)), cmp.Compare(p.Accounts[x.to].Heat, p.Accounts[y.to].Heat))
+	})
+	return options
+}
+
+// try plans a transfer after those that make headroom for it, and reports whether there is enough.
+// What the limits on transfers leave undone, the next pass finds again.
+func (p localityPlanner) try(h handover) bool {
+	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
+	displaced, ok := p.displace(h)
+	if !ok {
+		return p.say("store %v is nearer, but balance comes first: it would lead %.0f requests/s, and takes leaders up to %.0f",
+			to, p.Accounts[h.to].Heat+sh.Heat(), p.fillTo)
+	}
+	for _, d := range displaced {
+		if !p.transfer(d, fmt.Sprintf("shard %v makes way on store %v for shard %v, whose traffic is near", p.Shards[d.shard].ID, to, sh.ID)) {
+			return true
+		}
+	}
+	p.follow(h)
+	return true
+}
+
+func (p localityPlanner) follow(h handover) {
+	to := &p.Stores[h.to]
+	p.transfer(h, p.describe(p.locality.shards[p.Shards[h.shard].ID].voter(to.ID).origin, to))
+}
+
+// transfer checks shard and store again, because other transfers may have been planned since they were chosen.
+func (p localityPlanner) transfer(h handover, why string) bool {
+	sh := &p.Shards[h.shard]
+	return !p.busy[h.shard] && p.AdmitsLeader(&placement.Question{Shard: sh}, h.to) &&
+		p.add(h.shard, operation.Of(sh).LedBy(p.Stores[h.to].ID), false, "%s", why)
+}
+
+func (p localityPlanner) describe(o origin, around *cluster.StoreInfo) string {
+	return fmt.Sprintf("%.0f %% of its requests come through %s", 100*o.share, o.nearness.Describe(around, p.locality.labels))
+}

@@ -1,0 +1,102 @@
+package schedule
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/miruvor/miruvor/pd/placement"
+)
+
+// projection is the traffic that each store would lead after some transfers that are not yet planned.
+type projection struct {
+	localityPlanner
+	gain map[int]float64
+}
+
+func (p projection) heat(at int) float64 { return p.Accounts[at].Heat + p.gain[at] }
+
+// book adds a transfer, or removes it with a sign of -1.
+func (p projection) book(h handover, sign float64) {
+	p.gain[h.from] -= sign * p.Shards[h.shard].Heat()
+	p.gain[h.to] += sign * p.Shards[h.shard].Heat()
+}
+
+// hasHeadroom reports whether the scheduler hot would leave the shard of a booked transfer on its new store.
+func (p projection) hasHeadroom(h handover) bool {
+	shard, all := p.Shards[h.shard].Heat(), p.heat(h.to)
+	// No store would be cooler with a shard that has its store almost to itself, however busy it is.
+	return all <= p.fillTo || all-shard <= negligibleShare*shard
+}
+
+// displace returns the transfers that give a store the headroom for a shard, and false if there
+// are not enough. It takes the store's busiest leaders first. One whose own traffic is near
+// stays, unless the shard far outweighs all that the store leads.
+func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
+	after := projection{p, map[int]float64{}}
+	after.book(h, 1)
+	if after.hasHeadroom(h) {
+		return nil, true
+	}
+	_, led := p.shardsOf()
+	others := slices.SortedStableFunc(slices.Values(led[h.to]), func(a, b int32) int { return cmp.Compare(p.Shards[b].Heat(), p.Shards[a].Heat()) })
+	for _, i := range others {
+		if !p.probe() {
+			break
+		}
+		if to := after.coolestTarget(int(i), h); to >= 0 {
+			d := handover{int(i), h.to, to}
+			displaced = append(displaced, d)
+			after.book(d, 1)
+		}
+		if after.hasHeadroom(h) {
+			return displaced, true
+		}
+	}
+	return nil, false
+}
+
+// coolestTarget returns the least busy store that has the headroom for a leader, or -1.
+func (p projection) coolestTarget(i int, arriving handover) int {
+	sh, best := &p.Shards[i], -1
+	if !p.movable(i) || p.cold(sh) {
+		return -1
+	}
+	outweighed := p.Shards[arriving.shard].Heat() > outweighFactor*p.Accounts[arriving.to].Heat
+	for j := range sh.Peers {
+		store := sh.Peers[j].Store()
+		d := handover{i, arriving.to, p.Place(store)}
+		if d.to < 0 || !p.AdmitsLeader(&placement.Question{Shard: sh}, d.to) || !outweighed && p.locality.Holds(sh, store, p.At) {
+			continue
+		}
+		p.book(d, 1)
+		fits := p.hasHeadroom(d)
+		p.book(d, -1)
+		if fits && (best < 0 || p.heat(d.to) < p.heat(best)) {
+			best = d.to
+		}
+	}
+	return best
+}
+
+// exchanges returns the transfers that fit only together, as when two busy shards each have their
+// leader where the other's belongs. It assumes all, and drops those that do not fit, the last first.
+func (p localityPlanner) exchanges(transfers []handover) []handover {
+	transfers = slices.DeleteFunc(transfers, func(h handover) bool { return p.busy[h.shard] })
+	after := projection{p, map[int]float64{}}
+	for _, h := range transfers {
+		after.book(h, 1)
+	}
+	for before := 0; before != len(transfers); {
+		before = len(transfers)
+		for i := before - 1; i >= 0; i-- {
+			if !p.probe() {
+				return nil
+			}
+			if h := transfers[i]; !after.hasHeadroom(h) {
+				after.book(h, -1)
+				transfers = slices.Delete(transfers, i, i+1)
+			}
+		}
+	}
+	return transfers
+}
