@@ -123,6 +123,8 @@ func (c *cluster) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 	return 0
 }
 
+func (*cluster) AwaitSenders() {}
+
 // isolate lets no messages reach or leave a store, or all if it is 0.
 func (c *cluster) isolate(id ident.StoreID) {
 	c.mu.Lock()

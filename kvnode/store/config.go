@@ -32,6 +32,8 @@ const defaultSyncEvery = 200 * time.Millisecond
 // caller keeps the slice.
 type Network interface {
 	Send(store ident.StoreID, envelopes []transport.Envelope) (dropped int)
+	// AwaitSenders lets the messages of earlier calls begin to leave. It must not wait for a peer.
+	AwaitSenders()
 }
 
 // Config holds a store's identity, dependencies and limits. Fields up to Fault are required.

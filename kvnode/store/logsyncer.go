@@ -10,6 +10,9 @@ import (
 // A log in memory is persisted when its frames are written, a log on disk when they are synced
 // (R31). A worker never waits for the disk: its log syncer syncs, and then the worker handles
 // the events that depend on it. One sync covers all earlier turns.
+//
+// Queued messages leave before the sync begins, so that a leader and its followers sync at the same time.
+// A sync holds its Go processor, and on a store with one core the senders would run only after it.
 
 // logSyncer syncs a worker's log.
 type logSyncer struct {
@@ -35,6 +38,7 @@ func (ls *logSyncer) run(ctx context.Context) {
 // runOnce is one turn of the loop.
 func (ls *logSyncer) runOnce() {
 	for _, job := range ls.jobs.drain(nil) {
+		ls.store.config.Network.AwaitSenders()
 		if err := job.pending.Sync(); err != nil {
 			ls.store.fault("sync the log", err)
 			return

@@ -28,6 +28,8 @@ type nullNetwork struct{}
 
 func (nullNetwork) Send(ident.StoreID, []transport.Envelope) int { return 0 }
 
+func (nullNetwork) AwaitSenders() {}
+
 // singleStore leads all its shards and is run by a StepDriver.
 type singleStore struct {
 	closed bool // by the test

@@ -160,7 +160,7 @@ func TestAQueueIsBoundedInBytes(t *testing.T) {
 }
 
 // A receiver that does not take its messages holds up the stream, not the
-// worker that sends.
+// worker that sends or the sync of its log.
 func TestAStuckReceiverDoesNotBlockTheSender(t *testing.T) {
 	one := start(t, 1, func(c *transport.Config) { c.QueueMessages = 64 })
 	two := newNode(t, 2)
@@ -173,6 +173,7 @@ func TestAStuckReceiverDoesNotBlockTheSender(t *testing.T) {
 	dropped, began := 0, time.Now()
 	for i := uint64(1); dropped == 0; i++ {
 		dropped += one.Send(2, []transport.Envelope{appending(1, 2, i, 64<<10)})
+		one.AwaitSenders()
 		if time.Since(began) > waitTimeout {
 			t.Fatal("nothing was ever dropped")
 		}

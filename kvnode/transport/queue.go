@@ -17,6 +17,11 @@ type queue struct {
 	shut         bool // the store cannot be reached: drop at once
 	waiting      []outgoing
 	count, bytes int
+	// idle says that the sender has a stream and is not writing, so it needs only a processor to go on.
+	idle bool
+	// idleEnds counts how often that has ended, and idleEnded announces it.
+	idleEnds  uint64
+	idleEnded sync.Cond
 }
 
 // outgoing is an envelope and the bytes it takes in a frame.
@@ -26,7 +31,9 @@ type outgoing struct {
 }
 
 func newQueue(maxCount, maxBytes int, m *meter) *queue {
-	return &queue{maxCount: maxCount, maxBytes: maxBytes, meter: m, filled: make(chan struct{}, 1)}
+	q := &queue{maxCount: maxCount, maxBytes: maxBytes, meter: m, filled: make(chan struct{}, 1)}
+	q.idleEnded.L = &q.mu
+	return q
 }
 
 // push queues the sendable messages that fit, and returns how many it dropped. It drops the
@@ -80,6 +87,26 @@ func (q *queue) popAll(spare []outgoing) []outgoing {
 	taken := q.waiting
 	q.waiting = spare[:0]
 	return taken
+}
+
+// setIdle is called by the sender. It must not be idle in any call that can wait for its peer.
+func (q *queue) setIdle(idle bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.idle = idle
+	if !idle {
+		q.idleEnds++
+		q.idleEnded.Broadcast()
+	}
+}
+
+// awaitSender waits until an idle sender begins to write the queued messages, or loses its stream.
+func (q *queue) awaitSender() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for ends := q.idleEnds; q.idle && q.count > 0 && q.idleEnds == ends; {
+		q.idleEnded.Wait()
+	}
 }
 
 // release returns the capacity of sent messages to the queue.

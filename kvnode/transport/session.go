@@ -118,7 +118,9 @@ func ended(err error) error {
 
 // pump writes all that is queued. It returns nil when the stream is broken.
 func (s *sender) pump(stream stream, broken <-chan struct{}) error {
+	defer s.queue.setIdle(false)
 	for {
+		s.queue.setIdle(true)
 		select {
 		case <-broken:
 			return nil
@@ -130,6 +132,7 @@ func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 		// this frame.
 		runtime.Gosched()
 		taken := s.queue.popAll(s.spare)
+		s.queue.setIdle(false)
 		err := s.write(stream, taken)
 		if errors.Is(err, io.EOF) {
 			<-broken // and the watcher knows why

@@ -163,6 +163,14 @@ func (t *Transport) Send(store ident.StoreID, envelopes []Envelope) (dropped int
 	return s.queue.push(envelopes)
 }
 
+// AwaitSenders returns once the senders have begun to write what is queued. It never waits for a peer: it
+// does not wait for a write to end, and skips a sender that is connecting or still in an earlier write.
+func (t *Transport) AwaitSenders() {
+	for _, s := range *t.senders.Load() {
+		s.queue.awaitSender()
+	}
+}
+
 // Handshaken reports whether a peer has accepted this boot, and the peer's boot at the last
 // handshake. It stays true when the stream breaks: that peer will not accept another process
 // with this boot (R1).

@@ -63,6 +63,9 @@ func (s sender) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 	return 0
 }
 
+// AwaitSenders implements store.Network. Send has put all messages in flight already.
+func (sender) AwaitSenders() {}
+
 // checkAddresses fails on envelopes that the real transport would drop.
 func (w *World) checkAddresses(e *transport.Envelope) {
 	if e.Message.From != uint64(e.From) || e.Message.To != uint64(e.To) {
