@@ -284,6 +284,9 @@ const (
 	// unsyncedSlots is the size of an applier's table of unsynced keys, 128 KiB. With 500 of them, 3 % of
 	// the reads of other keys wait for a sync too.
 	unsyncedSlots = 16 << 10
+	// maxBackgroundWaitMs bounds how long a TxnFinish waits for a sync that has another cause. It is above
+	// defaultSyncEvery, and far below the age at which a transaction counts as abandoned (X9).
+	maxBackgroundWaitMs = 250
 	// maxGather bounds the wait of a sync for the writes that are in a log already. It is about two syncs of a fast disk.
 	maxGather = 2 * time.Millisecond
 )

@@ -3,9 +3,12 @@ package store
 import (
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -23,6 +26,9 @@ import (
 // that changes nothing waits too. It reports what an earlier entry did, whose own response may still
 // be waiting here.
 //
+// The steps for which no client waits cause no sync. The response to a background TxnFinish waits for one
+// that has another cause, such as a read of its keys, the next write or the state syncer. TxnForget needs none.
+//
 // A sync is put off briefly while further writes that will need one are in a log. That saves syncs, and the
 // clients' next requests then share messages and entries: with 64 and 256 callers, a put takes 0.88 and 0.93
 // of the CPU on an AMD EPYC, and 0.96 and 0.99 on a slower Intel Xeon (medians of seven and of nine pairs). A lone
@@ -38,7 +44,11 @@ type responseSyncer struct {
 	syncing    inFlightTimer
 	disk       *ioWaitDetector
 
-	spare []heldResponse // owned by the loop
+	// awaitsTick is set while responses wait for a sync that has another cause.
+	awaitsTick atomic.Bool
+
+	// Owned by the loop.
+	waiting, spare []heldResponse
 }
 
 // heldResponse is a response that waits for a sync.
@@ -46,6 +56,8 @@ type heldResponse struct {
 	request  *Request
 	response *kvpb.Response
 	needs    syncPoint
+	// dueMs is the store's Elapsed time from which it causes a sync. It is zero if a client waits.
+	dueMs uint64
 }
 
 func newResponseSyncer(s *Store) *responseSyncer {
@@ -77,11 +89,23 @@ func (t *responseSyncer) respondToStep(r *Request, response *kvpb.Response) {
 // sendWhenSynced sends a response at once, unless it may depend on a write that is not synced.
 func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
 	needs := r.syncPoint()
-	if needs.reached() {
+	// A home lists a decision as abandoned if a power failure brings it back (X9).
+	if needs.reached() || response.GetTxnForget() != nil {
 		r.send(response)
 		return
 	}
-	t.held.post(heldResponse{r, response, needs})
+	h := heldResponse{request: r, response: response, needs: needs}
+	if r.Call.GetTxnFinish().GetBackground() {
+		h.dueMs = t.store.config.Raft.Elapsed() + maxBackgroundWaitMs
+	}
+	t.held.post(h)
+}
+
+// tick lets the loop notice the syncs of the state syncer, and the responses that have become due.
+func (t *responseSyncer) tick() {
+	if t.awaitsTick.Load() {
+		t.held.signal.notify()
+	}
 }
 
 func (t *responseSyncer) run(ctx context.Context) {
@@ -118,18 +142,29 @@ func (t *responseSyncer) gather(limit <-chan time.Time) {
 }
 
 // runOnce is one turn of the loop.
-func (t *responseSyncer) runOnce() {
+func (t *responseSyncer) runOnce() { t.respondBy(t.store.config.Raft.Elapsed()) }
+
+// flush answers all that waits, after the loop has ended.
+func (t *responseSyncer) flush() { t.respondBy(math.MaxUint64) }
+
+// respondBy syncs if any response is due at a time, and sends all that are then durable.
+func (t *responseSyncer) respondBy(nowMs uint64) {
 	t.spare = t.held.drain(t.spare)
-	defer clear(t.spare) // an idle store must not retain their values
-	waiting := sendSynced(t.spare)
-	if len(waiting) == 0 {
-		return
+	t.waiting = sendSynced(append(t.waiting, t.spare...))
+	clear(t.spare) // an idle store must not retain their values
+	if slices.ContainsFunc(t.waiting, func(h heldResponse) bool { return h.dueMs <= nowMs }) {
+		t.syncAndSend(t.waiting)
+		t.waiting = spare.Reset(t.waiting)
 	}
+	t.awaitsTick.Store(len(t.waiting) > 0)
+}
+
+func (t *responseSyncer) syncAndSend(held []heldResponse) {
 	if !t.sync() {
-		t.abandon(waiting)
+		t.abandon(held)
 		return
 	}
-	for _, h := range waiting {
+	for _, h := range held {
 		h.request.send(h.response)
 	}
 }
@@ -145,6 +180,7 @@ func sendSynced(held []heldResponse) []heldResponse {
 		}
 		waiting = append(waiting, h)
 	}
+	clear(held[len(waiting):])
 	return waiting
 }
 
@@ -192,4 +228,4 @@ func (t *responseSyncer) abandon(held []heldResponse) {
 }
 
 // close answers what still waits after the loop has ended.
-func (t *responseSyncer) close() { t.abandon(t.held.drain(nil)) }
+func (t *responseSyncer) close() { t.abandon(slices.Concat(t.waiting, t.held.drain(nil))) }

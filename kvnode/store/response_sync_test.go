@@ -123,3 +123,34 @@ func TestAStepIsUnknownIfItsSyncFails(t *testing.T) {
 		t.Errorf("got %v, and the fault %v", p.Response, fault)
 	}
 }
+
+func TestABackgroundFinishWaitsForASyncThatHasAnotherCause(t *testing.T) {
+	for name, cause := range map[string]func(*txnRig){
+		"a read of its key":  func(x *txnRig) { x.must(getCall("k")) },
+		"a write of its key": func(x *txnRig) { x.must(putCall("k", "v")) },
+		"the next part":      func(x *txnRig) { x.prepare(2, "k") },
+		"its time limit":     func(x *txnRig) { x.pass(maxBackgroundWaitMs * time.Millisecond) },
+		"a stop":             func(x *txnRig) { x.responseSyncer.flush() },
+		"the state syncer": func(x *txnRig) {
+			x.driver.Sync()
+			x.pass(x.config.TickEvery)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newAlwaysRig(t)
+			call := finishCall(x.prepare(1, "k"), true)
+			call.GetTxnFinish().Background = true
+			finish := x.waits(call)
+			x.must(forgetCall(x.attempt(9)))
+			x.must(getCall("other"))
+			x.pass(x.config.TickEvery)
+			if finish.Response != nil || x.engine().Unsynced() == 0 {
+				t.Fatalf("before any cause: got %v with %d unsynced batches", finish.Response, x.engine().Unsynced())
+			}
+			cause(x)
+			if finish.GetTxnFinish() == nil || x.engine().Unsynced() > 0 {
+				t.Errorf("got %v with %d unsynced batches", finish.Response, x.engine().Unsynced())
+			}
+		})
+	}
+}

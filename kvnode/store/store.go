@@ -302,7 +302,7 @@ func (s *Store) syncLoop(ctx context.Context) {
 func (s *Store) Close() error {
 	s.halt()
 	err := s.saveTails()
-	s.responseSyncer.runOnce()
+	s.responseSyncer.flush()
 	s.release()
 	return err
 }

@@ -174,6 +174,7 @@ func (w *worker) tick() {
 	w.eviction.tick()
 	w.acks.tick()
 	w.txns.announceAbandoned()
+	w.store.responseSyncer.tick()
 }
 
 // checkPermit lets a replica act once no other process can be using its ID (R1).

@@ -36,6 +36,8 @@ type attempt struct {
 	lastAsk     bool      // the client has its result, so no further one follows
 	// decision is nil if the parts are dropped without one.
 	decision *kvpb.TxnDecision
+	// background says that nothing waits for the responses to TxnFinish, so they are not worth a sync (X22).
+	background bool
 }
 
 // participant is a part outside the home.
@@ -212,6 +214,7 @@ func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	case got.Outcome != nil, got.Committed && t.writes():
 		if !a.awaitsVersions(t) {
 			t.answer(a.division.Response(got))
+			a.background = t.call.Request.SizeVT()+a.thenBytes+a.elseBytes <= maxBackgroundBytes
 		}
 	case !t.writes() && (got.Committed || got.SessionExpired):
 		t.retry(kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the response of shard %v was lost, and no time is left to read again", a.home.Shard))
@@ -282,6 +285,7 @@ func (a *attempt) finish(t *Txn) bool {
 		p := &a.others[i]
 		if p.finish == nil && p.prepare.ended && !p.prepare.hadNoEffect() {
 			p.finish = t.send(&Step{Request: write.Finish(a.id, p.Hash, a.decision), Hash: p.Hash, Deadline: t.stepDeadline()})
+			p.finish.Request.GetTxnFinish().Background = a.background
 		}
 		if !p.prepare.ended || p.finish != nil && !p.finish.ended {
 			ended = false

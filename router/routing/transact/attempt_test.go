@@ -51,6 +51,21 @@ func TestTheResultCanPrecedeTheVersions(t *testing.T) {
 	}
 }
 
+func TestOnlyASmallTransactionThatIsAnsweredEndsInTheBackground(t *testing.T) {
+	for _, c := range []struct {
+		noVersions bool
+		valueBytes int
+		want       bool
+	}{{true, 1, true}, {false, 1, false}, {true, 100 << 10, false}} {
+		w := newWorld(t)
+		txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{ifValue(w.a, string(make([]byte, c.valueBytes)))}, ElseOps: w.transfer().ThenOps}
+		r := w.begin(txn, transact.Options{NoVersions: c.noVersions}).deliver(prepare, decide)
+		if got := r.take(finish).Request.GetTxnFinish().Background; got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
 func TestAFailedComparisonIsNamedAndRunsTheElseBranchEverywhere(t *testing.T) {
 	w := newWorld(t)
 	txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{ifValue(w.c, "x")}, ThenOps: w.transfer().ThenOps, ElseOps: []*kvpb.TxnOp{add(w.b, 5)}}

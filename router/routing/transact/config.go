@@ -30,6 +30,13 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// For attempt.go.
+const (
+	// maxBackgroundBytes bounds a transaction that ends in the background. It holds its memory in the
+	// router until then, and other requests may be waiting for that of a larger one.
+	maxBackgroundBytes = 64 << 10
+)
+
 // For read.go.
 const (
 	// maxReads is how often a transaction reads without locks. Writers can defeat any number of

@@ -28,6 +28,8 @@ type txnGroups struct {
 	// open is the group that transactions join, and waiting is its size.
 	open    groupID
 	waiting int
+	// ending counts those of the waiting transactions that leave when the group is sent.
+	ending int
 	// sent counts the transactions of the groups after overdue, whose steps are not all answered.
 	sent int
 	// overdue is the last group that has been waited for in vain.
@@ -49,6 +51,18 @@ func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
 func (g *txnGroups) join(former groupID) groupID {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	return g.add(former)
+}
+
+// joinAndLeave is join for last steps whose responses a store may hold back. No group waits for those.
+func (g *txnGroups) joinAndLeave(former groupID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.ending++
+	g.add(former)
+}
+
+func (g *txnGroups) add(former groupID) groupID {
 	g.remove(former)
 	joined := g.open
 	g.waiting++
@@ -95,8 +109,8 @@ func (g *txnGroups) isDue() bool {
 
 func (g *txnGroups) send() {
 	g.timer.Stop()
-	g.sent += g.waiting
-	g.waiting = 0
+	g.sent += g.waiting - g.ending
+	g.waiting, g.ending = 0, 0
 	g.open++
 	g.flush()
 }

@@ -104,3 +104,15 @@ func TestUnansweredStepsDelayOnlyOneGroupAndAtMost5ms(t *testing.T) {
 		}
 	})
 }
+
+func TestNoGroupWaitsForStepsInTheBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newGroupScene(t, maxGroupDelay, 33)
+		for _, id := range s.sent[:30] {
+			s.groups.joinAndLeave(id)
+		}
+		s.expectFlushes(1, "with 30 ending beside 3")
+		s.groups.join(0)
+		s.expectFlushes(1, "a new transaction beside 3")
+	})
+}

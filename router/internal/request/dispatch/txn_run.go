@@ -125,7 +125,7 @@ func (r *run) do(work *transact.Work) {
 
 // startSteps queues steps. Those that a store must sync leave with a group (X24).
 func (r *run) startSteps(steps []*transact.Step) {
-	d, grouped := r.dispatcher, false
+	d, grouped, awaited := r.dispatcher, false, false
 	for _, s := range steps {
 		step := d.newStep(r.ctx, s, r.endStep)
 		if r.txn != nil {
@@ -134,11 +134,16 @@ func (r *run) startSteps(steps []*transact.Step) {
 		if request.NeedsSync(s.Request) {
 			step.call.Delay = d.groups.maxDelay
 			grouped = true
+			awaited = awaited || !s.Request.GetTxnFinish().GetBackground()
 		}
 		step.attempt()
 	}
-	if grouped {
+	switch {
+	case awaited:
 		r.group = d.groups.join(r.group)
+	case grouped:
+		d.groups.joinAndLeave(r.group)
+		r.group = 0
 	}
 }
 
