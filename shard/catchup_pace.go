@@ -53,6 +53,7 @@ func (p *pace) tick() {
 }
 
 func (u *CatchUps) countWritten(entries []raftpb.Entry) {
+	u.earn(entries)
 	for _, c := range u.all {
 		c.pace.wrote(raftlog.Slice{Entries: entries}.Bytes())
 	}

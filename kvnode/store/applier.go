@@ -317,3 +317,44 @@ func (s *Store) collectionCacheBytes() (bytes int64) {
 	}
 	return bytes
 }
+
+// applied says that a run has been committed to the engine.
+type applied struct {
+	replica *replicaHandle
+	run     shard.Apply
+	state   fsm.State
+	history *fsm.History // nil if it has not changed
+	garbage bool         // the run may have left some
+	counted bool         // the counters are complete
+}
+
+func (e *applied) handle(w *worker) {
+	if w.replicas[e.replica.shard] != e.replica { // it was sealed or discarded meanwhile
+		e.run.AbandonRest()
+		w.submitBacklog()
+		return
+	}
+	e.replica.raft.Applied(&e.run, e.state.Applied)
+	if len(e.run.Bound) > 0 {
+		e.replica.raft.SyncLag().Answered(e.state.Applied.Index)
+	}
+	if e.run.Reconfigured() {
+		// Whether a store may leave the shard depends on when this is synced.
+		w.store.syncNow.notify()
+	}
+	if e.history != nil {
+		w.feed.noteHistory(e.replica, e.history)
+	}
+	if e.garbage {
+		e.replica.garbage.none = false
+	}
+	w.counts.noteApplied(e.replica, &e.state, e.counted)
+	if e.replica.cut != nil {
+		w.cuts.pinIfApplied(e.replica.cut)
+	}
+	w.txns.countParts(e.replica)
+	w.submitBacklog()
+	w.touch(e.replica)
+}
+
+func (e *applied) abandon() { e.run.AbandonRest() }

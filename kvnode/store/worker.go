@@ -11,7 +11,6 @@ import (
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard"
-	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // worker drives the Raft half of its replicas.
@@ -30,6 +29,7 @@ type worker struct {
 	lanes      lanes
 	out        shard.Outbox
 	quickest   shard.QuickestStores
+	catchUps   *shard.CatchUpBudget
 	sends      map[ident.StoreID]*outgoing
 	bySend     []*outgoing // the same, in the order of first use
 	// confirmed are the reads of this turn that may be served.
@@ -86,6 +86,7 @@ func newWorker(s *Store, index int) *worker {
 		store: s, index: index, inbox: newInbox(s.config.TurnBytes),
 		replicas: map[ident.ShardID]*replicaHandle{},
 		sends:    map[ident.StoreID]*outgoing{},
+		catchUps: shard.NewCatchUpBudget(s.config.TurnBytes / catchUpPiecesPerTurn),
 	}
 	f := feature{worker: w, store: s}
 	w.feed, w.cuts, w.waits = workerFeed{feature: f}, workerCuts{feature: f}, workerWaits{feature: f}
@@ -104,6 +105,7 @@ func newWorker(s *Store, index int) *worker {
 func (w *worker) raftConfig() shard.Config {
 	c := w.store.config.Raft
 	c.Quickest = &w.quickest
+	c.CatchUpBudget = w.catchUps
 	c.StoreConditions = w.eligibility.ofStore
 	return c
 }
@@ -131,6 +133,9 @@ func (w *worker) runOnce() {
 	if w.lanes.ticked {
 		w.tick()
 	}
+	if len(w.lanes.requests) > 0 {
+		w.catchUps.NoteClients()
+	}
 	w.step(w.lanes.messages)
 	w.handleRequests(w.lanes.requests)
 	for pass := 0; pass < maxPasses && w.collect(); pass++ {
@@ -156,6 +161,7 @@ func (w *worker) tick() {
 	w.retryPublish()
 	w.ticks++
 	w.quickest.Tick()
+	w.catchUps.Tick()
 	w.checkLogs()
 	w.repairs.checkEngine()
 	w.reviewSpills()
@@ -401,44 +407,3 @@ func (w *worker) submitReads() {
 	w.store.readers.jobs.post(w.confirmed...)
 	w.confirmed = spare.Reset(w.confirmed)
 }
-
-// applied says that a run has been committed to the engine.
-type applied struct {
-	replica *replicaHandle
-	run     shard.Apply
-	state   fsm.State
-	history *fsm.History // nil if it has not changed
-	garbage bool         // the run may have left some
-	counted bool         // the counters are complete
-}
-
-func (e *applied) handle(w *worker) {
-	if w.replicas[e.replica.shard] != e.replica { // it was sealed or discarded meanwhile
-		e.run.AbandonRest()
-		w.submitBacklog()
-		return
-	}
-	e.replica.raft.Applied(&e.run, e.state.Applied)
-	if len(e.run.Bound) > 0 {
-		e.replica.raft.SyncLag().Answered(e.state.Applied.Index)
-	}
-	if e.run.Reconfigured() {
-		// Whether a store may leave the shard depends on when this is synced.
-		w.store.syncNow.notify()
-	}
-	if e.history != nil {
-		w.feed.noteHistory(e.replica, e.history)
-	}
-	if e.garbage {
-		e.replica.garbage.none = false
-	}
-	w.counts.noteApplied(e.replica, &e.state, e.counted)
-	if e.replica.cut != nil {
-		w.cuts.pinIfApplied(e.replica.cut)
-	}
-	w.txns.countParts(e.replica)
-	w.submitBacklog()
-	w.touch(e.replica)
-}
-
-func (e *applied) abandon() { e.run.AbandonRest() }
