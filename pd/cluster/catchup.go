@@ -102,6 +102,22 @@ func noteLaggingVoters(stores map[ident.StoreID]*store, r *pdpb.ReplicaReport, n
 	}
 }
 
+// noteMissedEntries takes two consecutive reports of a leader, and finds the voters that still lack much of what the
+// first had committed. A store that is away has such voters, so it gets no leaders right after its return (R85).
+func noteMissedEntries(stores map[ident.StoreID]*store, was, r *pdpb.ReplicaReport, now time.Time) {
+	for _, f := range r.Followers {
+		s := stores[ident.PeerID(f.Peer).Store()]
+		votes := func(p *metapb.Peer) bool { return p.Id == f.Peer && p.Role == metapb.PeerRole_PEER_ROLE_VOTER }
+		if s == nil || !slices.ContainsFunc(r.Peers, votes) {
+			continue
+		}
+		applied := s.replicas[ident.ShardID(r.Shard)].GetApplied() // a new leader does not know its followers yet
+		if max(f.Match, applied)+maxMissedEntries < was.GetCommit() {
+			s.laggedAt = now
+		}
+	}
+}
+
 // noteApplyBacklog compares a report with the store's previous one, which must still be in s.
 func (s *store) noteApplyBacklog(report *pdpb.StoreReport, now time.Time) {
 	if now.Sub(s.lastReport) < maxApplyDelay {

@@ -68,3 +68,24 @@ func TestAStoreCatchesUpUntilItHasAppliedWhatItMissed(t *testing.T) {
 		}
 	}
 }
+
+func TestAStoreCatchesUpWhileItLacksEntriesThatAreInMemory(t *testing.T) {
+	for _, c := range []struct {
+		match, applied uint64
+		want           bool
+	}{{0, 10, true}, {10, 10, true}, {9990, 10, false}, {0, 9990, false}} {
+		w := newWorld(t)
+		w.form()
+		leader, follower := running(1, 1, 1, 1), running(1, 3, 1, 1)
+		follower.Commit, follower.Applied = c.applied, c.applied
+		leader.Commit = 10000
+		leader.Followers = []*pdpb.FollowerProgress{{Peer: follower.Peer, Match: c.match}}
+		w.report(3, false, follower)
+		w.report(1, false, leader)
+		w.wants(w.stores[3].catchingUp(w.now), false) // the entries may be in flight
+		w.report(1, false, leader)
+		if got := w.stores[3].catchingUp(w.now); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

@@ -139,6 +139,8 @@ const (
 	catchUpReportedAfter = 3 * time.Second
 	// A replica has a backlog if a committed entry is not applied after maxApplyDelay. Followers usually take 100 ms.
 	maxApplyDelay = 500 * time.Millisecond
+	// maxMissedEntries allows for those in flight, because two reports can follow each other closely.
+	maxMissedEntries = 64
 	// catchUpSettles is how long a store still counts as catching up. It spans the reports that show a backlog.
 	catchUpSettles = 3 * time.Second
 )

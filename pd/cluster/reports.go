@@ -123,6 +123,7 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	default:
 		v.levels.reported = max(v.levels.reported, level.Of(r.Level))
 		sh.leaderView.observe(r)
+		noteMissedEntries(v.stores, was, r, now)
 	}
 	v.refreshRoute(sh)
 }
