@@ -74,13 +74,13 @@ type Config struct {
 	// TickEvery is the unit of Raft's time: 50 ms.
 	TickEvery time.Duration
 	// Raft is the timing of the groups. Its Clock defaults to the wall clock, and its Lease is
-	// derived from Leases.
+	// set by the store.
 	Raft shard.Config
 	// QuiesceAfter is the idle ticks after which a group quiesces: 20; negative for never. It
 	// should be the same on all stores.
 	QuiesceAfter int
-	// Leases says whether leaders serve reads under leases. All stores of a
-	// cluster must agree on TickEvery and on Raft's ElectionTicks then.
+	// Leases says whether the cluster was created with read leases, which holds until a plan changes it.
+	// With leases, all stores must agree on TickEvery and on Raft's ElectionTicks.
 	Leases bool
 	// Now, if set, replaces the wall clock in the default of Raft.Clock.
 	Now func() time.Time
