@@ -65,7 +65,9 @@ func TestEndToEndLeadersFollowTheirTraffic(t *testing.T) {
 	t.Logf("after %v:\n%s", time.Since(began), c.ctl("scheduler", "why", "shard", "1"))
 	readUntil("1", "100 % of its requests come through the router inside store 2")
 	readUntil("2", "store 2 keeps the leader")
-	c.expect("shard transfer-leader 1 --to 3 --dry-run", 0, "scheduler pause locality")
+	if out := c.ctl("shard", "transfer-leader", "1", "--to=3", "--dry-run"); !strings.Contains(out, "scheduler pause locality") {
+		t.Errorf("a transfer away from the traffic has no warning: %s", out)
+	}
 
 	c.ctl("scheduler", "resume", "leaders")
 	c.pd.kill()
