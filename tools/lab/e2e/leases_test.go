@@ -7,6 +7,9 @@ import (
 )
 
 func TestEndToEndLeasesChangeUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it restarts a store and the placement driver under load")
+	}
 	t.Parallel()
 	c := planCluster(t, 3, 2)
 	c.begin()
@@ -14,7 +17,7 @@ func TestEndToEndLeasesChangeUnderLoad(t *testing.T) {
 	admin.expect("config set reads.lease maybe", 3, "choose true or false")
 	admin.run("config set reads.lease true --dry-run", "kv put greeting hello")
 	admin.expect("config set reads.lease false", 0, "false already")
-	stopWriters := c.startWriters()
+	load := c.beginVerifiedLoad()
 
 	c.stores[2].stop()
 	admin.expect("config set reads.lease true", 0, "clocks")
@@ -25,8 +28,8 @@ func TestEndToEndLeasesChangeUnderLoad(t *testing.T) {
 	c.pd.kill()
 	c.pd.start()
 	c.stores[2].start()
-	waittest.Until(t, "a read is served under a lease", func() bool { return c.readsUnderLease(c.stores) })
 	c.awaitHealthy()
+	waittest.Until(t, "a read is served under a lease", func() bool { return c.readsUnderLease(c.stores) })
 	if health := c.ctl("cluster", "health"); lacksText(health, "reads-lease") == nil {
 		t.Errorf("the missing flag is an issue: %s", health)
 	}
@@ -36,7 +39,7 @@ func TestEndToEndLeasesChangeUnderLoad(t *testing.T) {
 	if c.readsUnderLease(c.stores) {
 		t.Error("a leader uses a lease although the status shows none")
 	}
-	stopWriters()
+	load.finish()
 }
 
 // readsUnderLease reads a few times, and reports whether one of the stores used a lease for that.
