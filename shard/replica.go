@@ -139,7 +139,7 @@ func (r *Replica) startRaft() error {
 		ID:            uint64(r.id),
 		ElectionTick:  r.config.ElectionTicks,
 		HeartbeatTick: r.config.HeartbeatTicks,
-		Storage:       r.log,
+		Storage:       budgetedLog{r.log, r},
 		Applied:       r.applied,
 
 		// Required on every replica, and so not configurable (R38).
