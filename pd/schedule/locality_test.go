@@ -230,7 +230,8 @@ func TestAForecastDoesNotUndoAMoveTowardTheTraffic(t *testing.T) {
 }
 
 func TestTheSchedulersAgreeOnLeadersUnderAnyNoisyTraffic(t *testing.T) {
-	for seed := range uint64(8) {
+	// Each of these seeds brings a store close to the hot limit.
+	for _, seed := range []uint64{7, 21, 85, 95, 103, 182, 250, 363, 365, 390} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 2))
 			m := newRoutedModel(t, 3+random.IntN(3), 3+random.IntN(14))
@@ -251,9 +252,6 @@ func TestTheSchedulersAgreeOnLeadersUnderAnyNoisyTraffic(t *testing.T) {
 				for _, sh := range m.shards {
 					path := slices.Compact(append(visited[sh.ID], sh.Leader.Store()))
 					if slices.Index(path, sh.Leader.Store()) < len(path)-1 {
-						for _, r := range m.controller.History()[:6] {
-							t.Log(m.now.Sub(r.Began), "ago:", r.Shard, r.From, "to", r.To, r.Why)
-						}
 						t.Fatalf("shard %v went %v; planned %v\n%s", sh.ID, path, m.planned, m.whyShard(sh.ID))
 					}
 					visited[sh.ID] = path

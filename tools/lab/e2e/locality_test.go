@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
-// All processes share a machine. Three shards begin on store 1, and each is read through another kind of router.
+// All processes share a machine. Three shards begin on store 1, and each is read through a different kind of router.
 func TestEndToEndLeadersFollowTheirTraffic(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -62,7 +62,7 @@ func TestEndToEndLeadersFollowTheirTraffic(t *testing.T) {
 
 	began := time.Now()
 	readUntil("1", "store 2 keeps the leader")
-	t.Logf("after %v:\n%s", time.Since(began), c.ctl("scheduler", "why", "shard", "1"))
+	t.Logf("the leader followed after %v", time.Since(began))
 	readUntil("1", "100 % of its requests come through the router inside store 2")
 	readUntil("2", "store 2 keeps the leader")
 	if out := c.ctl("shard", "transfer-leader", "1", "--to=3", "--dry-run"); !strings.Contains(out, "scheduler pause locality") {
