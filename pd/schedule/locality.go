@@ -28,17 +28,11 @@ func planLocality(ps *pass) {
 		return
 	}
 	p := localityPlanner{ps, ps.fillLimit()}
-	var blocked []handover
 	for _, i := range p.misplaced() {
 		if ps.full(false) {
 			return
 		}
-		if options := p.options(i); len(options) > 0 && !slices.ContainsFunc(options, p.try) {
-			blocked = append(blocked, options[0])
-		}
-	}
-	for _, h := range p.exchanges(blocked) {
-		p.follow(h)
+		p.follow(i)
 	}
 }
 
@@ -51,6 +45,15 @@ func (p localityPlanner) misplaced() (shards []int) {
 	}
 	slices.SortStableFunc(shards, func(a, b int) int { return cmp.Compare(p.Shards[b].Heat(), p.Shards[a].Heat()) })
 	return shards
+}
+
+// follow plans the best transfer of a shard for which there is headroom.
+func (p localityPlanner) follow(i int) {
+	for _, h := range p.options(i) {
+		if p.try(h) {
+			return
+		}
+	}
 }
 
 // options lists the transfers of a shard that are due: to the nearest store first, then to the least busy.
@@ -98,19 +101,14 @@ func (p localityPlanner) try(h handover) bool {
 			return true
 		}
 	}
-	p.follow(h)
+	p.transfer(h, p.describe(p.locality.shards[sh.ID].voter(to).origin, &p.Stores[h.to]))
 	return true
 }
 
-func (p localityPlanner) follow(h handover) {
-	to := &p.Stores[h.to]
-	p.transfer(h, p.describe(p.locality.shards[p.Shards[h.shard].ID].voter(to.ID).origin, to))
-}
-
-// transfer checks shard and store again, because other transfers may have been planned since they were chosen.
+// transfer checks the store again, because the transfers before it count toward its limit.
 func (p localityPlanner) transfer(h handover, why string) bool {
 	sh := &p.Shards[h.shard]
-	return !p.busy[h.shard] && p.AdmitsLeader(&placement.Question{Shard: sh}, h.to) &&
+	return p.AdmitsLeader(&placement.Question{Shard: sh}, h.to) &&
 		p.add(h.shard, operation.Of(sh).LedBy(p.Stores[h.to].ID), false, "%s", why)
 }
 

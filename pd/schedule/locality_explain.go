@@ -23,11 +23,7 @@ func explainLocality(ps *pass, sh *cluster.ShardInfo) {
 	case !ps.movable(i):
 		ps.say("a leader follows its traffic only when all voters are live and caught up, and the shard has no operation")
 	default:
-		for _, h := range p.options(i) {
-			if p.try(h) {
-				return
-			}
-		}
+		p.follow(i)
 	}
 }
 

@@ -77,26 +77,3 @@ func (p projection) coolestTarget(i int, arriving handover) int {
 	}
 	return best
 }
-
-// exchanges returns the transfers that fit only together, as when two busy shards each have their
-// leader where the other's belongs. It assumes all, and drops those that do not fit, the last first.
-func (p localityPlanner) exchanges(transfers []handover) []handover {
-	transfers = slices.DeleteFunc(transfers, func(h handover) bool { return p.busy[h.shard] })
-	after := projection{p, map[int]float64{}}
-	for _, h := range transfers {
-		after.book(h, 1)
-	}
-	for before := 0; before != len(transfers); {
-		before = len(transfers)
-		for i := before - 1; i >= 0; i-- {
-			if !p.probe() {
-				return nil
-			}
-			if h := transfers[i]; !after.hasHeadroom(h) {
-				after.book(h, -1)
-				transfers = slices.Delete(transfers, i, i+1)
-			}
-		}
-	}
-	return transfers
-}

@@ -230,7 +230,7 @@ func TestAForecastDoesNotUndoAMoveTowardTheTraffic(t *testing.T) {
 }
 
 func TestTheSchedulersAgreeOnLeadersUnderAnyNoisyTraffic(t *testing.T) {
-	// Each of these seeds brings a store close to the hot limit.
+	// Without the margin below the hot limit, leaders flap under seeds of this list.
 	for _, seed := range []uint64{7, 21, 85, 95, 103, 182, 250, 363, 365, 390} {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 2))
