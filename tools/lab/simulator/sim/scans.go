@@ -34,6 +34,7 @@ func (x *Checker) checkScan(o *operation) {
 		last = string(r.Key)
 		shown[last] = found(r)
 	}
+	delete(shown, x.world.verification.plantedKey)
 	for sequence := uint64(0); sequence <= uint64(len(h.effects)); sequence++ {
 		if x.isAt(o, h, sequence, shown, o.floors) {
 			for name, k := range h.keys {

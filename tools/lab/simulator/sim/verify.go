@@ -25,6 +25,8 @@ type verification struct {
 	continuous bool
 	// planted is the store that has got a wrong record, or zero.
 	planted ident.StoreID
+	// plantedKey is the key of that record, which a late scan may show.
+	plantedKey string
 }
 
 type digestPlace struct {
@@ -143,7 +145,7 @@ func (v *verification) plantDifference(n *node, id ident.ShardID) {
 	if err := n.engine.Commit(b, true); err != nil {
 		w.fail("store %v cannot plant a record: %v", n.id, err)
 	}
-	v.planted = n.id
+	v.planted, v.plantedKey = n.id, key
 	v.expect(w, fmt.Sprintf("%v/%v differs [%q]", id, n.id, key))
 	if !w.poll(settleTimeout, func() bool { return n.followsSuspended(id) }) {
 		w.fail("the replica of shard %v on store %v differs, but leads or is not suspended", id, n.id)
