@@ -34,8 +34,8 @@ func idlers(t *testing.T, addr, says string, n int) {
 	}
 }
 
-// memory is what the process has in use.
-func memory() int64 {
+// memoryInUse is what the process has in use.
+func memoryInUse() int64 {
 	runtime.GC()
 	runtime.GC() // what the first one finalized
 	var m runtime.MemStats
@@ -65,7 +65,7 @@ func plainConnection(t *testing.T) int64 {
 	var served atomic.Int32
 	bare := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) }))
 	t.Cleanup(bare.Close)
-	memory() // empties the buffer pools
+	memoryInUse() // empties the buffer pools
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	idlers(t, bare.Listener.Addr().String(), "GET / HTTP/1.1\r\nHost: x\r\n\r\n", n)
@@ -94,11 +94,11 @@ func TestIdleConnectionsCostLittle(t *testing.T) {
 	} {
 		t.Run(frontend.name, func(t *testing.T) {
 			h.WantServed(t)
-			before := memory()
+			before := memoryInUse()
 			idlers(t, frontend.addr, frontend.says, frontend.connections)
 			waittest.Until(t, "all are there", func() bool { return h.Metric(t, frontend.gauge) >= float64(frontend.connections) })
 			h.WantServed(t)
-			each := (memory() - before) / int64(frontend.connections)
+			each := (memoryInUse() - before) / int64(frontend.connections)
 			t.Logf("%d connections take %.1f KiB each, of %d allowed", frontend.connections, float64(each)/1024, frontend.each>>10)
 			if each > frontend.each {
 				t.Errorf("an idle connection takes %d bytes, a plain one %d", each, plain)

@@ -9,7 +9,7 @@
 // Goroutines belong to the listeners, to backend and to Router.Run.
 //
 //	to change                                     edit
-//	a setting and its default; its flag           config.go; cmd/miruvor-router/flags.go
+//	a setting and its default; its flag           config.go; daemon_flags.go
 //	default memory budgets and connection limits  internal/process/memory/router.go
 //	the memory ceiling: its metrics and warning   ceiling.go
 //	the order of start and stop; readiness        router.go
