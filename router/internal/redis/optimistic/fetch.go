@@ -123,7 +123,7 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 	}
 	for tx.sendReads(f); f.inFlight > 0; tx.sendReads(f) {
 		var slow <-chan time.Time
-		if inRun && !tx.rerun {
+		if inRun && !tx.rerun && len(f.results) == 0 {
 			slow = time.After(slowRead)
 		}
 		select {

@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"hash/maphash"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -349,8 +350,12 @@ func (b *batch) start(upTo int) {
 	}
 	b.missing.Add(int64(upTo - b.begun))
 	for ; b.begun < upTo; b.begun++ {
-		if s := b.slots[b.begun]; s.group == nil || s == s.group.slots[0] {
+		s := b.slots[b.begun]
+		if s.group == nil || s == s.group.slots[0] {
 			b.executor.Start(b.client, s.command(b.observe != nil))
+		}
+		if (b.begun+1)%yieldEvery == 0 && s.response.Load() != nil {
+			runtime.Gosched()
 		}
 	}
 }

@@ -42,6 +42,9 @@ const (
 const (
 	// window is how many requests of one connection are in flight at once.
 	window = 256
+	// A pipeline whose reads a store in this process answers at once never waits. It yields after yieldEvery of
+	// them, or each such connection would keep the store's workers from the core for Go's time slice of 10 ms.
+	yieldEvery = 32
 	// Requests per batch. A command with more keys runs in chunks, or gets its own batch.
 	maxBatchRequests = 1024
 	// Commands without requests count too. Each may be a job, which holds 1 KiB without a charge (package eval).
