@@ -57,7 +57,7 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 	}
 	for _, event := range []string{
 		"succeeded", "refused", "unknown and applied", "unknown and absent", "split", "death", "adopted", "claim", "outdated",
-		"ranges held: true", "ranges held: false",
+		"ranges held: true", "ranges held: false", "local read",
 	} {
 		if total[event] == 0 {
 			t.Errorf("no seed had the event %q", event)
