@@ -79,6 +79,7 @@ type conn struct {
 	readAhead    readAhead
 	writer       wire.Writer
 	socket       *wire.SocketWriter // belongs to the owner of writer
+	yielder      yielder            // likewise
 	batch        *batch
 	chain        chain
 	meter        meter
@@ -259,6 +260,7 @@ func (c *conn) drain() error {
 		if c.tracker != nil {
 			c.tracker.beginCommand(q.Args, c.tx.open)
 		}
+		c.yielder.add(c.server, commandWorkBytes)
 		c.dispatch(q)
 		c.meter.replying = nil
 		c.advanceReplyMode()
@@ -353,6 +355,9 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 		c.executeBatch()
 	}
 	r := cmd.Plan(&c.planner, q.Args)
+	if c.server.refusesReturningWrite(c.planner.Requests) {
+		c.planner.Refusal = wire.ErrTooMuchHeld
+	}
 	if c.planner.Refusal == "" {
 		c.planner.Refusal = c.permitRequests(cmd.Name, c.planner.Requests)
 	}
@@ -391,8 +396,10 @@ func (c *conn) flush() {
 	if len(c.writer.Buf) > 0 && c.err == nil && c.replies == repliesOn {
 		var n int
 		n, c.err = c.send(c.writer.Buf)
+		c.writer.Broken = c.err != nil
 		c.server.stats.bytesOut.Add(int64(n))
 	}
+	c.yielder.add(c.server, len(c.writer.Buf))
 	c.writer.Reset()
 }
 
@@ -401,6 +408,11 @@ func (c *conn) send(chunk []byte) (int, error) {
 	written := c.socket.TryWrite(chunk)
 	if written == len(chunk) {
 		return written, nil
+	}
+	if !c.pushing && c.server.dropsSlowClients() {
+		c.server.config.Log.Warn("disconnecting a Redis client", "client", c.net.RemoteAddr(), "cause", errOverdrawn,
+			"remedy", "send fewer writes at once that return large values, or raise --memory")
+		return written, errOverdrawn
 	}
 	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
 	if !c.pushing {

@@ -34,6 +34,7 @@
 //	how a reply is sent without a timer         wire/socket.go
 //	how pipelined reads of a collection run     conn_batch_reads.go
 //	what counts towards the memory limit        conn_memory.go
+//	what protects a store in the same process   conn_combined.go
 //	when a stalled client is disconnected       conn_disconnect.go
 //	how a blocked command tries; how it ends    conn_block.go; conn_block_wait.go
 //	how a blocked client is seen to leave       conn_hangup.go

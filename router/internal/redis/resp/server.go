@@ -67,6 +67,8 @@ type Config struct {
 	// MaxHeldBytes bounds the large commands and replies that all connections
 	// together hold. Default 256 MiB; beyond it they are refused with TRYAGAIN.
 	MaxHeldBytes int64
+	// Combined is nil unless a store runs in this process.
+	Combined *Combined
 	// Memory puts the budgets under the router's ceiling. It may be zero.
 	Memory memory.Accounts
 	// WriteTimeout bounds sending each 64 KiB of replies. Default 30 s.

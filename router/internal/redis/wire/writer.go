@@ -14,8 +14,10 @@ var replyBuffers = sync.Pool{New: func() any { return new([maxReplyBytes]byte) }
 // after HELLO 3. It sends them whenever its buffer is full, so a reply of any size takes no more
 // memory. Every method may therefore block on the client: hold no lock.
 type Writer struct {
-	Buf   []byte
-	Proto int // 2 or 3
+	// Broken says that no reply can be sent any more. Large values are then not even copied.
+	Broken bool
+	Buf    []byte
+	Proto  int // 2 or 3
 	// Failed counts the errors since the count was last taken.
 	Failed int64
 	OnFail func(text string) // if set, it sees the beginning of each
@@ -32,6 +34,9 @@ func MemoryWriter() *Writer { return &Writer{Proto: 2} }
 // Put appends bytes of a reply.
 func Put[T string | []byte](w *Writer, b T) {
 	for len(b) > w.room() && w.Buffers != nil {
+		if w.Broken {
+			return
+		}
 		if w.borrow() {
 			continue
 		}
