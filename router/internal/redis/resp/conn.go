@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -409,12 +410,17 @@ func (c *conn) send(chunk []byte) (int, error) {
 	if written == len(chunk) {
 		return written, nil
 	}
-	if !c.pushing && c.server.dropsSlowClients() {
+	timeout := c.server.config.WriteTimeout
+	switch _, secure := c.net.(*tls.Conn); {
+	case c.pushing, !c.server.dropsSlowClients():
+	case secure: // TryWrite has not tried
+		timeout = fullSocketTime
+	default:
 		c.server.config.Log.Warn("disconnecting a Redis client", "client", c.net.RemoteAddr(), "cause", errOverdrawn,
 			"remedy", "send fewer writes at once that return large values, or raise --memory")
 		return written, errOverdrawn
 	}
-	_ = c.net.SetWriteDeadline(time.Now().Add(c.server.config.WriteTimeout))
+	_ = c.net.SetWriteDeadline(time.Now().Add(timeout))
 	if !c.pushing {
 		c.startReadAhead()
 		defer c.stopReadAhead()

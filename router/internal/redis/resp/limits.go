@@ -36,6 +36,8 @@ const (
 	halfCloseGrace = time.Second
 	// After idleTime without input a connection frees what its last pipeline needed.
 	idleTime = time.Second
+	// With TLS, only a write that takes fullSocketTime shows that the socket is full.
+	fullSocketTime = 50 * time.Millisecond
 )
 
 // Pipelines, and the memory that they are charged.
