@@ -87,6 +87,7 @@ func plant(m protoreflect.Message) {
 		}
 		switch {
 		case allowedFields[nameOf(field)] == keep:
+		case field.IsMap() && field.MapKey().Kind() != protoreflect.StringKind: // the rates of shards
 		case field.IsMap():
 			m.Mutable(field).Map().Set(value.MapKey(), value)
 		case field.Message() != nil && field.IsList():
