@@ -45,7 +45,7 @@ func (t *teller) String() string { return t.Name + " by " + t.router }
 func startTellers(ctx context.Context, c *cluster, r *rand.Rand) (*tellerGroup, error) {
 	g := &tellerGroup{cluster: c}
 	ctx, g.cancel = context.WithCancel(ctx)
-	for _, router := range c.routers {
+	for _, router := range c.entries() {
 		opened, closer, err := protocols.OpenTellers(ctx, c.config.Protocols, router.entry)
 		if err != nil {
 			g.stop()

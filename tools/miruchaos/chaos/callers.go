@@ -38,8 +38,9 @@ type callerGroup struct {
 func startCallers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*callerGroup, error) {
 	g := &callerGroup{cluster: c, round: round, history: history.New()}
 	ctx, g.cancel = context.WithCancel(ctx)
+	entries := c.entries()
 	for caller := range callers {
-		d, err := g.open(ctx, names[caller%len(names)])
+		d, err := g.open(ctx, names[caller%len(names)], entries[caller/len(names)%len(entries)])
 		if err != nil {
 			g.stop()
 			return nil, err
@@ -51,12 +52,18 @@ func startCallers(ctx context.Context, c *cluster, names []string, round int, r 
 		d := g.opened[i%len(names)] // the first callers have one of each
 		g.calling.Go(func() { g.hammer(ctx, d, callers+i, hammerKey(g.round, i)) })
 	}
+	if c.config.Combined {
+		if err := g.startReaders(ctx, names); err != nil {
+			g.stop()
+			return nil, err
+		}
+	}
 	return g, nil
 }
 
 // open returns a client that stop closes.
-func (g *callerGroup) open(ctx context.Context, name string) (protocols.Client, error) {
-	d, err := protocols.Open(ctx, name, g.cluster.router.entry)
+func (g *callerGroup) open(ctx context.Context, name string, at *process) (protocols.Client, error) {
+	d, err := protocols.Open(ctx, name, at.entry)
 	if err != nil {
 		return nil, err
 	}

@@ -43,6 +43,11 @@ func Run(ctx context.Context, c Config) error {
 	if err := runWorkload(ctx, cluster, r); err != nil {
 		return err
 	}
+	if c.Combined {
+		if err := cluster.reportLocalReads(ctx); err != nil {
+			return err
+		}
+	}
 	return cluster.checkCounters(ctx, r)
 }
 
@@ -118,6 +123,9 @@ func (c *Config) nextFault(n int, r *rand.Rand) namedFault {
 	next := faultNamed(c.Faults[i])
 	if c.Splits {
 		next.do = besideSplits(next.do)
+	}
+	if c.Combined {
+		next.do = countingLocalReads(next.do)
 	}
 	next.do = thenStop(besideCountedWrites(next.do))
 	return next

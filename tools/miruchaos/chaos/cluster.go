@@ -36,6 +36,8 @@ type cluster struct {
 	lock    verdict.Lock // the grants of the mutex, over all rounds
 	watched watchCounts
 
+	localReads map[int]int // by the ID of a store's process
+
 	promise                    *promise // nil in a cluster that gets no faults
 	stopsAllowed, stopsRefused int      // by ok-to-stop
 }

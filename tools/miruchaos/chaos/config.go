@@ -20,6 +20,7 @@ type Config struct {
 	Faults         []string
 	InOrder        bool          // the faults take turns and are not drawn
 	Splits         bool          // shards split beside every fault
+	Combined       bool          // each store also runs a router, and leases are on
 	Bank           bool          // the workload is the bank
 	Queues         bool          // the workload is the queues
 	InNamespace    bool          // their keys are in a namespace of one shard
@@ -73,6 +74,10 @@ func (c *Config) Validate() error {
 		return errors.New("--changes is a workload of its own: choose one")
 	case c.Changes && (c.RaftLog != "memory" || c.WALSync != "always"):
 		return errors.New("--changes begins with the default durability: leave out --raft-log and --wal-sync")
+	case c.Combined && (c.Backups || c.Changes):
+		return errors.New("--backups and --changes use separate routers only: leave out --combined")
+	case c.Combined && (slices.Contains(c.Faults, "cut-store") || slices.Contains(c.Faults, "hang")):
+		return errors.New("--faults cut-store and hang expect health to blame no router: with --combined, use partition and pause")
 	case c.InNamespace && !c.Queues:
 		return errors.New("--in-namespace is only for the queues: add --queues")
 	case c.Backups && c.has(ofClocks):

@@ -52,6 +52,7 @@ var faults = []namedFault{
 	{"hang", ofTime, hang},
 	{"cut-store", ofLinks, cutStore},
 	{"cut-router", ofLinks, cutRouter},
+	{"partition", ofLinks, isolate},
 	{"damaged-table", ofTime, audited(damagedTable)},
 	{"log-vanishes", ofTime, audited(logVanishes)},
 	{"disk-fills", ofSpace, audited(diskFills)},

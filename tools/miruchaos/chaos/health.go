@@ -73,7 +73,7 @@ func (c *cluster) expectIssueAbout(ctx context.Context, words string) error {
 func (c *cluster) awaitRecovery(ctx context.Context) error {
 	return c.expectStatus(ctx, "the cluster has not recovered", func(s *pdpb.ClusterStatusResponse) error {
 		shards := max(c.config.Shards, int(s.ShardsTotal))
-		complete := int(s.StoresUp) >= len(c.stores) && int(s.ShardsFullyReplicated) >= shards && len(s.Routers) >= len(c.routers)
+		complete := int(s.StoresUp) >= len(c.stores) && int(s.ShardsFullyReplicated) >= shards && len(s.Routers) >= c.routerCount()
 		if complete && len(issuesOf(s)) == 0 {
 			return nil
 		}

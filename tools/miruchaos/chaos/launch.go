@@ -27,7 +27,7 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{config: config, dir: dir}
+	c := &cluster{config: config, dir: dir, localReads: map[int]int{}}
 	if err := c.plan(); err != nil {
 		return nil, errors.Join(err, os.Remove(dir))
 	}
@@ -50,30 +50,47 @@ func (c *cluster) plan() error {
 		InitialStores: c.config.Stores, Shards: c.config.Shards, RaftLog: c.config.RaftLog, WALSync: c.config.WALSync,
 	}
 	c.pd.flags(driver.Args()...)
+	if c.config.Combined {
+		c.pd.flags("--reads-lease")
+	}
 	for range c.config.Stores {
 		if _, err := c.planStore(); err != nil {
 			return err
 		}
 	}
 	for n := range c.config.routers() {
-		addrs, err := launch.FreeAddrs(4)
+		router, args, err := c.planRouter(n)
 		if err != nil {
 			return err
 		}
-		router := launch.Router{Addr: addrs[0], MetricsAddr: addrs[1], RedisAddr: addrs[2], HTTPAddr: addrs[3], PD: c.pd.addr}
 		p := c.process(fmt.Sprint("router ", n+1), launch.RouterBinary, router.Addr, router.MetricsAddr)
-		p.entry = protocols.Addrs{GRPC: router.Addr, Redis: router.RedisAddr, HTTP: router.HTTPAddr}
-		p.flags(router.Args()...)
-		if c.config.Pipelines {
-			p.flags(pipelineRouterFlags[n])
-		}
-		if c.config.InNamespace {
-			p.flags("--redis-namespace=" + queueNamespace)
-		}
+		p.entry = entryOf(router)
+		p.flags(args...)
 		c.routers = append(c.routers, p)
 	}
 	c.router = c.routers[0]
 	return nil
+}
+
+// planRouter chooses the addresses and flags of router n.
+func (c *cluster) planRouter(n int) (router launch.Router, args []string, err error) {
+	addrs, err := launch.FreeAddrs(4)
+	if err != nil {
+		return router, nil, err
+	}
+	router = launch.Router{Addr: addrs[0], MetricsAddr: addrs[1], RedisAddr: addrs[2], HTTPAddr: addrs[3], PD: c.pd.addr}
+	args = router.Args()
+	if c.config.Pipelines {
+		args = append(args, pipelineRouterFlags[n%len(pipelineRouterFlags)])
+	}
+	if c.config.InNamespace {
+		args = append(args, "--redis-namespace="+queueNamespace)
+	}
+	return router, args, nil
+}
+
+func entryOf(r launch.Router) protocols.Addrs {
+	return protocols.Addrs{GRPC: r.Addr, Redis: r.RedisAddr, HTTP: r.HTTPAddr}
 }
 
 // planStore adds a store that has yet to be started.
@@ -105,6 +122,11 @@ func (c *cluster) planStore() (*process, error) {
 	}
 	store := launch.Store{
 		DataDir: p.dataDir, RaftLogDir: p.logDir, Addr: p.addr, AdvertiseAddr: p.firewallAddr, MetricsAddr: p.metricsAddr, PD: c.pd.addr,
+	}
+	if c.config.Combined {
+		if store.RouterConfig, err = c.planRouterIn(p); err != nil {
+			return nil, err
+		}
 	}
 	p.flags(store.Args(fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))...)
 	p.flags(c.config.storeFlags...)

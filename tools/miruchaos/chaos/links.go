@@ -73,6 +73,26 @@ func cutRouter(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return said, err
 }
 
+// isolate cuts a store off from all other stores and from the separate routers, for long enough that its
+// shards elect other leaders and take writes. Clients still reach a router in its process.
+func isolate(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
+	victim, others := oneOf(r, c.stores)
+	action := drawAction(r)
+	var pids []int
+	for _, p := range slices.Concat(others, c.routers) {
+		pids = append(pids, p.child.Pid())
+	}
+	err := victim.firewall.Block(action, pids...)
+	for _, p := range others {
+		err = errors.Join(err, p.firewall.Block(action, victim.child.Pid()))
+	}
+	length := sleepRandom(r, int(callTimeout.Milliseconds())+1000, 1000)
+	for _, p := range c.stores {
+		p.firewall.Unblock()
+	}
+	return fmt.Sprintf("isolated %s for %v (%s)", victim.name, length, action), err
+}
+
 // hang stops a store or the router until health names it. Its connections stay open.
 func hang(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, append([]*process{c.router}, c.stores...))

@@ -32,7 +32,7 @@ var pipelineRouterFlags = []string{"--redis-pipelines=ordered", "--redis-namespa
 // other connections wait for a later key and then read the earlier ones.
 type pipelines struct {
 	cluster      *cluster
-	acknowledged []int // commands, by router
+	acknowledged []int // commands, by the flag of their router
 }
 
 // runPipelines is Run with the pipelines as the workload.
@@ -40,7 +40,7 @@ func runPipelines(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if err := c.createNamespaces(ctx, keyspace.Namespace{Name: pipelineNamespace}); err != nil {
 		return fmt.Errorf("create a namespace: %w", err)
 	}
-	p := &pipelines{cluster: c, acknowledged: make([]int, len(c.routers))}
+	p := &pipelines{cluster: c, acknowledged: make([]int, len(pipelineRouterFlags))}
 	if err := c.runRounds(ctx, r, p.runRound); err != nil {
 		return err
 	}
@@ -57,9 +57,9 @@ func (p *pipelines) runRound(ctx context.Context, fault namedFault, r *rand.Rand
 	sending, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	var repaired atomic.Bool
-	senders := make([]*sender, sendersPerRouter*len(c.routers))
+	senders := make([]*sender, sendersPerRouter*len(c.entries()))
 	for i := range senders {
-		s := &sender{redis: protocols.OpenRedis(c.routers[i/sendersPerRouter].entry.Redis), prefix: fmt.Sprintf("pipelines/%d/%d/", c.round, i)}
+		s := &sender{redis: protocols.OpenRedis(c.entries()[i/sendersPerRouter].entry.Redis), prefix: fmt.Sprintf("pipelines/%d/%d/", c.round, i)}
 		defer s.redis.Close()
 		senders[i] = s
 		own := rand.New(rand.NewPCG(r.Uint64(), 0))
@@ -91,7 +91,7 @@ func (p *pipelines) runRound(ctx context.Context, fault namedFault, r *rand.Rand
 		if err != nil {
 			return said, err
 		}
-		p.acknowledged[i/sendersPerRouter] += acknowledged
+		p.acknowledged[i/sendersPerRouter%len(pipelineRouterFlags)] += acknowledged
 		total += acknowledged
 	}
 	return fmt.Sprintf("%s; %s acknowledged", said, plural.Of(total, "command")), nil

@@ -27,7 +27,7 @@ type process struct {
 	loop    *disk.Loop // mounted there instead, if the data is large
 	dataDir string
 
-	entry protocols.Addrs // of a router only
+	entry protocols.Addrs // of a router, or of a store that runs one
 
 	// Of a store only.
 	storeID      uint64

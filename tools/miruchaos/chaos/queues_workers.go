@@ -65,7 +65,7 @@ func startWorkers(ctx context.Context, c *cluster, r *rand.Rand) (*workerGroup, 
 	prefix := fmt.Sprintf("queues/%d/", c.round)
 	g := &workerGroup{cluster: c, hash: protocols.Hash(prefix + "hash")}
 	ctx, g.cancel = context.WithCancel(ctx)
-	for _, router := range c.routers {
+	for _, router := range c.entries() {
 		g.routers = append(g.routers, protocols.OpenRedis(router.entry.Redis))
 	}
 	for _, kind := range protocols.Queues(prefix) {
@@ -167,7 +167,7 @@ func in(call string, err error) error {
 func (g *workerGroup) startConsumer(ctx context.Context, source *rand.Rand, q *queue, router int, h habit) {
 	r, number := rand.New(rand.NewPCG(source.Uint64(), 0)), len(g.routers)*int(h)+router
 	c := &protocols.Consumer{
-		Queue: q.Queue, Addr: g.cluster.routers[router].entry.Redis, Name: fmt.Sprint("consumer", number),
+		Queue: q.Queue, Addr: g.cluster.entries()[router].entry.Redis, Name: fmt.Sprint("consumer", number),
 		Abrupt: q.Reliable && h == leaving && router == 0,
 	}
 	g.calling.Go(func() {
