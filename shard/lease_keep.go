@@ -12,3 +12,7 @@ func KeepLease(r *Replica) (lease *Lease, term uint64) {
 	l.renew = !l.current.Holds(l.now() + l.length/2)
 	return l.current, r.leaderTerm
 }
+
+// Granted reports whether the lease has begun and was not revoked. It may have expired. The leader has then
+// applied all writes of earlier terms.
+func (l *Lease) Granted() bool { return l.Holds(0) }

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"unsafe"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/process/invariant"
@@ -13,11 +15,13 @@ func (c *Config) configureLeases() {
 	}
 }
 
-// boottime is monotonic and runs during suspend, so a suspend cannot extend a lease.
+// boottime is monotonic and runs during suspend, so a suspend cannot extend a lease. The call cannot block, so it
+// bypasses the scheduler, whose monitor thread each local read would otherwise wake.
 func boottime() shard.Instant {
 	var t unix.Timespec
-	err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t)
-	invariant.NoError(err, "read CLOCK_BOOTTIME")
+	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0); errno != 0 {
+		invariant.NoError(errno, "read CLOCK_BOOTTIME")
+	}
 	return shard.Instant(t.Nano())
 }
 

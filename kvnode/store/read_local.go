@@ -20,11 +20,11 @@ import (
 // worker, to a reader and back. A local read has none. It takes three steps, and the process may pause
 // for any time between them:
 //
-//  1. Begin takes the place of the worker. It finds the shard's leaderRecord, checks that the lease holds,
-//     and only then looks at the epoch, the suspension, the shard's time and the locks. Before a lease
-//     holds, the leader may not have applied what its predecessors acknowledged.
+//  1. Begin takes the place of the worker. It finds the shard's leaderRecord, checks that the lease was granted,
+//     and only then looks at the epoch, the suspension, the shard's time and the locks. Before the
+//     grant, the leader may not have applied what its predecessors acknowledged.
 //  2. Run takes the place of a reader, and calls the same code.
-//  3. Finish checks that the lease still holds (R17), that the term has not changed (R12b), and that the
+//  3. Finish checks that the lease holds (R17), that the term has not changed (R12b), and that the
 //     result depends on no write that must be synced first (R14).
 //
 // A local read never waits and never fails. Where a submitted request would do either, it declines
@@ -101,7 +101,7 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 	r := &l.request
 	r.Call, r.store, r.replica, r.reader = call, p.store, leader.replica, &l.step
 	r.reservation.local = true
-	if !l.leaseHolds() || !l.admit() || !l.confirm() {
+	if !leader.lease.Granted() || !l.admit() || !l.confirm() {
 		l.release()
 		return nil
 	}
@@ -116,8 +116,6 @@ func (p *LocalReads) takeSlot() *LocalRead {
 	}
 	return nil
 }
-
-func (l *LocalRead) leaseHolds() bool { return l.leader.lease.Holds(l.reads.store.config.Boottime()) }
 
 // admit accepts only reads that worker.admit accepts, apart from the bounds on queues.
 func (l *LocalRead) admit() bool {
@@ -177,7 +175,7 @@ func (l *LocalRead) Finish() *kvpb.Response {
 		return nil
 	case r.found == expiryPending, r.reaps != nil:
 		return nil
-	case !l.leaseHolds(), r.outlastedItsTerm():
+	case !l.leader.lease.Holds(s.config.Boottime()), r.outlastedItsTerm():
 		return nil
 	case s.Durability.syncsAlways() && !r.syncPoint().reached():
 		return nil

@@ -148,6 +148,7 @@ func TestALocalReadShowsNoUnsyncedWrite(t *testing.T) {
 func TestALocalReadChecksTheLeaseBeforeAndAfterwards(t *testing.T) {
 	x := newLocalRig(t)
 	x.wantDeclinedAfter(func() { x.nowMs += 60_000 })
+	x.handle().leader.lease = &shard.Lease{} // of a new leader
 	if l := x.LocalReads.Begin(x.routed(getCall("k"))); l != nil {
 		l.Finish()
 		t.Error("a read began without a lease")
