@@ -190,10 +190,9 @@ func TestLocalReadsUseUpAQuota(t *testing.T) {
 			h := openCombined(t, ownCluster, &pdpb.Quota{BytesPerSecond: 60_000}, router.Config{})
 			h.redis(t, kind.write+strings.Repeat("x", 30_000))
 			// Only the responses are large enough.
-			waittest.Until(t, "a read is refused", func() bool { return strings.Contains(kind.read(t, h, "own"), "quota") })
-			if h.reader.Load() == nil {
-				t.Error("no read was local")
-			}
+			waittest.Until(t, "a read is refused after local ones", func() bool {
+				return strings.Contains(kind.read(t, h, "own"), "quota") && h.reader.Load() != nil
+			})
 		})
 	}
 }
@@ -221,7 +220,8 @@ func TestReadsLeaveALocalStoreThatNoLongerLeads(t *testing.T) {
 		t.Fatal(got)
 	}
 	asked := h.Asked(1)
-	if h.Get(t, "own"); h.Asked(1) != asked {
+	h.Get(t, "own")
+	if h.Asked(1) != asked {
 		t.Error("the former leader is still asked")
 	}
 }
