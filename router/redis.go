@@ -29,11 +29,15 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 		return err
 	}
 	store := redisStore{calls: r.calls, scanner: r.scanner, watches: r.watches}
+	var combined *resp.Combined
+	if r.config.LocalStore != nil && r.ceiling != nil {
+		combined = &resp.Combined{MaxOverdraftBytes: r.ceiling.MaxBytes()}
+	}
 	protocol, err := resp.New(resp.Config{
 		Store: store, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
 		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: r.config.RedisNamespace,
-		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Memory: r.accounts,
+		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Memory: r.accounts, Combined: combined,
 		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: store.follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
 		TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters,
 	})

@@ -53,10 +53,14 @@ func strainCombined(t *testing.T, cores int) {
 		}
 	}
 
+	c.leaveReturnedValues()
+	check("writes whose replies are not read")
 	c.repeatCommands(16, worstScripts())
 	check("scripts")
 	c.repeatCommands(32, largestReplies())
 	check("replies")
+	c.repeatCommands(100, [][]string{{"ping"}, {"get", "small"}})
+	check("endless pipelines")
 
 	for _, load := range []func(){s.fillCaches, s.leaveResponses, s.queueTransactions, s.sendHalfMessages, s.leaveHTTPValues, s.leaveScans} {
 		load()
@@ -135,8 +139,10 @@ func (c *cluster) repeatCommands(connections int, commands [][]string) {
 			c.t.Fatal(err)
 		}
 		conn.SetDeadline(end)
+		request := redistest.Encode(args...)
+		request = strings.Repeat(request, 1+(16<<10)/len(request))
 		clients.Go(func() {
-			for request := redistest.Encode(args...); err == nil; {
+			for err == nil {
 				_, err = io.WriteString(conn, request)
 			}
 		})
@@ -145,6 +151,24 @@ func (c *cluster) repeatCommands(connections int, commands [][]string) {
 			conn.(*net.TCPConn).SetLinger(0)
 			io.Copy(io.Discard, conn)
 		})
+	}
+}
+
+// leaveReturnedValues asks for over a gigabyte in replies to writes, and reads only the first byte of each client.
+// The clients come in groups, because the store would refuse most of them at once.
+func (c *cluster) leaveReturnedValues() {
+	ctx, leave := context.WithCancel(c.t.Context())
+	defer leave()
+	s := slowClients{ctx: ctx, c: c}
+	for range 30 {
+		var group [10]net.Conn
+		for i := range group {
+			group[i] = s.dial(c.router.redis, strings.Repeat(redistest.Encode("set", "value", "v", "nx", "get"), 3))
+		}
+		for _, conn := range group {
+			conn.SetDeadline(time.Now().Add(time.Minute))
+			conn.Read(make([]byte, 1))
+		}
 	}
 }
 
