@@ -116,7 +116,9 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 		addrs = slices.Insert(addrs, 4, router.SentinelMasterAddr)
 	}
 	n := node{addr: addrs[0], ports: addrs, spec: proc.Spec{Args: router.Args("--redis-allow-flush", "--admin-actions")}}
-	if !c.Combined {
+	if c.Combined { // the store needs the rest of the time of a stop
+		n.spec.Args = append(n.spec.Args, "--stop-timeout="+routerGrace.String())
+	} else {
 		n = p.node(c, "router", "router", launch.RouterBinary, addrs, append(n.spec.Args, c.memoryFlag(memory.MinRouter)))
 	}
 	if c.AdminPassword == "" {
