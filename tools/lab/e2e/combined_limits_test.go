@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -20,6 +21,7 @@ import (
 const heavyLoadTime = 6 * time.Second
 
 // The combined process has its least memory, and leads all shards. No cgroup is used, so that a failure shows the peak.
+// The test needs an otherwise idle machine: a store that gets a tenth of a core misses heartbeats under these loads.
 func TestMemoryLimitAndLeadersHoldInACombinedProcess(t *testing.T) {
 	skipIfShort(t)
 	for _, cores := range []int{1, 4} {
@@ -49,34 +51,37 @@ func strainCombined(t *testing.T, cores int) {
 			t.Fatal("the process exceeded its memory")
 		}
 		if now := c.termsOfShards(); !slices.Equal(now, terms) {
-			t.Fatalf("the terms have changed from %v to %v", terms, now)
+			t.Errorf("the terms have changed from %v to %v", terms, now)
+			terms = now
 		}
 	}
 
-	c.leaveReturnedValues()
+	leaveReturnedValues(embedded.connect(300))
 	check("writes whose replies are not read")
-	c.repeatCommands(16, worstScripts())
+	repeatCommands(embedded.connect(144), worstScripts())
 	check("scripts")
-	c.repeatCommands(32, largestReplies())
+	repeatCommands(embedded.connect(192), largestReplies())
 	check("replies")
-	c.repeatCommands(100, [][]string{{"ping"}, {"get", "small"}})
+	repeatCommands(embedded.connect(400), [][]string{{"ping"}, {"get", "small"}})
 	check("endless pipelines")
 
+	conns := embedded.connect(252)
+	busy, stalled := conns[:60], conns[60:]
 	for _, load := range []func(){s.fillCaches, s.leaveResponses, s.queueTransactions, s.sendHalfMessages, s.leaveHTTPValues, s.leaveScans} {
 		load()
 	}
-	for _, args := range largestReplies() {
-		for range 32 {
-			s.dial(embedded.redis, strings.Repeat(redistest.Encode(args...), 8))
-		}
+	for i, conn := range stalled {
+		io.WriteString(conn, strings.Repeat(redistest.Encode(largestReplies()[i%len(largestReplies())]...), 8))
 	}
-	c.repeatCommands(4, slices.Concat(worstScripts(), largestReplies()))
+	repeatCommands(busy, slices.Concat(worstScripts(), largestReplies()))
 	check("both, beside clients that do not read")
 	if embedded.metric(t, "miruvor_router_memory_denials_total", "") == 0 {
 		t.Error("the loads did not reach the router's ceiling")
 	}
 
 	leave()
+	resetAll(conns)
+	embedded.awaitRoom()
 	newcomer := newEveryProtocol(t, embedded)
 	eventually(t, time.Minute, "the router serves the largest values again", func() error { return newcomer.roundTrip(command.MaxValue) })
 	check("the clients have left")
@@ -128,45 +133,71 @@ func (c *cluster) writeLargestValues() {
 	}
 }
 
-// repeatCommands sends each command again and again on connections of its own, and discards the replies.
-func (c *cluster) repeatCommands(connections int, commands [][]string) {
-	var clients sync.WaitGroup
-	defer clients.Wait()
-	end := time.Now().Add(heavyLoadTime)
-	for _, args := range slices.Repeat(commands, connections) {
-		conn, err := net.Dial("tcp", c.router.redis)
+// connect opens Redis connections before a load begins, because a full router refuses new ones.
+func (p *process) connect(n int) (conns []net.Conn) {
+	p.awaitRoom()
+	p.t.Cleanup(func() { resetAll(conns) })
+	for range n {
+		conn, err := net.Dial("tcp", p.redis)
 		if err != nil {
-			c.t.Fatal(err)
+			p.t.Fatal(err)
 		}
-		conn.SetDeadline(end)
-		request := redistest.Encode(args...)
-		request = strings.Repeat(request, 1+(16<<10)/len(request))
-		clients.Go(func() {
-			for err == nil {
-				_, err = io.WriteString(conn, request)
-			}
-		})
-		clients.Go(func() {
-			defer conn.Close()
-			conn.(*net.TCPConn).SetLinger(0)
-			io.Copy(io.Discard, conn)
-		})
+		conns = append(conns, conn)
+		conn.SetDeadline(time.Now().Add(time.Minute))
+		io.WriteString(conn, redistest.Encode("ping"))
+	}
+	for _, conn := range conns {
+		if reply, err := bufio.NewReader(conn).ReadString('\n'); reply != "+PONG\r\n" {
+			p.t.Fatalf("PING: %q, %v", reply, err)
+		}
+	}
+	return conns
+}
+
+func (p *process) awaitRoom() {
+	eventually(p.t, time.Minute, "the router to release the memory of the last load", func() error {
+		if free := p.metric(p.t, "miruvor_router_memory_free_bytes", ""); free < 48*memory.MiB {
+			return fmt.Errorf("%.0f bytes are free", free)
+		}
+		return nil
+	})
+}
+
+func resetAll(conns []net.Conn) {
+	for _, conn := range conns {
+		conn.(*net.TCPConn).SetLinger(0)
+		conn.Close()
 	}
 }
 
-// leaveReturnedValues asks for over a gigabyte in replies to writes, and reads only the first byte of each client.
-// The clients come in groups, because the store would refuse most of them at once.
-func (c *cluster) leaveReturnedValues() {
-	ctx, leave := context.WithCancel(c.t.Context())
-	defer leave()
-	s := slowClients{ctx: ctx, c: c}
-	for range 30 {
-		var group [10]net.Conn
-		for i := range group {
-			group[i] = s.dial(c.router.redis, strings.Repeat(redistest.Encode("set", "value", "v", "nx", "get"), 3))
+// repeatCommands lets each connection repeat one of the commands, and discards the replies.
+func repeatCommands(conns []net.Conn, commands [][]string) {
+	defer resetAll(conns)
+	var clients sync.WaitGroup
+	end := time.Now().Add(heavyLoadTime)
+	for i, conn := range conns {
+		conn.SetDeadline(end)
+		request := redistest.Encode(commands[i%len(commands)]...)
+		request = strings.Repeat(request, 1+(16<<10)/len(request))
+		clients.Go(func() {
+			for err := error(nil); err == nil; {
+				_, err = io.WriteString(conn, request)
+			}
+		})
+		clients.Go(func() { io.Copy(io.Discard, conn) })
+	}
+	clients.Wait()
+}
+
+// leaveReturnedValues sends writes that return the largest value, and reads only one byte on each connection.
+// They come in groups, because the store would refuse most of them at once.
+func leaveReturnedValues(conns []net.Conn) {
+	defer resetAll(conns)
+	for group := range slices.Chunk(conns, 10) {
+		for _, conn := range group {
+			io.WriteString(conn, strings.Repeat(redistest.Encode("set", "value", "v", "nx", "get"), 3))
 		}
 		for _, conn := range group {
-			conn.SetDeadline(time.Now().Add(time.Minute))
 			conn.Read(make([]byte, 1))
 		}
 	}
