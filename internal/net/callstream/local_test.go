@@ -97,7 +97,7 @@ func TestALocalServerBoundsItsCallsAndNeverWaitsForAnOwner(t *testing.T) {
 
 func TestAnUnansweredLocalCallHasAnUnknownOutcome(t *testing.T) {
 	for name, end := range map[string]func(*localServer){
-		"deadline": func(*localServer) { time.Sleep(time.Minute) },
+		"deadline": func(*localServer) { time.Sleep(time.Minute) }, // on the fake clock
 		"abort":    func(s *localServer) { close(s.abort) },
 		"close":    func(s *localServer) { s.stream.Close() },
 	} {
@@ -126,7 +126,7 @@ func TestAStoppingLocalServerAnswersItsOpenCalls(t *testing.T) {
 			t.Errorf("new calls get %v", err)
 		}
 		s.answer(r, nil)
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // on the fake clock
 		synctest.Wait()
 		if c.Fate != callstream.Answered || !s.closed {
 			t.Errorf("fate %v, closed: %v", c.Fate, s.closed)
