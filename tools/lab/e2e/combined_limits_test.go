@@ -178,6 +178,10 @@ func repeatCommands(conns []net.Conn, commands [][]string) {
 	for i, conn := range conns {
 		conn.SetDeadline(end)
 		request := redistest.Encode(commands[i%len(commands)]...)
+		if commands[i%len(commands)][0] == "eval" {
+			clients.Go(func() { repeatScript(conn, request) })
+			continue
+		}
 		request = strings.Repeat(request, 1+(16<<10)/len(request))
 		clients.Go(func() {
 			for err := error(nil); err == nil; {
@@ -187,6 +191,16 @@ func repeatCommands(conns []net.Conn, commands [][]string) {
 		clients.Go(func() { io.Copy(io.Discard, conn) })
 	}
 	clients.Wait()
+}
+
+// repeatScript awaits each reply, because the router would run a pipeline of endless scripts long after the load.
+func repeatScript(conn net.Conn, request string) {
+	replies := bufio.NewReader(conn)
+	for line, err := "+PONG\r\n", error(nil); err == nil; line, err = replies.ReadString('\n') {
+		if line == "+PONG\r\n" {
+			io.WriteString(conn, request+redistest.Encode("ping"))
+		}
+	}
 }
 
 // leaveReturnedValues sends writes that return the largest value, and reads only one byte on each connection.
