@@ -70,7 +70,7 @@ FUZZTIME ?= 100000x
 ROUNDS   ?= 200
 STORAGE_ROUNDS ?= 20
 # Planted bugs that show in a real cluster within some rounds.
-CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,router-,exec-,links-,scan-skips,storage-,chain-
+CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,router-,exec-,links-,scan-skips,storage-,chain-,local-read-at-deposed-leader
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 45m
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
@@ -349,7 +349,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines split-faults link-faults power-cuts disk-faults bad-disks pairs real-pairs
+.PHONY: router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines combined-faults split-faults link-faults power-cuts disk-faults bad-disks pairs real-pairs
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/lab/simulator -seeds $(SEEDS)
@@ -407,6 +407,13 @@ queues: build ## Run job queues under ROUNDS (30) faults of each group; each ele
 	bin/miruchaos --queues --rounds $(ROUNDS) --splits --shards 2 --in-namespace
 	bin/miruchaos --queues --rounds $(ROUNDS) --shards 4 --in-order --faults cut-store,cut-router,hang
 
+combined-faults: ROUNDS = 30
+combined-faults: build ## Check the local reads of combined processes under ROUNDS (30) faults of each group; needs FUSE.
+	bin/miruchaos --combined --rounds $(ROUNDS) --splits --shards 2 --in-order --faults partition,pause,power-cut,transfer,kill
+	bin/miruchaos --combined --bank --rounds $(ROUNDS) --shards 3 --in-order --faults partition,pause,power-cut
+	bin/miruchaos --combined --queues --in-namespace --rounds $(ROUNDS) --shards 2 --in-order --faults partition,pause
+	bin/miruchaos --combined --pipelines --rounds $(ROUNDS) --shards 2 --in-order --faults partition,pause
+
 split-faults: ROUNDS = 30
 split-faults: build ## Split shards beside ROUNDS (30) faults, and beside STORAGE_ROUNDS (20) power cuts; needs FUSE.
 	bin/miruchaos --splits --shards 1 --rounds $(ROUNDS)
@@ -441,7 +448,7 @@ real-pairs: build ## Inject the pairs that depend on RocksDB's files, or those t
 .PHONY: release-check release-status
 
 RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
-	split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks pairs real-pairs \
+	combined-faults split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks pairs real-pairs \
 	sdk-faults applications ssh-test two-releases package-test years-test blackouts endurance
 
 # settings lists those of some variables that the user has set. scripts/run-steps keeps results apart

@@ -115,7 +115,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 			"backup", "--shards=2", "--every=200ms", "--rounds=1", "--callers=4", "--rate=200", "--keys=200", "--many-keys=2000",
 		}, "Backup and restore of 2,000 keys"},
 		"redis": {[]string{
-			"redis", "--only=peers", "--kvrocks=/nowhere", "--valkey=redis-server", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms",
+			"redis", "--only=peers,combined", "--kvrocks=/nowhere", "--valkey=redis-server", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms",
 		}, "one client: MSET of 10, in a namespace"},
 		"durability": {[]string{
 			"durability", "--only=loopback", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms",

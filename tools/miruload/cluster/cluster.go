@@ -22,6 +22,7 @@ type Cluster struct {
 	Machines []string
 
 	endpoints func(target string) []string
+	combined  Router   // the router in the first store, if the Layout has one
 	pds       []string // of Miruvor
 	dir       string
 	grace     time.Duration // to end before it is killed

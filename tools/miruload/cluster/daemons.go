@@ -24,6 +24,8 @@ type Layout struct {
 	WALSync string
 	// LogOnDisk selects raft.log=disk.
 	LogOnDisk bool
+	// Combined runs the first router in the process of the first store, which must be local.
+	Combined bool
 	// TLS encrypts every connection, with certificates on both sides. Like Delays, it is for local daemons.
 	TLS    bool
 	Delays Delays
@@ -131,7 +133,14 @@ func (s *starter) startStore(ctx context.Context, n int) error {
 	if s.Delays.Sync > 0 {
 		wrapper = delay.SyncCommand(s.Delays.Sync, s.cluster.syncLog(name))
 	}
-	return s.start(at.host, "kvnode", name, wrapper, slices.Concat(store.Args(), s.commonFlags("kvnode"), s.StoreFlags))
+	flags := s.commonFlags("kvnode")
+	if s.Combined && n == 0 {
+		if err := s.addRouterTo(&store); err != nil {
+			return err
+		}
+		flags = append(flags, combinedMemory)
+	}
+	return s.start(at.host, "kvnode", name, wrapper, slices.Concat(store.Args(), flags, s.StoreFlags))
 }
 
 func (s *starter) storeHost(store int) string {
@@ -262,26 +271,34 @@ func (s *starter) startRouters(ctx context.Context) error {
 	c := s.cluster
 	var grpc, redis []string
 	for n := range s.Routers {
-		machine := thisMachine
-		if s.Remote() {
-			machine = s.SSH.routerHost(n)
-		}
-		at, err := s.place(ctx, machine, 2)
+		router, err := s.startRouter(ctx, n)
 		if err != nil {
 			return err
 		}
-		router := launch.Router{Addr: at.addrs[0], RedisAddr: at.addrs[1], HTTPAddr: "off", MetricsAddr: at.metricsAddr, PD: c.pds[0]}
-		args := slices.Concat(router.Args(), s.commonFlags("router"), s.RouterFlags)
-		if err := s.start(at.host, "router", fmt.Sprint("router-", n+1), nil, args); err != nil {
+		if err := c.awaitRouter(ctx, router); err != nil {
 			return err
 		}
-		if err := c.awaitRouter(ctx, Router{Redis: router.RedisAddr}); err != nil {
-			return err
-		}
-		grpc, redis = append(grpc, router.Addr), append(redis, router.RedisAddr)
+		grpc, redis = append(grpc, router.GRPC), append(redis, router.Redis)
 	}
 	c.endpoints = func(target string) []string {
 		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis}[target]
 	}
 	return nil
+}
+
+func (s *starter) startRouter(ctx context.Context, n int) (Router, error) {
+	if s.Combined && n == 0 {
+		return s.cluster.combined, nil
+	}
+	machine := thisMachine
+	if s.Remote() {
+		machine = s.SSH.routerHost(n)
+	}
+	at, err := s.place(ctx, machine, 2)
+	if err != nil {
+		return Router{}, err
+	}
+	r := Router{GRPC: at.addrs[0], Redis: at.addrs[1], Metrics: at.metricsAddr}
+	args := slices.Concat(s.cluster.routerArgs(r), s.commonFlags("router"), s.RouterFlags)
+	return r, s.start(at.host, "router", fmt.Sprint("router-", n+1), nil, args)
 }

@@ -83,7 +83,7 @@ func (c *Cluster) StartMiructl(kind, binDir string, args ...string) (usage.Proce
 	return c.Processes[len(c.Processes)-1], nil
 }
 
-// Router holds the addresses of a router that was added.
+// Router holds the addresses of a router.
 type Router struct{ GRPC, Redis, Metrics string }
 
 // AddRouter starts another router for a cluster of Miruvor.
@@ -93,12 +93,15 @@ func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string)
 		return Router{}, err
 	}
 	r := Router{Redis: addrs[0], Metrics: addrs[1], GRPC: addrs[2]}
-	router := launch.Router{Addr: r.GRPC, RedisAddr: r.Redis, HTTPAddr: "off", MetricsAddr: r.Metrics, PD: c.pds[0]}
 	_, port, _ := strings.Cut(r.Redis, ":")
-	if err := c.started("router", "router-"+port, filepath.Join(binDir, launch.RouterBinary), router.Args(flags...)...); err != nil {
+	if err := c.started("router", "router-"+port, filepath.Join(binDir, launch.RouterBinary), c.routerArgs(r, flags...)...); err != nil {
 		return Router{}, err
 	}
 	return r, c.awaitRouter(ctx, r)
+}
+
+func (c *Cluster) routerArgs(r Router, flags ...string) []string {
+	return launch.Router{Addr: r.GRPC, RedisAddr: r.Redis, HTTPAddr: "off", MetricsAddr: r.Metrics, PD: c.pds[0]}.Args(flags...)
 }
 
 func (c *Cluster) awaitRouter(ctx context.Context, r Router) error {

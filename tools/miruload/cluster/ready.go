@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
@@ -17,7 +19,7 @@ func ReadReady(path string) (Ready, error) {
 	return Ready(r), err
 }
 
-// Processes lists all servers.
+// Processes lists all servers. A router in a store's process counts as part of that store.
 func (r Ready) Processes() []usage.Process {
 	var all []usage.Process
 	for _, p := range r.PD {
@@ -27,7 +29,9 @@ func (r Ready) Processes() []usage.Process {
 		all = append(all, usage.Process{Kind: "kvnode", PID: s.PID})
 	}
 	for _, r := range r.Routers {
-		all = append(all, usage.Process{Kind: "router", PID: r.PID})
+		if !slices.ContainsFunc(all, func(p usage.Process) bool { return p.PID == r.PID }) {
+			all = append(all, usage.Process{Kind: "router", PID: r.PID})
+		}
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/bullmq"
+	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
@@ -82,9 +83,16 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	if err != nil {
 		return table, err
 	}
+	combined, err := s.startCombined(ctx)
+	if err != nil {
+		return table, err
+	}
 	systems := func(concurrency int) []*jobSystem {
 		return []*jobSystem{
-			newJobSystem("Redis", concurrency, s.theirs), newJobSystem("in a namespace", concurrency, namespaced), newJobSystem("spread keys", concurrency, s.ours),
+			newJobSystem("Redis", concurrency, s.theirs),
+			newJobSystem("in a namespace", concurrency, namespaced),
+			newJobSystem("in a namespace, combined with leases", concurrency, combined),
+			newJobSystem("spread keys", concurrency, s.ours),
 		}
 	}
 	many, alone := append(systems(bullmq.InFlight), newJobSystem("spread keys, two routers", bullmq.InFlight, s.ours, second.Redis)), systems(1)
@@ -115,22 +123,45 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 // inNamespace creates the namespace, and starts a router whose clients use it.
 func (s *study) inNamespace(ctx context.Context) (*server, error) {
 	ours := s.ours.cluster
-	pd, err := ours.OpenPD()
-	if err != nil {
+	if err := createNamespace(ctx, ours); err != nil {
 		return nil, err
-	}
-	defer pd.Close()
-	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
-		p.Namespaces = []*pdpb.Namespace{{Name: namespace, Id: 1}}
-		return nil
-	}); err != nil {
-		return nil, fmt.Errorf("create a namespace: %w", err)
 	}
 	router, err := ours.AddRouter(ctx, s.BinDir, "--redis-namespace="+namespace)
 	if err != nil {
 		return nil, err
 	}
 	return &server{cluster: ours, client: s.ConnectRedis(runner.RedisOptions(router.Redis, fillers))}, nil
+}
+
+// startCombined starts a cluster whose router serves the namespace from the process of its leader.
+func (s *study) startCombined(ctx context.Context) (*server, error) {
+	layout := cluster.CombinedWithLeases()
+	layout.RouterFlags = []string{"--redis-namespace=" + namespace}
+	running, err := s.StartSmall(ctx, layout)
+	if err != nil {
+		return nil, err
+	}
+	if err := createNamespace(ctx, running); err != nil {
+		return nil, err
+	}
+	srv := s.connect(running, "miruvor-redis")
+	s.Say("waiting for the leader to follow its traffic")
+	return srv, running.AwaitLocalReads(ctx, func(ctx context.Context) error { return srv.client.StrLen(ctx, "absent").Err() })
+}
+
+func createNamespace(ctx context.Context, in *cluster.Cluster) error {
+	pd, err := in.OpenPD()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
+		p.Namespaces = []*pdpb.Namespace{{Name: namespace, Id: 1}}
+		return nil
+	}); err != nil {
+		return fmt.Errorf("create a namespace: %w", err)
+	}
+	return nil
 }
 
 // measure runs each phase once. Without a failure, each job must run exactly once.

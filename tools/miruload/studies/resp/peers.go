@@ -71,10 +71,10 @@ func (s *study) peers(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// syncedPeers compares writes while every server syncs each of them.
+// syncedPeers compares the default mode with peers that sync each write too.
 func (s *study) syncedPeers(ctx context.Context) (result.Table, error) {
 	table := result.Table{Title: "Beside Kvrocks and Valkey, all syncing each write", Numbers: 1, Intro: "Miruvor has wal.sync=always."}
-	theirs, err := s.startPeers(ctx, &table, s.kvrocks("rocksdb.write_options.sync yes", true), s.valkey("always"))
+	theirs, err := s.startPeers(ctx, &table, s.syncedKvrocks(), s.valkey("always"))
 	if err != nil {
 		return table, err
 	}
@@ -82,13 +82,15 @@ func (s *study) syncedPeers(ctx context.Context) (result.Table, error) {
 	if err != nil {
 		return table, err
 	}
-	for _, w := range []work{set, setPipelined, alone(set)} {
+	for _, w := range []work{alone(get), get, getPipelined, alone(set), set, setPipelined, alone(mset)} {
 		if err := s.compareWithPeers(ctx, &table, w, ours, nil, theirs); err != nil {
 			return table, err
 		}
 	}
 	return table, nil
 }
+
+func (s *study) syncedKvrocks() peer { return s.kvrocks("rocksdb.write_options.sync yes", true) }
 
 func (s *study) kvrocks(settings string, syncs bool) peer {
 	return peer{"Kvrocks", s.Kvrocks, "kvrocks", settings, func(ctx context.Context, program string) (*cluster.Cluster, error) {
@@ -158,7 +160,7 @@ func (s *study) compareWithPeers(ctx context.Context, table *result.Table, w wor
 		return err
 	}
 	for _, l := range own {
-		row := []runner.Cell{runner.Text("work", l.Name), l.Cell(runner.Rate), l.Cell(runner.P99), l.Cell(runner.CPU)}
+		row := []runner.Cell{runner.Text("work", l.Name), l.Cell(runner.Rate), l.Cell(runner.P50), l.Cell(runner.P99), l.Cell(runner.CPU)}
 		for i, p := range peers {
 			row = append(row, p.Cell(runner.Rate.As(theirs[i].name+": per second")), p.Cell(runner.CPU.As("its CPU")),
 				l.Ratio("CPU / "+theirs[i].product, runner.CPU, p))

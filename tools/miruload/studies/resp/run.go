@@ -1,5 +1,6 @@
-// Package resp measures commands of the Redis protocol: beside Kvrocks and Valkey (peers.go), and with
-// and without a setting (settings.go). The commands are in work.go, and the clusters in server.go.
+// Package resp measures commands of the Redis protocol: beside Kvrocks and Valkey (peers.go), in a combined
+// process (combined.go), and with and without a setting (settings.go). The commands are in work.go, and
+// the clusters in server.go.
 //
 // Each table starts its own clusters. The loads of a row take turns, and ratios are taken within a round.
 package resp
@@ -24,8 +25,9 @@ func Study(r *runner.Runner) runner.Study {
 		Long: `Measures Redis commands of many connections, in pipelines and of one client,
 beside Kvrocks and Valkey with two replicas each: first with wal.sync=interval,
 then while all three sync each write. A peer that is not installed is skipped;
-conda-forge has both. Then measures the effect of --timer-slack=0, of
---reads-lease, and of --wal-sync=always beside interval.`,
+conda-forge has both. Then measures a router in the process of a leader with
+leases, and the effect of --timer-slack=0, of --reads-lease, and of
+--wal-sync=always beside interval.`,
 		Flags: func(f *runner.Flags) {
 			f.StringVar(&s.Kvrocks, "kvrocks", "kvrocks", "`program` of Kvrocks")
 			f.StringVar(&s.Valkey, "valkey", "valkey-server", "`program` of Valkey")
@@ -38,6 +40,7 @@ conda-forge has both. Then measures the effect of --timer-slack=0, of
 		Tables: []runner.Table{
 			{Name: "peers", Measure: s.peers},
 			{Name: "synced-peers", Measure: s.syncedPeers},
+			{Name: "combined", Measure: s.combined},
 			{Name: "timer-slack", Measure: s.timerSlack},
 			{Name: "leases", Measure: s.leases},
 			{Name: "wal-sync", Measure: s.walSync},

@@ -1,0 +1,62 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/launch"
+	"github.com/miruvor/miruvor/tools/internal/scrape"
+)
+
+const (
+	// combinedMemory is the sum of what a local store and a local router get.
+	combinedMemory = "--memory=1792MiB"
+	// followTimeout bounds the wait for a leader to move to the store that gets its requests.
+	followTimeout = 2 * time.Minute
+)
+
+// CombinedWithLeases returns the layout in which reads can be local.
+func CombinedWithLeases() Layout { return Layout{Combined: true, PDFlags: []string{"--reads-lease"}} }
+
+// addRouterTo makes a store run the cluster's first router.
+func (s *starter) addRouterTo(store *launch.Store) error {
+	addrs, err := launch.FreeAddrs(3)
+	if err != nil {
+		return err
+	}
+	c := s.cluster
+	c.combined = Router{GRPC: addrs[0], Redis: addrs[1], Metrics: addrs[2]}
+	store.RouterConfig = filepath.Join(c.dir, "router.yaml")
+	return launch.WriteRouterConfig(store.RouterConfig, slices.Concat(c.routerArgs(c.combined, s.memoryFlag("router")), c.tlsFlags(), s.RouterFlags))
+}
+
+// AwaitLocalReads repeats a read through the router of a Combined layout, until the leader of its shard has followed
+// that traffic and serves it locally. The cluster must have leases.
+func (c *Cluster) AwaitLocalReads(ctx context.Context, read func(context.Context) error) error {
+	const reads = 200
+	return c.Await(ctx, followTimeout, func(ctx context.Context) error {
+		before, err := c.localReads(ctx)
+		for i := 0; err == nil && i < reads; i++ {
+			err = read(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		after, err := c.localReads(ctx)
+		if err == nil && after-before < reads/2 {
+			return fmt.Errorf("only %.0f of %d reads were local", after-before, reads)
+		}
+		return err
+	})
+}
+
+func (c *Cluster) localReads(ctx context.Context) (float64, error) {
+	page, err := scrape.Read(ctx, c.combined.Metrics)
+	if err != nil {
+		return 0, err
+	}
+	return page.Count("miruvor_router_local_reads_total")
+}
