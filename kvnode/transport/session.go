@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"time"
 
 	"google.golang.org/grpc"
@@ -128,9 +127,6 @@ func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 			return s.ctx.Err()
 		case <-s.queue.filled:
 		}
-		// One yield lets the workers that are in the middle of a turn add to
-		// this frame.
-		runtime.Gosched()
 		taken := s.queue.popAll(s.spare)
 		s.queue.setIdle(false)
 		err := s.write(stream, taken)
