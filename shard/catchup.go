@@ -15,8 +15,6 @@ import (
 type CatchUps struct {
 	replica *Replica
 	all     []*catchUp
-	// earnedBytes is the shard's own credit for old entries in memory; see CatchUpBudget.
-	earnedBytes int
 }
 
 // CatchUps returns the part of the replica that feeds such followers.

@@ -53,7 +53,6 @@ func (p *pace) tick() {
 }
 
 func (u *CatchUps) countWritten(entries []raftpb.Entry) {
-	u.earn(entries)
 	for _, c := range u.all {
 		c.pace.wrote(raftlog.Slice{Entries: entries}.Bytes())
 	}

@@ -34,8 +34,6 @@ type Config struct {
 	Newest level.Level
 	// Quickest belongs to the replica's worker. Without it, each read round goes to all followers.
 	Quickest *QuickestStores
-	// CatchUpBudget belongs to the worker too. Without it, only Raft's window bounds what a follower gets.
-	CatchUpBudget *CatchUpBudget
 	// StoreConditions returns what is known to be wrong with another store. It may be nil.
 	StoreConditions func(ident.StoreID) fitness.Conditions
 	Lease           LeaseConfig

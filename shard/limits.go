@@ -6,16 +6,6 @@ const (
 	MaxAgeTicks = 2
 )
 
-// For catchup_budget.go.
-const (
-	// budgetMsPerPiece gives 8 MB/s for the store's pieces of 64 KiB, a fifth of what one core applies.
-	budgetMsPerPiece = 8
-	// budgetSavedMs bounds a burst. It spans two heartbeats, between which Raft may not try to send.
-	budgetSavedMs = 100
-	// budgetBusyTicks is how long the budget applies after a request.
-	budgetBusyTicks = 2
-)
-
 // For catchup_pace.go. The times are for the store's tick of 50 ms.
 const (
 	// paceWindowTicks (10 s) covers several reads of the spill, even if hundreds of shards share its rate.

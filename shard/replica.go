@@ -139,7 +139,7 @@ func (r *Replica) startRaft() error {
 		ID:            uint64(r.id),
 		ElectionTick:  r.config.ElectionTicks,
 		HeartbeatTick: r.config.HeartbeatTicks,
-		Storage:       budgetedLog{r.log, r},
+		Storage:       r.log,
 		Applied:       r.applied,
 
 		// Required on every replica, and so not configurable (R38).

@@ -317,8 +317,6 @@ const (
 	// the entries are persisted, releaseReplies steps those into the replica, which may commit and
 	// so has output for the next pass. A third pass is rare.
 	maxPasses = 4
-	// catchUpPiecesPerTurn divides TurnBytes into the appends that a lagging follower gets beside clients.
-	catchUpPiecesPerTurn = 4
 	// checkTicks is the interval at which a worker checks its files.
 	checkTicks = 100
 )

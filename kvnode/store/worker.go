@@ -29,7 +29,6 @@ type worker struct {
 	lanes      lanes
 	out        shard.Outbox
 	quickest   shard.QuickestStores
-	catchUps   *shard.CatchUpBudget
 	sends      map[ident.StoreID]*outgoing
 	bySend     []*outgoing // the same, in the order of first use
 	// confirmed are the reads of this turn that may be served.
@@ -86,7 +85,6 @@ func newWorker(s *Store, index int) *worker {
 		store: s, index: index, inbox: newInbox(s.config.TurnBytes),
 		replicas: map[ident.ShardID]*replicaHandle{},
 		sends:    map[ident.StoreID]*outgoing{},
-		catchUps: shard.NewCatchUpBudget(s.config.TurnBytes / catchUpPiecesPerTurn),
 	}
 	f := feature{worker: w, store: s}
 	w.feed, w.cuts, w.waits = workerFeed{feature: f}, workerCuts{feature: f}, workerWaits{feature: f}
@@ -105,7 +103,6 @@ func newWorker(s *Store, index int) *worker {
 func (w *worker) raftConfig() shard.Config {
 	c := w.store.config.Raft
 	c.Quickest = &w.quickest
-	c.CatchUpBudget = w.catchUps
 	c.StoreConditions = w.eligibility.ofStore
 	return c
 }
@@ -133,9 +130,6 @@ func (w *worker) runOnce() {
 	if w.lanes.ticked {
 		w.tick()
 	}
-	if len(w.lanes.requests) > 0 {
-		w.catchUps.NoteClients()
-	}
 	w.step(w.lanes.messages)
 	w.handleRequests(w.lanes.requests)
 	for pass := 0; pass < maxPasses && w.collect(); pass++ {
@@ -161,7 +155,6 @@ func (w *worker) tick() {
 	w.retryPublish()
 	w.ticks++
 	w.quickest.Tick()
-	w.catchUps.Tick()
 	w.checkLogs()
 	w.repairs.checkEngine()
 	w.reviewSpills()

@@ -103,7 +103,7 @@ func noteLaggingVoters(stores map[ident.StoreID]*store, r *pdpb.ReplicaReport, n
 }
 
 // noteMissedEntries takes two consecutive reports of a leader, and finds the voters that still lack much of what the
-// first had committed. A store that is away has such voters, so it gets no leaders right after its return (R85).
+// first had committed. A store that is away has such voters, so it gets no leaders right after its return (R84).
 func noteMissedEntries(stores map[ident.StoreID]*store, was, r *pdpb.ReplicaReport, now time.Time) {
 	for _, f := range r.Followers {
 		s := stores[ident.PeerID(f.Peer).Store()]
