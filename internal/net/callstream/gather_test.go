@@ -13,7 +13,7 @@ func TestGatheringLastsWhileCallsArrive(t *testing.T) {
 		{"an endless flow", 1000, maxYields},
 	} {
 		looks := 0
-		gather(func() int {
+		Gather(func() int {
 			looks++
 			return min(looks, 1+c.arrivals)
 		})

@@ -170,7 +170,7 @@ func (s *Stream) write(ctx context.Context, wire Wire) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		gather(s.queued)
+		Gather(s.queued)
 		for s.nextBatch(&message) {
 			if err := wire.Send(&message); err != nil {
 				return err

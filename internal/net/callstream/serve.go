@@ -55,7 +55,7 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 		if open, err := answers.await(); !open {
 			return err
 		}
-		gather(answers.queued)
+		Gather(answers.queued)
 		if err := answers.flush(stream); err != nil {
 			return err
 		}

@@ -81,6 +81,7 @@ type Dispatcher struct {
 	coordinator *transact.Coordinator
 	groups      *txnGroups
 	background  background
+	gets        getQueue
 
 	admission     admission
 	largeValues   largeValueLimiter

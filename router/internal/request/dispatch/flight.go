@@ -165,6 +165,14 @@ func (f *flight) send(table *routes.Table) {
 		f.Settled(c)
 		return
 	}
+	if !f.dispatcher.gets.add(f, table) {
+		f.queue(table, c)
+	}
+}
+
+// queue transfers the flight to the stream of its store.
+func (f *flight) queue(table *routes.Table, c *callstream.Call) {
+	a := &f.attempts
 	c.Deadline, c.Owner = f.deadline, f
 	c.Urgent, c.Parked = f.urgent, a.Kind == retry.KeyWait
 	d := f.dispatcher

@@ -28,6 +28,20 @@ const (
 	fewRequests = 32
 )
 
+// Gets that share a Fetch (sharedfetch.go).
+const (
+	// Gets share only while minSharedGets requests are in flight for each shard. With 8, sharing saves nothing.
+	minSharedGets = 10
+	// maxSharedGets is small because one reader of the store serves a Fetch. Keys on disk need many readers.
+	maxSharedGets = 16
+	// sharedFetchTime bounds how long one key delays the others. A get must have minTimeToShare, so that
+	// it can afford that.
+	sharedFetchTime = 100 * time.Millisecond
+	minTimeToShare  = 10 * sharedFetchTime
+	// sharingPause follows a Fetch that has failed.
+	sharingPause = 5 * time.Second
+)
+
 // writeWindowBytes of large writes may be in flight for each store of the cluster. More add no
 // throughput: they overflow the stores' queues and logs, and delay small requests.
 const writeWindowBytes = 3 << 20

@@ -1,0 +1,147 @@
+package dispatch
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/request"
+)
+
+// getQueue turns the gets that start together, such as those of pipelines, into one Fetch for each shard.
+//
+// Each get remains a flight, with its own permissions, quotas, metrics and deadline. Only its first attempt
+// is shared. The Fetch leaves after all its gets have arrived, so each of them is linearizable.
+//
+// A get accepts nothing from the Fetch but a whole string or the absence of its key. Otherwise it is sent
+// alone, and so meets its own errors. A Fetch is as slow as its slowest key, which may be locked or on disk.
+// It therefore has little time, and after a failure no gets share one for a while.
+//
+// With 64 connections and pipelines of 16 over 16 shards, a GET takes 0.85 of the CPU (median of nine pairs).
+type getQueue struct {
+	pausedUntil atomic.Pointer[time.Time]
+
+	mu      sync.Mutex
+	byRoute map[*routes.Route][]*flight // nil unless a goroutine is about to send them
+	count   int
+}
+
+// add takes over a flight whose first attempt is ready, if that may share a Fetch.
+func (q *getQueue) add(f *flight, table *routes.Table) bool {
+	if f.dispatcher.Inflight() < int64(max(fewRequests, minSharedGets*len(table.Routes()))) || !f.mayShareFetch() {
+		return false
+	}
+	if until := q.pausedUntil.Load(); until != nil && f.began.Before(*until) {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.byRoute == nil {
+		q.byRoute = map[*routes.Route][]*flight{}
+		go q.sendAll(f.dispatcher)
+	}
+	q.byRoute[f.attempts.Route] = append(q.byRoute[f.attempts.Route], f)
+	q.count++
+	return true
+}
+
+func (f *flight) mayShareFetch() bool {
+	get := f.req.GetGet()
+	return f.getsString() && get.Stale == nil && !get.OmitValue && !get.WithHead && !get.Unconfirmed && !get.NoTouch &&
+		f.attempts.Count == 1 && !f.waiting && f.call.Request.StandbyEpoch == 0 && f.deadline.Sub(f.began) >= minTimeToShare
+}
+
+func (q *getQueue) sendAll(d *Dispatcher) {
+	callstream.Gather(q.length)
+	q.mu.Lock()
+	byRoute := q.byRoute
+	q.byRoute, q.count = nil, 0
+	q.mu.Unlock()
+	for _, all := range byRoute {
+		for gets := range slices.Chunk(all, maxSharedGets) {
+			if len(gets) == 1 {
+				gets[0].sendAlone()
+			} else {
+				(&sharedFetch{dispatcher: d, gets: gets}).send()
+			}
+		}
+	}
+}
+
+func (q *getQueue) length() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.count
+}
+
+// sharedFetch is the first attempt of several gets with one route. It owns their flights.
+type sharedFetch struct {
+	dispatcher *Dispatcher
+	gets       []*flight
+	call       callstream.Call
+}
+
+func (s *sharedFetch) send() {
+	fetch := &kvpb.FetchRequest{Keys: make([][]byte, len(s.gets)), MaxBytes: LargeValueBytes}
+	for i, f := range s.gets {
+		fetch.Keys[i] = f.req.GetGet().Key
+	}
+	d, c, a := s.dispatcher, &s.call, &s.gets[0].attempts
+	c.Request.Target, c.Request.Call = a.Route.Target, &kvpb.Request_Fetch{Fetch: fetch}
+	c.Deadline, c.Owner = time.Now().Add(sharedFetchTime), s
+	if err := d.pool.Send(a.Store, d.cache.Table().Addr(a.Store), c); err != nil {
+		s.fail()
+	}
+}
+
+// Settled gives each get its record.
+func (s *sharedFetch) Settled(c *callstream.Call) {
+	if c.Fate != callstream.Answered || !request.Matches(&c.Request, c.Response) {
+		s.fail()
+		return
+	}
+	for i, got := range c.Response.GetFetch().Records {
+		f := s.gets[i]
+		switch {
+		case got.Type != kvpb.ValueType_VALUE_TYPE_STRING:
+			f.sendAlone()
+		case got.Length > uint64(len(got.Value)):
+			s.pause() // such values would all be read twice
+			f.sendAlone()
+		default:
+			f.call.Fate, f.call.Response = callstream.Answered, responseToGet(got, c.Response.TookUs)
+			f.call.SentAt, f.call.AnsweredAt = c.SentAt, c.AnsweredAt
+			f.Settled(&f.call)
+		}
+	}
+}
+
+func (s *sharedFetch) fail() {
+	s.pause()
+	for _, f := range s.gets {
+		f.sendAlone()
+	}
+}
+
+func (s *sharedFetch) pause() {
+	until := time.Now().Add(sharingPause)
+	s.dispatcher.gets.pausedUntil.Store(&until)
+}
+
+// sendAlone sends the attempt that the getQueue has taken over.
+func (f *flight) sendAlone() { f.queue(f.dispatcher.cache.Table(), &f.call) }
+
+// responseToGet takes one allocation.
+func responseToGet(got *kvpb.GetResponse, tookUs uint32) *kvpb.Response {
+	var a struct {
+		response kvpb.Response
+		oneof    kvpb.Response_Get
+	}
+	a.oneof.Get = got
+	a.response.Answer, a.response.TookUs = &a.oneof, tookUs
+	return &a.response
+}
