@@ -104,7 +104,7 @@ func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 			} else if wait != nil {
 				s.cluster.endWait(wait.Id)
 			}
-			if answer := s.cluster.Answer(s.ID, r); answer != nil {
+			if answer := s.answer(r); answer != nil {
 				answer.Id = r.Id
 				answers = append(answers, answer)
 			}

@@ -23,9 +23,6 @@ func TestLargeValueFetchesAreBounded(t *testing.T) {
 	h.put(t, "large", strings.Repeat("v", length))
 	var whole, lengths atomic.Int64
 	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetFetch() != nil { // it has a limit of its own
-			return nil, false
-		}
 		if r.LongestValue == 0 {
 			whole.Add(1)
 			return nil, true
