@@ -83,6 +83,7 @@ type conn struct {
 	yielder      yielder            // likewise
 	batch        *batch
 	chain        chain
+	jobWait      jobWait
 	meter        meter
 	planner      commands.Planner
 	namespace    namespace          // see conn_namespace.go
@@ -177,6 +178,7 @@ func (c *conn) serve() {
 
 // runOnce executes the buffered commands and reads more.
 func (c *conn) runOnce() bool {
+	c.jobWait = jobWait{}
 	protocolErr := c.drain()
 	c.recordTransaction()
 	c.executeBatch()

@@ -65,6 +65,7 @@ type batch struct {
 	owners     hashOwners
 	returning  returningWrites
 	growth     batchGrowth
+	dropsJobs  bool // their client has gone
 	waited     bool // since the last look at the clock
 	lastWanted int  // bytes of the last call that got noMemory
 
@@ -351,7 +352,9 @@ func (b *batch) start(upTo int) {
 	b.missing.Add(int64(upTo - b.begun))
 	for ; b.begun < upTo; b.begun++ {
 		s := b.slots[b.begun]
-		if s.group == nil || s == s.group.slots[0] {
+		if s.job != nil && b.dropsJobs {
+			s.job.Prepare(s.respond).Done(errClientGone)
+		} else if s.group == nil || s == s.group.slots[0] {
 			b.executor.Start(b.client, s.command(b.observe != nil))
 		}
 		if (b.begun+1)%yieldEvery == 0 && s.response.Load() != nil {

@@ -7,9 +7,31 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and the answer did not come within %v: keep it open", halfCloseGrace)
+
+var errClientGone = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the client disconnected while the command waited; nothing was written")
+
+// jobWait measures how long the jobs of the current input have waited for each other. The runner cannot
+// drop those, because it gets a job only after the earlier batches.
+type jobWait struct{ began time.Time }
+
+// clientIsGone precedes a batch with jobs. It tests the connection by sending the replies so far: a hang-up
+// can be stuck behind unread input, and a client that has closed only its sending side still wants them.
+func (w *jobWait) clientIsGone(c *conn) bool {
+	if w.began.IsZero() {
+		w.began = time.Now()
+		return false
+	}
+	if time.Since(w.began) < halfCloseGrace {
+		return false
+	}
+	c.flush()
+	return c.err != nil
+}
 
 // startReadAhead reads in the background from stallTime on, until stopReadAhead.
 func (c *conn) startReadAhead() {

@@ -43,6 +43,7 @@ func (c *conn) executeBatch() {
 	}
 	c.quotaWait = guard.Wait{}
 	if !c.batch.empty() {
+		c.batch.dropsJobs = c.batch.tags.hasJobs && c.jobWait.clientIsGone(c)
 		c.yieldToScripts()
 		c.batch.execute(&c.writer)
 	}

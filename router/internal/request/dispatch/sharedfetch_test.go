@@ -63,7 +63,7 @@ func (b *burst) Send(store ident.StoreID, _ string, c *callstream.Call) error {
 	time.AfterFunc(time.Millisecond, func() {
 		c.Fate, c.Response, c.AnsweredAt = callstream.Answered, proto.CloneOf(b.Answer(store, &c.Request)), time.Now()
 		if c.Response == nil {
-			time.Sleep(time.Until(c.Deadline))
+			time.Sleep(time.Until(c.Deadline)) // on the fake clock
 			c.Fate, c.Cause = callstream.Lost, callstream.ErrDeadline
 		}
 		c.Owner.Settled(c)
