@@ -24,6 +24,8 @@ type Layout struct {
 	WALSync string
 	// LogOnDisk selects raft.log=disk.
 	LogOnDisk bool
+	// Namespace, if set, is created before the routers must serve.
+	Namespace string
 	// Combined runs the first router in the process of the first store, which must be local.
 	Combined bool
 	// TLS encrypts every connection, with certificates on both sides. Like Delays, it is for local daemons.
@@ -89,6 +91,11 @@ func (s *starter) run(ctx context.Context) error {
 	}
 	if err := s.awaitLeaders(ctx); err != nil {
 		return err
+	}
+	if s.Namespace != "" {
+		if err := c.CreateNamespace(ctx, s.Namespace); err != nil {
+			return err
+		}
 	}
 	if err := s.startRouters(ctx); err != nil {
 		return err

@@ -64,6 +64,22 @@ func (c *Cluster) Set(ctx context.Context, name, value string) error {
 	return err
 }
 
+// CreateNamespace creates the cluster's only namespace, with one shard.
+func (c *Cluster) CreateNamespace(ctx context.Context, name string) error {
+	pd, err := c.OpenPD()
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
+		p.Namespaces = []*pdpb.Namespace{{Name: name, Id: 1}}
+		return nil
+	}); err != nil {
+		return fmt.Errorf("create a namespace: %w", err)
+	}
+	return nil
+}
+
 // OpenPD returns a client of the placement drivers, without a user. The caller closes it.
 func (c *Cluster) OpenPD() (*pdclient.Client, error) {
 	credentials, err := c.tls.Client()

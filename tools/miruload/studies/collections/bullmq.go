@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/bullmq"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/report"
@@ -123,7 +122,7 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 // inNamespace creates the namespace, and starts a router whose clients use it.
 func (s *study) inNamespace(ctx context.Context) (*server, error) {
 	ours := s.ours.cluster
-	if err := createNamespace(ctx, ours); err != nil {
+	if err := ours.CreateNamespace(ctx, namespace); err != nil {
 		return nil, err
 	}
 	router, err := ours.AddRouter(ctx, s.BinDir, "--redis-namespace="+namespace)
@@ -136,32 +135,15 @@ func (s *study) inNamespace(ctx context.Context) (*server, error) {
 // startCombined starts a cluster whose router serves the namespace from the process of its leader.
 func (s *study) startCombined(ctx context.Context) (*server, error) {
 	layout := cluster.CombinedWithLeases()
+	layout.Namespace = namespace
 	layout.RouterFlags = []string{"--redis-namespace=" + namespace}
 	running, err := s.StartSmall(ctx, layout)
 	if err != nil {
 		return nil, err
 	}
-	if err := createNamespace(ctx, running); err != nil {
-		return nil, err
-	}
 	srv := s.connect(running, "miruvor-redis")
 	s.Say("waiting for the leader to follow its traffic")
 	return srv, running.AwaitLocalReads(ctx, func(ctx context.Context) error { return srv.client.StrLen(ctx, "absent").Err() })
-}
-
-func createNamespace(ctx context.Context, in *cluster.Cluster) error {
-	pd, err := in.OpenPD()
-	if err != nil {
-		return err
-	}
-	defer pd.Close()
-	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
-		p.Namespaces = []*pdpb.Namespace{{Name: namespace, Id: 1}}
-		return nil
-	}); err != nil {
-		return fmt.Errorf("create a namespace: %w", err)
-	}
-	return nil
 }
 
 // measure runs each phase once. Without a failure, each job must run exactly once.
