@@ -22,8 +22,8 @@ func runCombined(ctx context.Context, t *testing.T, store, router runner, config
 	os.WriteFile(file, []byte(config), 0o600)
 	out, _ := os.Create(file + ".out")
 	defer out.Close()
-	defer func(was *os.File) { os.Stderr = was }(os.Stderr) //nolint:reassign // the daemons log there
-	os.Stderr = out                                         //nolint:reassign // as above
+	defer func(was *os.File) { os.Stderr = was }(os.Stderr)
+	os.Stderr = out
 
 	fake := func(name, addr string, least memory.Size, run runner) Daemon {
 		return Daemon{
