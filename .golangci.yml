@@ -73,6 +73,8 @@ linters:
           msg: no process-wide state
         - pattern: ^log\.
           msg: log with log/slog
+        - pattern: ^synctest\.Test$
+          msg: use waittest.InVirtualTime, which keeps the race detector from crashing
     depguard:
       rules:
         kept:

@@ -5,8 +5,9 @@ import (
 	"io/fs"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // readOnly refuses small files, which permissions would not do for root.
@@ -52,7 +53,7 @@ func TestARestoreHoldsItsFilesAgainstPruning(t *testing.T) {
 
 func TestAHoldLastsOnlyWhileItIsRenewed(t *testing.T) {
 	at := Directory(t.TempDir())
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		p := &Point{Base: Base{Time: time.Now()}, chain: &Chain{at: at}}
 		defer p.Hold(t.Context())()
 		for _, end := range []time.Duration{holdLife, 2 * maxHold} { // a killed restore, and one with a wrong clock

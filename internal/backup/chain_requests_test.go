@@ -11,10 +11,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/bulk"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // week is a location with one epoch of many deltas, which it lists in pages as S3 does. It counts the requests.
@@ -148,7 +148,7 @@ func TestTheFilesOfDeltasAreReadConcurrentlyAndOnce(t *testing.T) {
 	}
 	c, reads := x.chains()[0], new(atomic.Int64)
 	c.at = distant{x.at, reads}
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for name, read := range map[string]func() error{
 			"a verification": func() error { return c.Verify(t.Context(), new(bulk.Progress)) },
 			"a restore": func() error {

@@ -4,8 +4,9 @@ import (
 	"context"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestANewKeyAloneRestoresOnceTheStatusSaysSo(t *testing.T) {
@@ -41,7 +42,7 @@ func TestDeltasOfASpareWithAnotherKeyMakeABaseDue(t *testing.T) {
 }
 
 func TestAWaitingProcessShowsThatItRuns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var idle, full int
 		p := &backupProcess{options: FollowOptions{Idle: func(context.Context, Status) { idle++ }, Report: func(context.Context, Status) { full++ }}}
 		p.maintenance.job = &maintenanceJob{result: make(chan func(), 1)}

@@ -4,13 +4,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // Requests are served at 50 per second. The excess is refused before it is read.
 func TestQueuedRequestsFitTheBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const size = 1 << 20
 		b, server := &Budget{Max: 32 * size}, make(chan struct{}, 1)
 		var served atomic.Int64
@@ -40,7 +41,7 @@ func TestQueuedRequestsFitTheBudget(t *testing.T) {
 }
 
 func TestStalledClientsDoNotBlockTheQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b, began := &Budget{Max: 64 << 20}, time.Now()
 		b.ForceAcquire(48 << 20)
 		if !b.AwaitRoom(t.Context(), FreeBytes) || time.Since(began) > 0 {

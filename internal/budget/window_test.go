@@ -2,14 +2,14 @@ package budget_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestWindowGrowsWithServersAndTakesAnySize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, c := range []struct{ bytes, servers, want int }{{30, 0, 4}, {30, 3, 12}, {1000, 1, 2}} {
 			w, n := budget.NewWindow(120), 0
 			for w.TryEnter(int64(c.bytes), c.servers) != nil {
@@ -23,7 +23,7 @@ func TestWindowGrowsWithServersAndTakesAnySize(t *testing.T) {
 }
 
 func TestFullWindowRefusesEarlyAndOutlastsLostWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		w, began := budget.NewWindow(2), time.Now()
 		defer w.TryEnter(1, 1)() // leaving late frees nothing twice
 		defer w.TryEnter(1, 1)()

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/bulk"
 	"github.com/miruvor/miruvor/internal/bulk/kvtext"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -47,7 +47,7 @@ func TestALoadThatEndsEarlyCountsExactlyAndCanBeResumed(t *testing.T) {
 		"unknown, then a refusal": {once: unknown, later: refused, unknown: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				to := &cluster{fails: func(call int) *client.Error {

@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -94,7 +94,7 @@ func TestADamagedOrForeignFileYieldsNoWrongCopy(t *testing.T) {
 
 func TestAHungDiskDelaysOnlyOneResponse(t *testing.T) {
 	c := open(t.TempDir())
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		began := time.Now()
 		for _, sent := range []*pdpb.RecordsCopy{whole, {}, update} {
 			if c.Apply(sent, time.Second) {

@@ -3,9 +3,9 @@ package store
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
@@ -57,7 +57,7 @@ func TestEveryExpectedWriteArrives(t *testing.T) {
 }
 
 func TestASyncWaitsOnlyForWritesThatAreComingAndNotBeyondItsLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for arrival, want := range map[time.Duration]time.Duration{maxGather / 2: maxGather / 2, time.Hour: maxGather} {
 			syncer, began := newResponseSyncer(nil), time.Now()
 			syncer.gather(time.After(maxGather))

@@ -3,10 +3,12 @@ package transport
 import (
 	"testing"
 	"testing/synctest"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestOnlyAnIdleSenderWithMessagesIsAwaited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		q := newQueue(8, MaxFrameBytes, newMeter(nil))
 		q.setIdle(true)
 		q.awaitSender() // nothing is queued

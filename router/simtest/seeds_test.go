@@ -6,7 +6,8 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"testing/synctest"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 var (
@@ -48,7 +49,7 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 	for seed := *from; seed-*from < *seeds && !t.Failed(); seed++ {
 		f := scenarios[seed%uint64(len(scenarios))]
 		t.Run(fmt.Sprint(seed, "-", f.name), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { runSeed(t, seed, f, total) })
+			waittest.InVirtualTime(t, func(t *testing.T) { runSeed(t, seed, f, total) })
 		})
 	}
 	t.Log(total)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -22,7 +23,7 @@ type localServer struct {
 }
 
 func withLocalServer(t *testing.T, test func(*testing.T, *localServer)) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := &localServer{started: make(chan *kvpb.Request, 8), stopping: make(chan struct{}), abort: make(chan struct{})}
 		serving := &callstream.Serving{
 			MaxInflight: 2, Stopping: s.stopping, Abort: s.abort,

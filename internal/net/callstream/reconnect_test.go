@@ -6,7 +6,6 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -28,7 +28,7 @@ func (silentServer) Stream(s grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 }
 
 // The backoff is long after a long outage. It ends as soon as gRPC reconnects.
-func TestRestoredConnectionIsUsedAtOnce(t *testing.T) { synctest.Test(t, backAtOnce) }
+func TestRestoredConnectionIsUsedAtOnce(t *testing.T) { waittest.InVirtualTime(t, backAtOnce) }
 
 func backAtOnce(t *testing.T) {
 	var up atomic.Bool

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -71,7 +70,7 @@ func TestCallsShareMessages(t *testing.T) {
 
 // In virtual time. The wait that the caller has allowed is no queue delay.
 func TestADelayedCallLeavesAtAFlushOrBeforeTheNextCall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		far := newFar()
 		s := start(t, callstream.Config{Open: far.open, MaxQueueDelay: time.Millisecond})
 		wire := far.accept(t)
@@ -153,7 +152,7 @@ func TestCallsFailFastUntilReconnected(t *testing.T) {
 }
 
 // In virtual time: a real pause of 30 ms would miss the deadline before anything is sent.
-func TestDeadlines(t *testing.T) { synctest.Test(t, deadlinesHold) }
+func TestDeadlines(t *testing.T) { waittest.InVirtualTime(t, deadlinesHold) }
 
 func deadlinesHold(t *testing.T) {
 	far := newFar()
@@ -186,7 +185,9 @@ func deadlinesHold(t *testing.T) {
 }
 
 // The server hangs while its kernel accepts all data. Until then calls may take any time.
-func TestAnUnresponsiveServerIsDropped(t *testing.T) { synctest.Test(t, dropsUnresponsiveServer) }
+func TestAnUnresponsiveServerIsDropped(t *testing.T) {
+	waittest.InVirtualTime(t, dropsUnresponsiveServer)
+}
 
 func dropsUnresponsiveServer(t *testing.T) {
 	far := newFar()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/hedge"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // All times are virtual.
@@ -89,7 +90,7 @@ func TestTheFirstAttemptThatSucceedsWins(t *testing.T) {
 		"a slow server":                  {[]time.Duration{9 * time.Second}, 9 * time.Second, 8},
 		"a slow server that is now full": {[]time.Duration{3 * time.Second, refused}, 3 * time.Second, 5},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			const pause = 10 * time.Millisecond
 			s, began := newScene(t, c.delays...), time.Now()
 			for call(t, s) != nil && time.Since(began) < time.Minute {
@@ -109,7 +110,7 @@ func TestTheFirstAttemptThatSucceedsWins(t *testing.T) {
 }
 
 func TestCallersShareABoundedSearch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newScene(t, silent)
 		for range 600 {
 			go call(t, s)
@@ -128,7 +129,7 @@ func TestCallersShareABoundedSearch(t *testing.T) {
 }
 
 func TestOnlyAcquireLeavesASlowConnectionEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newScene(t, 7*time.Second)
 		if _, err := s.Acquire(t.Context()); err == nil {
 			t.Error("Acquire has waited for the connection")
@@ -140,7 +141,7 @@ func TestOnlyAcquireLeavesASlowConnectionEarly(t *testing.T) {
 }
 
 func TestARefusalIsReportedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		began := time.Now()
 		if err := call(t, newScene(t, refused)); err == nil || !strings.Contains(err.Error(), "refused") || time.Since(began) > 0 {
 			t.Errorf("after %v: %v", time.Since(began), err)
@@ -149,7 +150,7 @@ func TestARefusalIsReportedAtOnce(t *testing.T) {
 }
 
 func TestATimeoutReplacesTheChannelOnlyForNewCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newScene(t, 0)
 		ctx, release := context.WithCancel(t.Context())
 		defer release()

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -28,6 +27,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -370,7 +370,7 @@ func TestGRPCSharesThePort(t *testing.T) {
 // A connection that opens no stream, or breaks the protocol, does not stay open.
 func TestAConnectionWithoutAStreamIsClosed(t *testing.T) {
 	for name, said := range map[string]string{"silent": "", "out of turn": "\x05\x01\x01\x00"} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { closedInTime(t, said) }) })
+		t.Run(name, func(t *testing.T) { waittest.InVirtualTime(t, func(t *testing.T) { closedInTime(t, said) }) })
 	}
 }
 

@@ -2,11 +2,11 @@ package listen_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 type fakeConn struct{ closed bool }
@@ -74,7 +74,7 @@ func TestASlotMovesOnlyToATenantWithRoom(t *testing.T) {
 }
 
 func TestAFullPortEvictsOnlyOldUnclaimedConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var mayEvict bool
 		var evictions int
 		s := &listen.Shares{Max: 3, MayEvict: func() bool { return mayEvict }, OnEvict: func() { evictions++ }}

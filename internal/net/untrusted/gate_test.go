@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -74,7 +75,7 @@ func (*fixture) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respo
 
 func TestABegunMessageEndsThirtySecondsAfterItsLastProgress(t *testing.T) {
 	for _, method := range []string{kvpb.KV_Put_FullMethodName, kvpb.KV_Scan_FullMethodName, kvpb.KV_Stream_FullMethodName} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			f, began := open(t), time.Now()
 			f.known.Store(true)
 			transport := &http.Transport{Protocols: new(http.Protocols), DialContext: func(context.Context, string, string) (net.Conn, error) { return f.listener.Dial() }}
@@ -100,7 +101,7 @@ func TestABegunMessageEndsThirtySecondsAfterItsLastProgress(t *testing.T) {
 }
 
 func TestSilentStreamsOfUnknownCallersAreFewAndEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := open(t)
 		var streams []grpc.BidiStreamingClient[kvpb.Requests, kvpb.Responses]
 		for range 500 {
@@ -123,7 +124,7 @@ func TestSilentStreamsOfUnknownCallersAreFewAndEnd(t *testing.T) {
 }
 
 func TestAStreamMayIdleOnceItsCallerIsKnown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := open(t)
 		stream, _ := f.client.Stream(t.Context())
 		synctest.Wait()
@@ -139,7 +140,7 @@ func TestAStreamMayIdleOnceItsCallerIsKnown(t *testing.T) {
 }
 
 func TestMessagesAreChargedForWhatTheyBecome(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := open(t)
 		f.known.Store(true)
 		for size, want := range map[int]codes.Code{1 << 20: codes.OK, 15 << 20: codes.ResourceExhausted} {

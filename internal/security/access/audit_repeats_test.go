@@ -5,12 +5,13 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestADayOfDeltasTakesFewLinesAndHidesNoOtherEvent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var log strings.Builder
 		audit, _ := OpenAudit("", slog.New(slog.NewTextHandler(&log, nil)))
 		lines := func(e Event, times int) int {

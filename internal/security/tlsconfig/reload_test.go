@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -16,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 const day = 24 * time.Hour
@@ -170,7 +170,7 @@ func TestBadRenewalKeepsThePreviousFiles(t *testing.T) {
 }
 
 func TestWatchReportsABadRenewalUntilItIsCorrected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		ca := tlstest.NewAuthority(t)
 		files := must(ca.Node(t).Open())
 		first := files.Report().Cert

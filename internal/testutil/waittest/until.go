@@ -1,4 +1,4 @@
-// Package waittest lets tests wait for a condition instead of sleeping.
+// Package waittest lets tests wait for a condition, or run in virtual time, instead of sleeping.
 package waittest
 
 import (

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestAStandbyThatKeepsRunningExitsOnlyIfARestartMayHelp(t *testing.T) {
@@ -24,7 +25,7 @@ func TestAStandbyThatKeepsRunningExitsOnlyIfARestartMayHelp(t *testing.T) {
 		"wrong command line": {"true", []error{misuse{cause}}, true},
 	} {
 		t.Setenv("MIRUVOR_KEEP_RUNNING", c.variable)
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			runs := 0
 			cmd := &cobra.Command{RunE: func(*cobra.Command, []string) error {
 				runs++

@@ -3,8 +3,9 @@ package cli
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestOnlyAPowerOffShortensTheWaitOfTheStopHook(t *testing.T) {
@@ -18,7 +19,7 @@ func TestOnlyAPowerOffShortensTheWaitOfTheStopHook(t *testing.T) {
 		{"reboot.target          start waiting", 0, time.Hour},
 		{"before-poweroff.target start waiting", 0, time.Hour},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			began := time.Now()
 			wait, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()

@@ -7,12 +7,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestALongStartReportsWhatIsLeftAndFailsOnlyIfItStalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var out strings.Builder
 		p := Playground{config: Config{Out: &out, StartTimeout: 12 * time.Second}}
 		begin := time.Now()

@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/diagpb"
 )
 
 func TestACPUProfileWaitsForThatOfTheOtherDaemonInTheProcess(t *testing.T) {
 	for busy, want := range map[time.Duration]cause{5 * time.Second: "", time.Hour: errProfiling} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			began := time.Now()
 			s := &source{contacted: true, get: func(context.Context, *diagpb.GetPageRequest) ([]byte, error) {
 				if time.Since(began) <= busy {

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
@@ -65,7 +65,7 @@ type machine struct {
 // inWorld runs a test on a cluster with a backup, in simulated time.
 func inWorld(t *testing.T, hosts string, test func(*world)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		w := &world{t: t, dir: bundle.Dir(t.TempDir()), machines: map[string]*machine{}}
 		for host := range strings.FieldsSeq(hosts) {
 			w.boot(host)

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/load"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -44,7 +44,7 @@ func run(t *testing.T, c load.Config, fill bool) *result.Run {
 }
 
 func TestAClosedLoopIsAsFastAsItsCallers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		r := run(t, config(s, "read=3,update=1"), true)
 
@@ -66,7 +66,7 @@ func TestAClosedLoopIsAsFastAsItsCallers(t *testing.T) {
 }
 
 func TestTheTimelineAddsUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		r := run(t, config(newStore(10*time.Millisecond), "get"), true)
 		sum, last := 0.0, 0.0
 		for _, i := range r.Timeline {
@@ -82,7 +82,7 @@ func TestTheTimelineAddsUp(t *testing.T) {
 }
 
 func TestWarmupIsNotCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		began := time.Now()
 		s.get = func(_ string, value []byte) ([]byte, error) {
@@ -106,7 +106,7 @@ func TestWarmupIsNotCounted(t *testing.T) {
 // p99 misses. In an open loop it delays a tenth of all operations.
 func TestAnOpenLoopMeasuresAPause(t *testing.T) {
 	measure := func(rate float64) (p99, longest time.Duration) {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			s := newStore(10 * time.Millisecond)
 			began := time.Now()
 			s.get = func(_ string, value []byte) ([]byte, error) {
@@ -133,7 +133,7 @@ func TestAnOpenLoopMeasuresAPause(t *testing.T) {
 }
 
 func TestAnOpenLoopKeepsItsRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := config(newStore(10*time.Millisecond), "get")
 		c.Rate = 300
 		r := run(t, c, false)
@@ -146,7 +146,7 @@ func TestAnOpenLoopKeepsItsRate(t *testing.T) {
 }
 
 func TestAnOpenLoopReportsOverload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := config(newStore(10*time.Millisecond), "get")
 		c.Rate = 4000 // ten callers manage 1,000
 		r := run(t, c, false)
@@ -165,7 +165,7 @@ func TestAnOpenLoopReportsOverload(t *testing.T) {
 
 // The result must show a store that stops responding before the window ends.
 func TestUnansweredOperationsAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		s.stalls, s.goesOn = time.Now().Add(8*time.Second), time.Now().Add(12*time.Second)
 		r := run(t, config(s, "get"), false)
@@ -179,7 +179,7 @@ func TestUnansweredOperationsAreCounted(t *testing.T) {
 }
 
 func TestErrorsAreCountedByReasonAndDoNotSpin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(time.Millisecond)
 		s.put = func(string, []byte) (bool, error) {
 			if s.puts%2 == 0 {
@@ -200,7 +200,7 @@ func TestErrorsAreCountedByReasonAndDoNotSpin(t *testing.T) {
 }
 
 func TestATimeoutEndsAnOperation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := config(newStore(time.Hour), "get")
 		r := run(t, c, false)
 		if n := r.Errors[context.DeadlineExceeded.Error()]; n == 0 || r.Operations != 0 {
@@ -210,7 +210,7 @@ func TestATimeoutEndsAnOperation(t *testing.T) {
 }
 
 func TestFillWritesEveryKeyInSpiteOfErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(time.Millisecond)
 		s.put = func(string, []byte) (bool, error) {
 			if s.puts%3 == 0 {
@@ -226,7 +226,7 @@ func TestFillWritesEveryKeyInSpiteOfErrors(t *testing.T) {
 }
 
 func TestFillGivesUpOnAStoreThatRefusesEverything(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(time.Millisecond)
 		s.put = func(string, []byte) (bool, error) { return false, errRefused }
 		l, err := load.New(config(s, "get"))
@@ -240,7 +240,7 @@ func TestFillGivesUpOnAStoreThatRefusesEverything(t *testing.T) {
 }
 
 func TestInsertsMakeNewKeysAndReadsFindThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		r := run(t, config(s, "ycsb-d"), true)
 		inserted := r.Latency["insert"].Count
@@ -255,7 +255,7 @@ func TestInsertsMakeNewKeysAndReadsFindThem(t *testing.T) {
 }
 
 func TestEveryKindOfOperationIsMeasured(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		r := run(t, config(s, "scan=1,rmw=1"), true)
 		near(t, "scan p50", float64(r.Latency["scan"].P50), 10_000, 0.01)
@@ -264,7 +264,7 @@ func TestEveryKindOfOperationIsMeasured(t *testing.T) {
 }
 
 func TestCancellingEndsTheLoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		l, err := load.New(config(newStore(10*time.Millisecond), "get"))

@@ -3,15 +3,15 @@ package load_test
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
 // verify lets a store that may be broken be read, written and checked.
 func verify(t *testing.T, prepare func(*store)) (v *result.Verify) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		c := config(s, "read=1,update=1")
 		c.Keys, c.Duration, c.Verify = 20, 3*time.Second, true
@@ -133,7 +133,7 @@ func TestBrokenStoresAreCaught(t *testing.T) {
 }
 
 func TestValuesOfAnEarlierRunAreCountedSeparately(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStore(10 * time.Millisecond)
 		c := config(s, "read=1,update=1")
 		c.Duration, c.Verify = 2*time.Second, true

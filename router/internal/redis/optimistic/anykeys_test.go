@@ -14,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
@@ -157,7 +158,7 @@ func TestOneJobDoesNotFailItsRound(t *testing.T) {
 		"read":   func(r *kvpb.Request) bool { return string(r.GetGet().GetKey()) == "b" },
 		"commit": func(r *kvpb.Request) bool { return usesKey(r, "b") },
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := newCluster(t)
 			c.instead = func(r *kvpb.Request) *transact.Result {
 				if fails(r) {
@@ -173,7 +174,7 @@ func TestOneJobDoesNotFailItsRound(t *testing.T) {
 }
 
 func TestNoJobRunsAgainAfterAnUnknownOutcome(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			if !usesKey(r, "b") {
@@ -189,7 +190,7 @@ func TestNoJobRunsAgainAfterAnUnknownOutcome(t *testing.T) {
 }
 
 func TestRoundsAreConfinedOnlyWhileTheLevelIsTooLow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, low := newCluster(t), true
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			if low && r.GetTxn() != nil && write.CheckOneHash(r.GetTxn()) != nil {
@@ -208,7 +209,7 @@ func TestRoundsAreConfinedOnlyWhileTheLevelIsTooLow(t *testing.T) {
 }
 
 func TestAJobJoinsTheOldestQueueThatHoldsOneOfItsHashes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.hold("a")
 		c.hold("b")
@@ -234,7 +235,7 @@ func TestAJobJoinsTheOldestQueueThatHoldsOneOfItsHashes(t *testing.T) {
 }
 
 func TestAJobNeitherReadsNorComparesAKeyThatItOnlyOverwrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		if err := <-c.start("a", writes(command.Put, "a b c")); err != nil {
 			t.Fatal(err)
@@ -247,7 +248,7 @@ func TestAJobNeitherReadsNorComparesAKeyThatItOnlyOverwrites(t *testing.T) {
 
 // The clock of b's shard is an hour behind, and that of c's is not known.
 func TestTheTTLsOfEachHashCountFromTheTimeOfItsShard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const now, hour = 1 << 50, 3_600_000
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
@@ -308,7 +309,7 @@ func (c *cluster) claimed() (text string) {
 func hashes(key string) []partition.Hash { return []partition.Hash{partition.Of([]byte(key))} }
 
 func TestARoundClaimsItsKeysAndThoseOfItsConflicts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			switch n := len(c.commits); {
@@ -326,7 +327,7 @@ func TestARoundClaimsItsKeysAndThoseOfItsConflicts(t *testing.T) {
 }
 
 func TestARoundWaitsForTheClaimsOnEveryHashThatItWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, began := newCluster(t), time.Now()
 		c.Accept(Claim{Hashes: hashes("b"), ID: "other", For: time.Minute})
 		for _, job := range []struct {
@@ -341,7 +342,7 @@ func TestARoundWaitsForTheClaimsOnEveryHashThatItWrites(t *testing.T) {
 }
 
 func TestARoundQueuesUpBehindAClaimBeforeItReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		other := Claim{Hashes: hashes("b"), ID: "~00000000002aOTHER", For: time.Minute}
 		c.Accept(other)
@@ -382,7 +383,7 @@ func TestAHashFollowsItsJobsToAnOlderQueueUnlessTheyMustKeepTheirOrder(t *testin
 }
 
 func TestARefusedTxnLeavesNoKeyOverwritten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.data.Put("a", "old")
 		put, expire := write.Write{Op: command.Put, Key: []byte("a")}, write.Write{Op: command.Expire, Key: []byte("b"), Expiry: never}
@@ -400,7 +401,7 @@ func TestARefusedTxnLeavesNoKeyOverwritten(t *testing.T) {
 }
 
 func TestAContestedKeyFailsOnlyTheJobsThatUseIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			if usesKey(r, "b") {

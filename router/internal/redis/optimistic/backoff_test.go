@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -52,7 +52,7 @@ func (s *starvation) submit(user, client, key string, run func(*Tx) error) <-cha
 // Another user has a queue of its own, and so meets only the claim, as the users of another router do.
 func TestOtherClientsPassBetweenTheAttemptsOfAStarvingJob(t *testing.T) {
 	for _, user := range []string{"ann", "bob"} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			s, began := newStarvation(t, 1<<30), time.Now()
 			starving, passed := s.submit("ann", "starving", "hot", s.incrementHot), 0
 			for len(starving) == 0 {
@@ -78,7 +78,7 @@ func TestOtherClientsPassBetweenTheAttemptsOfAStarvingJob(t *testing.T) {
 }
 
 func TestAJobPassesSeveralStarvingClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStarvation(t, 1<<30)
 		var starving []<-chan error
 		for _, client := range []string{"first", "second", "third"} {
@@ -101,7 +101,7 @@ func TestAJobPassesSeveralStarvingClients(t *testing.T) {
 
 func TestOnlyTheContestedJobOfARoundAndItsPipelineWait(t *testing.T) {
 	const defeats = 3 * backOffAfter
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStarvation(t, defeats)
 		var mu sync.Mutex
 		var order []string // of the last runs

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -29,7 +29,7 @@ func (c *cluster) together(jobs ...func(*Tx) error) (err error) {
 }
 
 func TestACommitHasTheWritesOfEachJobInTheirOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		hour := writeOn("a", write.Write{Op: command.Expire, Expiry: &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 3_600_000}}})
 		err := c.together(
@@ -63,7 +63,7 @@ func TestAnExpiryThatPassesBeforeASharedCommitLeavesLaterJobsRight(t *testing.T)
 		"persist":   {writeOn("a", write.Write{Op: command.Put}), writeOn("a", write.Write{Op: command.Expire, Expiry: never}), "false "},
 		"op":        {opOn("a", collection.HSet, "old", "1"), opOn("a", collection.HSet, "new", "1"), "true "},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := newCluster(t)
 			c.data.Do(test.create)
 			var sawKey, applied bool
@@ -94,7 +94,7 @@ func TestAnExpiryThatPassesBeforeASharedCommitLeavesLaterJobsRight(t *testing.T)
 
 func TestTheWritesOfManyJobsStayWithinTheLimitsOfATxn(t *testing.T) {
 	for _, confined := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := newCluster(t)
 			var jobs []func(*Tx) error
 			for range 200 {

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -56,7 +56,7 @@ func TestAJobPaysForItsOwnReadsAndWritesInASharedRound(t *testing.T) {
 		"a padded string":     {sends(writeOn("s", write.Write{Op: command.SetRange, Number: listBytes, Value: []byte("x")})), listBytes - chargedWork, listBytes},
 		"reported work":       {sends(getRequest([]byte("reported"))), reported, reported},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := withLongList(t)
 			c.instead = func(r *kvpb.Request) *transact.Result {
 				result := c.apply(r)
@@ -83,7 +83,7 @@ func TestAJobPaysForItsOwnReadsAndWritesInASharedRound(t *testing.T) {
 }
 
 func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := withLongList(t)
 		var costlyFor []string
 		start, startTxn := c.config.Start, c.config.StartTxn
@@ -113,7 +113,7 @@ func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
 
 // C11. Each op reads the whole list, and so stays far below the limit of one op.
 func TestACommitWithTooMuchWorkIsNeverSent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := withLongList(t)
 		search := sends(opOn("list", collection.LRem, 0, "last"), opOn("list", collection.RPush, "last"))
 		searches := func(tx *Tx, work int) error {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -37,7 +38,7 @@ func (s *starvation) besideWriter(read func(*Tx) error, computes time.Duration, 
 }
 
 func TestALongJobOutlastsWritersOfItsCollection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newStarvation(t, 0)
 		s.data.Do(pushMany(shop+"list", 5000))
 		// Each write cuts an attempt short, at its next fetch.
@@ -66,7 +67,7 @@ func TestALongJobOutlastsWritersOfItsCollection(t *testing.T) {
 func TestALongJobOutlastsPlainWritersOfItsString(t *testing.T) {
 	for _, computes := range []time.Duration{200 * time.Millisecond, 900 * time.Millisecond, 2 * time.Second, 4500 * time.Millisecond} {
 		t.Run(fmt.Sprint(computes), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				s := newStarvation(t, 0)
 				var others sync.WaitGroup
 				defer others.Wait()

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -33,7 +33,7 @@ func (c *cluster) replyInJob(requests ...*kvpb.Request) (reply collection.Value)
 }
 
 func TestAJobSeesNoFieldThatHasExpiredBeforeIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const key = shop + "h"
 		c := newCluster(t)
 		// The shard's clock is ahead, so the router cannot tell from its own that the field has expired.
@@ -50,7 +50,7 @@ func TestTheTTLOfAFieldCountsByTheTimeOfItsShard(t *testing.T) {
 	const ttlMs = 10_000
 	for _, key := range []string{"h", shop + "h"} {
 		for _, overwrites := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				c := newCluster(t)
 				c.data = fsmtest.NewStore(fsmtest.Options{Now: func() time.Time { return time.Now().Add(time.Hour) }})
 				set, ttl := opOn(key, collection.HSet, "f", "v"), opOn(key, collection.HPTTL, "f")
@@ -74,7 +74,7 @@ func TestAJobSeesNoFieldTogetherWithALaterStateOfAnotherKey(t *testing.T) {
 	errTwoMoments := errors.New("the field is alive, and the later key has expired")
 	for _, prefix := range []string{"", "{t}", shop} {
 		for _, fails := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				c, hash, later := newCluster(t), prefix+"h", prefix+"later"
 				for range readahead.AbsentAfterReads { // a namespace then assumes that it is absent
 					c.must(sends(getRequest([]byte(later))))
@@ -101,7 +101,7 @@ func TestAJobSeesNoFieldTogetherWithALaterStateOfAnotherKey(t *testing.T) {
 }
 
 func TestAJobCommitsOnAHashWhoseFieldsExpireAllTheTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, runs := newCluster(t), 0
 		for ms := 1; ms <= 100; ms++ {
 			field := strconv.Itoa(ms)

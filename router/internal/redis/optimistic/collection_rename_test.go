@@ -3,9 +3,9 @@ package optimistic
 import (
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -23,7 +23,7 @@ func TestRoundsRenameAsTheShardWould(t *testing.T) {
 }
 
 func TestAnExpiryThatPassesBeforeTheCommitFollowsARename(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.data.Do(pushMany("a", 500))
 		c.data.Put("{a}b", "old")

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -102,7 +103,7 @@ func TestRoundsDoToCollectionsWhatTheShardWould(t *testing.T) {
 
 // Some jobs fail, and others begin with a command that fails. Neither may leave a trace.
 func compareRoundsWithShard(t *testing.T, keys []string, perJob int, drawOne func(*rand.Rand, []string) *kvpb.Request, setUp ...func(*cluster)) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, direct, r := newCluster(t), fsmtest.NewStore(fsmtest.Options{}), rand.New(rand.NewPCG(1, 1))
 		for _, f := range setUp {
 			f(c)
@@ -155,7 +156,7 @@ func compareRoundsWithShard(t *testing.T, keys []string, perJob int, drawOne fun
 
 // The job writes nothing and reads one key, so no commit would notice.
 func TestAJobNeverSeesNodesOfTwoVersions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, changed := newCluster(t), false
 		c.data.Do(pushMany("a", 500))
 		var first, last collection.Value
@@ -181,7 +182,7 @@ func TestAJobNeverSeesNodesOfTwoVersions(t *testing.T) {
 }
 
 func TestAnExpiryThatPassesBeforeTheCommitRemovesWhatWasAddedAfterIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.data.Do(opOn("a", collection.HSet, "old", "1"))
 		soon := writeOn("a", write.Write{Op: command.Expire, Expiry: expiryAt(uint64(time.Now().UnixMilli()) + 5)})
@@ -196,7 +197,7 @@ func TestAnExpiryThatPassesBeforeTheCommitRemovesWhatWasAddedAfterIt(t *testing.
 }
 
 func TestAnOpKeepsItsTimeUntilTheCommit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		add := collection.Op{Code: collection.XAdd, Flags: collection.XAutoID, Ints: make([]int64, 5), Args: [][]byte{[]byte("f"), []byte("v")}}
 		err := <-c.start("a", func(tx *Tx) error {
@@ -210,7 +211,7 @@ func TestAnOpKeepsItsTimeUntilTheCommit(t *testing.T) {
 }
 
 func TestAfterARollbackOnlyTheJobThatCausedItFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			for _, op := range r.GetTxn().GetThenOps() {
@@ -235,7 +236,7 @@ func TestAfterARollbackOnlyTheJobThatCausedItFails(t *testing.T) {
 }
 
 func TestOpsBelowTheirLevelFailOnlyTheirJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			if !usesKey(r, "b") {
@@ -272,7 +273,7 @@ func takeNext(_ context.Context, tx *Tx) error {
 
 // Each job waits for its two keys. A round therefore runs out of time, and postpones its remaining jobs.
 func TestJobsThatWaitForDerivedKeysEachTakeEffectOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const jobs, roundTrip = 50, 10 * time.Millisecond
 		c := newCluster(t)
 		c.data.Do(pushMany("a", jobs+1))

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
@@ -55,7 +55,7 @@ func TestAJobThatWaitsForAShardDelaysOnlyItsOwnClient(t *testing.T) {
 			3 * time.Second: {ok, 3 * time.Second},
 			time.Hour:       {kvpb.Reason_REASON_NO_QUORUM, 9 * time.Second},
 		} {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				c := newCluster(t)
 				c.loseB(outage)
 				var mu sync.Mutex
@@ -93,7 +93,7 @@ func TestAJobThatWaitsForAShardDelaysOnlyItsOwnClient(t *testing.T) {
 }
 
 func TestEveryJobIsAnsweredByItsOwnDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		slow := func(ctx context.Context, tx *Tx) error {
 			select {

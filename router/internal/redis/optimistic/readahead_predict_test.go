@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -92,7 +92,7 @@ func TestKeysWithAnIDFromAnArgumentAreReadTogether(t *testing.T) {
 		"MessagePack": func(n int) string { return "\x93\xa2b:\xda\x00\x80" + idOf(n) + "\xa4name" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				c := newClusterWithRecords(t, idOf)
 				steps := c.runCalls(func(n int) testCall { return testCall{arg: arg(n)} }, func(tx *Tx, n int) error { return expectRecord(tx, idOf(n)) })
 				c.expectReadInFewSteps(steps, predictedJobs+2)
@@ -104,7 +104,7 @@ func TestKeysWithAnIDFromAnArgumentAreReadTogether(t *testing.T) {
 func TestKeysWithAPoppedIDAreReadTogether(t *testing.T) {
 	for _, pop := range []collection.Code{collection.LPop, collection.RPop, collection.ZPopMin, collection.ZPopMax} {
 		t.Run(pop.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				c := newClusterWithRecords(t, idOf)
 				for n := range 1000 {
 					add := opOn("a", collection.ZAdd, int(collection.FromFloat(float64(n))), idOf(n))
@@ -138,7 +138,7 @@ func TestKeysWithAPoppedIDAreReadTogether(t *testing.T) {
 }
 
 func TestKeysWithACountedIDAreReadTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newClusterWithRecords(t, func(n int) string { return fmt.Sprint(n) })
 		c.data.Put("a", "70")
 		steps := c.runCalls(noArgs, func(tx *Tx, n int) error {
@@ -171,7 +171,7 @@ func newClusterWithIDs(t *testing.T, add collection.Code) *cluster {
 func TestTheLeavesOfTheIDsOfAllCallsAreReadTogether(t *testing.T) {
 	for _, add := range []collection.Code{collection.HSet, collection.SAdd, collection.ZAdd} {
 		t.Run(add.String(), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				c := newClusterWithIDs(t, add)
 				steps := c.runCalls(withID, func(tx *Tx, n int) error { return sends(addID(add, idOf(n)))(tx) })
 				c.expectReadInFewSteps(steps, 2)
@@ -181,7 +181,7 @@ func TestTheLeavesOfTheIDsOfAllCallsAreReadTogether(t *testing.T) {
 }
 
 func TestAPredictedReadThatFailsFailsNoJob(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, refused := newClusterWithIDs(t, collection.HSet), 0
 		c.instead = func(r *kvpb.Request) *transact.Result {
 			if collection.CodeOf(r.GetFetchNodes().GetOp()) != collection.HMGet {
@@ -199,7 +199,7 @@ func TestAPredictedReadThatFailsFailsNoJob(t *testing.T) {
 
 // No separator marks the ID in the second key, so only the first key of each job is predicted.
 func TestAJobWaitsOnlyForTheKeyThatThePredictionHasMissed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newClusterWithRecords(t, idOf)
 		steps := c.runCalls(withID, func(tx *Tx, n int) error {
 			return errors.Join(expectRecord(tx, idOf(n)), sends(getRequest([]byte("c"+idOf(n))))(tx))
@@ -212,7 +212,7 @@ func TestAJobWaitsOnlyForTheKeyThatThePredictionHasMissed(t *testing.T) {
 
 // Only the first call reads a record, so every prediction is wrong.
 func TestAWrongPredictionIsNotComparedAndAForbiddenOneNotRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, forbidden := newClusterWithRecords(t, idOf), "b:"+idOf(7)+":data"
 		c.runCalls(func(n int) testCall { return testCall{idOf(n), forbidden} }, func(tx *Tx, n int) error {
 			if n == 0 {

@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -45,7 +45,7 @@ func valueIn(key string, value *string) func(*Tx) error {
 }
 
 func TestAQueueInANamespaceNeedsOnlyItsCommits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.must(sends(pushMany(shop+"wait", 500)))
 		for n := range 100 {
@@ -91,7 +91,7 @@ func TestAWrongSpeculativeReadHasNoEffect(t *testing.T) {
 			"fails":   func(*Tx) error { return errPlanned },
 			"writes":  writes(command.Put, shop+"wrong"),
 		} {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				c, runs, got := newCluster(t), 0, ""
 				scene.learn(c)
 				scene.change(c)
@@ -111,7 +111,7 @@ func TestAWrongSpeculativeReadHasNoEffect(t *testing.T) {
 }
 
 func TestANamespaceNeverSeesTheCachedRecordsOfItsPredecessor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, done := newCluster(t), make(chan error)
 		c.must(writes(command.Increment, shop+"k"))
 		c.data.Clear()
@@ -133,7 +133,7 @@ func TestANamespaceNeverSeesTheCachedRecordsOfItsPredecessor(t *testing.T) {
 }
 
 func TestCachedNodesServeOnlyTheirVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const key = shop + "list"
 		c := newCluster(t)
 		c.must(sends(pushMany(key, 500)))
@@ -154,7 +154,7 @@ func TestCachedNodesServeOnlyTheirVersion(t *testing.T) {
 }
 
 func TestACommitThatWasRefusedLeavesNothingInTheCache(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, got := newCluster(t), ""
 		c.must(writes(command.Increment, shop+"k"))
 		c.instead = func(*kvpb.Request) *transact.Result { return failure(kvpb.Reason_REASON_BUSY, 0) }
@@ -169,7 +169,7 @@ func TestACommitThatWasRefusedLeavesNothingInTheCache(t *testing.T) {
 func TestACachedRecordExpiresByTheTimeOfItsShard(t *testing.T) {
 	const key, ttlMs, passedMs = shop + "k", 10_000, 4000
 	inMs := func(ms uint64) *kvpb.Expiry { return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: ms}} }
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, got := newCluster(t), &kvpb.Response{}
 		c.data = fsmtest.NewStore(fsmtest.Options{Now: func() time.Time { return time.Now().Add(time.Hour) }})
 		do := func(r *kvpb.Request) {
@@ -197,7 +197,7 @@ func TestACachedRecordExpiresByTheTimeOfItsShard(t *testing.T) {
 }
 
 func TestAKeyThatOthersKeepChangingIsReadUntilTheyStop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, increment := newCluster(t), writes(command.Increment, shop+"k")
 		for range 50 {
 			c.must(increment)
@@ -213,7 +213,7 @@ func TestAKeyThatOthersKeepChangingIsReadUntilTheyStop(t *testing.T) {
 }
 
 func TestALonePutLeavesItsRecordInTheCache(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, done := newCluster(t), make(chan error)
 		increment := func(_ context.Context, tx *Tx) error { return writes(command.Increment, shop+"k")(tx) }
 		for range 3 {
@@ -229,7 +229,7 @@ func TestALonePutLeavesItsRecordInTheCache(t *testing.T) {
 }
 
 func TestAJobPaysForItsSpeculativeReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const keys = pagesAfterKeys
 		c := newCluster(t)
 		b, done := c.startBilled("", func(tx *Tx) (err error) {
@@ -245,7 +245,7 @@ func TestAJobPaysForItsSpeculativeReads(t *testing.T) {
 }
 
 func TestAHotKeyStaysInAFullCache(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		c.cache = readahead.NewCache(100 << 10)
 		for n := range 300 {

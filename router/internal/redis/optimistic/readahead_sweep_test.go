@@ -3,8 +3,8 @@ package optimistic
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -26,7 +26,7 @@ func TestALoopOverACollectionNeedsFewFetches(t *testing.T) {
 		"zrank":     {collection.ZAdd, collection.ZRank, scored, member},
 		"lindex":    {collection.RPush, collection.LIndex, member, func(i int) []any { return []any{i} }},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := newCluster(t)
 			var args []any
 			for i := range elements {

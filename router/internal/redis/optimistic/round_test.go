@@ -3,17 +3,17 @@ package optimistic
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
 // The shard answers the prefetch of the round, and then nothing.
 func TestJobsOfARoundDoNotEachWaitForAFailedShard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const jobs, timeout = 100, time.Second
 		requests, failures, began := 0, 0, time.Now()
 		r := New(Config{Budget: &budget.Budget{}, RetryTime: time.Hour, Start: func(_ *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {

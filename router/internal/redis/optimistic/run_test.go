@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -32,7 +32,7 @@ func compute(tx *Tx, needs time.Duration) error {
 }
 
 func TestARunHoldsNoTimeSliceAndPaysNoTimeWhileItWaitsForARead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const needs = 10 * time.Millisecond
 		c, began := newCluster(t), time.Now()
 		c.scheduler = scheduler.New(2) // Two cores have one time slice.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
@@ -54,7 +54,7 @@ func readAndLoop(ctx context.Context, tx *Tx, keys ...string) error {
 }
 
 func TestALongRunEndsSoonAfterAnInconsistentRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		r, runs, began := newRunner(t, func(n int) bool { return n == 1 }), 0, time.Now()
 		err := <-submit(t, r, false, func(ctx context.Context, tx *Tx) error {
 			runs++
@@ -71,7 +71,7 @@ func TestALongRunEndsSoonAfterAnInconsistentRead(t *testing.T) {
 }
 
 func TestARunThatSawOneMomentFailsOnceThoughItsKeysChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		r, began := newRunner(t, func(n int) bool { return n == 1 }), time.Now()
 		err := <-submit(t, r, false, func(ctx context.Context, tx *Tx) error { return readAndLoop(ctx, tx, "{t}a", "{t}b") })
 		if took := time.Since(began); err != errTimeLimit || took != time.Second {
@@ -81,7 +81,7 @@ func TestARunThatSawOneMomentFailsOnceThoughItsKeysChange(t *testing.T) {
 }
 
 func TestAJobThatIsCanceledDuringItsRunIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		r := newRunner(t, nil)
 		for _, keys := range [][][]byte{nil, {[]byte("{t}")}} {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -98,7 +98,7 @@ func TestAJobThatIsCanceledDuringItsRunIsRefused(t *testing.T) {
 }
 
 func TestAnAbandonedJobRunsOnlyAfterAShortWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		r := newRunner(t, nil)
 		slow := func(context.Context, *Tx) error {
 			time.Sleep(abandonAfter * 2 / 3) // a slow job, on the fake clock
@@ -115,7 +115,7 @@ func TestAnAbandonedJobRunsOnlyAfterAShortWait(t *testing.T) {
 }
 
 func TestAJobWaitsOnlyForJobsOfItsUserOrItsKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		r, began := newRunner(t, nil), time.Now()
 		var jobs sync.WaitGroup
 		for _, job := range []struct {

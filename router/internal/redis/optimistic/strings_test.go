@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsmtest"
@@ -37,7 +37,7 @@ func shownValues(responses []*kvpb.Response) (text string) {
 }
 
 func TestEditsInPlaceChangeNoEarlierResponseAndCanBeUndone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, direct, r := newCluster(t), fsmtest.NewStore(fsmtest.Options{}), rand.New(rand.NewPCG(1, 1))
 		for range 200 {
 			var got, want []*kvpb.Response

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
@@ -19,7 +20,7 @@ func TestNothingComesOfAnOutdatedRead(t *testing.T) {
 		"deletes": writes(command.Delete, "a"),
 		"puts":    writes(command.Put, "a"),
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c, outdated, found := newCluster(t), 0, false
 			<-c.start("a", writes(command.Increment, "a"))
 			synctest.Wait()

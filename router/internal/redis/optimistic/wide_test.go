@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -53,7 +54,7 @@ func drains(numbers []int, deleted *int) func(*Tx) error {
 func shuffled(n int) []int { return rand.New(rand.NewPCG(1, 1)).Perm(n) }
 
 func TestAJobDrainsMoreKeysThanACommitCouldCompare(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const jobs = 5000
 		c, deleted := withJobs(t, jobs, MaxKeys), 0
 		requests := c.must(drains(shuffled(jobs), &deleted))
@@ -84,7 +85,7 @@ func TestAWideJobRunsAgainIfAnyOfItsKeysHasChanged(t *testing.T) {
 	numbers := []int{5, 4, 3, 9, 8, 7, 6, 1, 0, 2} // both pages are used downwards and upwards
 	for n := range 2 * jobs {
 		changed := jobKey(n/2) + []string{"", ":logs"}[n%2]
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c, deleted, runs := withJobs(t, jobs, 8), 0, 0
 			c.must(duringFirstRun(drains(numbers, &deleted), &runs, func() { c.data.Put(changed, "new") }))
 			if runs != 2 || c.data.Get(changed).Found {
@@ -96,7 +97,7 @@ func TestAWideJobRunsAgainIfAnyOfItsKeysHasChanged(t *testing.T) {
 
 func TestAWideJobThatWritesNothingIsComparedToo(t *testing.T) {
 	for _, end := range []error{nil, errPlanned} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c, runs := withJobs(t, 0, 1), 0
 			read := func(tx *Tx) error {
 				if err := sends(getRequest([]byte(jobKey(1))), getRequest([]byte(jobKey(2))))(tx); err != nil {
@@ -114,7 +115,7 @@ func TestAWideJobThatWritesNothingIsComparedToo(t *testing.T) {
 
 func TestWritesToOtherKeysDisturbNoJobThatReadsPages(t *testing.T) {
 	for changed, wideAfterKeys := range map[string]int{jobKey(5) + ":between": MaxKeys, shop + "beside": 8} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c, deleted, runs := withJobs(t, 100, wideAfterKeys), 0, 0
 			c.must(duringFirstRun(drains(shuffled(100), &deleted), &runs, func() { c.data.Put(changed, "new") }))
 			if runs != 1 || deleted != 100 {
@@ -151,7 +152,7 @@ func TestAJobThatCannotBeWideIsRefusedAndChangesNothing(t *testing.T) {
 		"another hash last":  {level.WideTxns, then(drain, writes(command.Put, "a")), MaxKeys},
 		"too many keys":      {level.WideTxns, setsMany, MaxWideKeys},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := newCluster(t)
 			c.data = fsmtest.NewStore(fsmtest.Options{Level: scene.level})
 			c.data.Put(jobKey(0), "data")
@@ -166,7 +167,7 @@ func TestAJobThatCannotBeWideIsRefusedAndChangesNothing(t *testing.T) {
 
 func TestAFailedPageFailsOnlyAWideJob(t *testing.T) {
 	for wideAfterKeys, wantDeleted := range map[int]bool{MaxKeys: true, 2: false} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c, deleted := withJobs(t, 100, wideAfterKeys), 0
 			c.instead = func(r *kvpb.Request) *transact.Result {
 				if r.GetScanPage() != nil {
@@ -203,7 +204,7 @@ func TestOnlyAWideJobGetsMoreTime(t *testing.T) {
 		{2, 30 * time.Second, outcome{ok, 30 * time.Second}},
 		{2, time.Hour, outcome{late, 57 * time.Second}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c, deleted := withJobs(t, 1, scene.wideAfterKeys), 0
 			got := <-c.startFor("", func(ctx context.Context, tx *Tx) error {
 				if err := drains([]int{0}, &deleted)(tx); err != nil {
@@ -224,7 +225,7 @@ func TestOnlyAWideJobGetsMoreTime(t *testing.T) {
 }
 
 func TestAWideJobIsRefusedWithoutAnotherAttempt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, deleted, runs := withJobs(t, 10, 8), 0, 0
 		tooMany := func(tx *Tx) error { return cmp.Or(drains(shuffled(10), &deleted)(tx), tx.TooManyKeys(MaxWideKeys)) }
 		err := <-c.start(shop+"k", duringFirstRun(tooMany, &runs, func() { c.data.Put(jobKey(5), "new") }))

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -38,7 +38,7 @@ func serveToEnd(t *testing.T, config resp.Config, c net.Conn, closed <-chan stru
 }
 
 func TestAChainKeepsToAQuotaOfStorage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const valueBytes, fitting, sent = 100, 40, 400
 		store, g := resptest.NewStore(), guard.Open()
 		store.Do(&kvpb.Request{Call: &kvpb.Request_Put{Put: &kvpb.PutRequest{Key: []byte("first")}}})
@@ -64,7 +64,7 @@ func TestAChainKeepsToAQuotaOfStorage(t *testing.T) {
 // A chain commits an APPEND as a put, whose event would be "set".
 func TestWithKeyspaceEventsAnEditStaysOutOfAChain(t *testing.T) {
 	for _, classes := range []string{"", "KEA"} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			const sent = 10
 			var appends atomic.Int64
 			store := resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
@@ -91,7 +91,7 @@ func (disconnected) Write([]byte) (int, error) { return 0, net.ErrClosed }
 func TestAPipelineOfSlowScriptsEndsWhenItsClientHasGone(t *testing.T) {
 	const sent = 10
 	for delay, want := range map[time.Duration]int64{time.Millisecond: sent, 2 * time.Second: 1} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			var commits atomic.Int64
 			store := resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 				if writesKey(r, "k") {

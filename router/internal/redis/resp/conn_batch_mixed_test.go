@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
@@ -118,7 +117,7 @@ func TestNoPairOfCommandsTakesThreeTimesItsRoundTrips(t *testing.T) {
 }
 
 func checkPairs(t *testing.T, change func(*resp.Config), form string, partners ...string) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newDelayedServer(t, change)
 		own := s.roundTrips(form)
 		for _, partner := range partners {

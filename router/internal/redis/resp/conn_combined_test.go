@@ -47,7 +47,7 @@ func TestBesideAStoreTooLargeAnOverdraftDisconnectsTheSlowClient(t *testing.T) {
 // Under virtual time, a client that reads is never late.
 func TestBesideAStoreAnOverdraftSparesATLSClientThatReads(t *testing.T) {
 	for pause, spared := range map[time.Duration]bool{time.Millisecond: true, time.Second: false} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			const valueBytes = 18 << 20
 			encryption := tlstest.Certificate(t)
 			encryption.ServerName, encryption.SessionTicketsDisabled = "127.0.0.1", true

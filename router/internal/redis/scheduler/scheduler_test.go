@@ -6,9 +6,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -78,7 +78,7 @@ func (c *computer) endless(user string, n int) (results []<-chan computation) {
 
 func TestEndlessRunsLeaveAQuarterOfTheCoresAndAreCharged(t *testing.T) {
 	for _, cores := range []int{1, 4} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := newComputer(t, cores)
 			for _, done := range append(c.endless("ann", 8), c.endless("bob", 8)...) {
 				if got := <-done; !errors.Is(got.err, errTimeLimit) {
@@ -94,7 +94,7 @@ func TestEndlessRunsLeaveAQuarterOfTheCoresAndAreCharged(t *testing.T) {
 }
 
 func TestUsersTakeTurnsAndTheExcessOfOneIsRefusedEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newComputer(t, 2)
 		flood := c.endless("ann", 2*maxRunning)
 		time.Sleep(100 * time.Millisecond) // on the fake clock
@@ -123,7 +123,7 @@ func TestUsersTakeTurnsAndTheExcessOfOneIsRefusedEarly(t *testing.T) {
 }
 
 func TestLongRunsThatEndAreNeverRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newComputer(t, 1)
 		var results []<-chan computation
 		for range 100 {

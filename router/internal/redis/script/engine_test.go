@@ -10,9 +10,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 )
 
@@ -269,7 +269,7 @@ func BenchmarkRateLimiter(b *testing.B) {
 
 func TestOnlyAWideRunGetsMoreTime(t *testing.T) {
 	for wide, limit := range map[bool]time.Duration{true: 30 * time.Second, false: 5 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			endless, err := script.Compile([]byte(`while true do redis.call('ping') end`))
 			if err != nil {
 				t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -40,7 +41,7 @@ type burst struct {
 
 func withBurst(t *testing.T, test func(*testing.T, *burst)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // another core could send each get before the next starts
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := &burst{Cluster: routertest.NewOffline(3, 4), registry: prometheus.NewRegistry(), ctx: guard.Trusted(t.Context())}
 		log, cache := slog.New(slog.DiscardHandler), &routes.Cache{}
 		b.dispatcher = dispatch.New(dispatch.Config{

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // groupScene has transactions whose steps are sent and not answered.
@@ -35,7 +37,7 @@ func (s *groupScene) expectFlushes(want int32, when string) {
 }
 
 func TestStepsLeaveAtOnceIfTransactionsAreFewOrGroupsAreOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 14)
 		s.groups.join(0)
 		s.expectFlushes(1, "the 15th transaction")
@@ -49,7 +51,7 @@ func TestStepsLeaveAtOnceIfTransactionsAreFewOrGroupsAreOff(t *testing.T) {
 }
 
 func TestTheNextStepsLeaveTogetherWhenMostOfTheFormerAreAnswered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 33)
 		for _, id := range s.sent[:29] {
 			s.groups.join(id)
@@ -63,7 +65,7 @@ func TestTheNextStepsLeaveTogetherWhenMostOfTheFormerAreAnswered(t *testing.T) {
 }
 
 func TestAGroupLeavesWhenTheTransactionsThatItWaitsForEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 16)
 		s.groups.join(0)
 		s.groups.leave(s.sent[0])
@@ -74,7 +76,7 @@ func TestAGroupLeavesWhenTheTransactionsThatItWaitsForEnd(t *testing.T) {
 }
 
 func TestAFullGroupDoesNotWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 1000)
 		for range 3 * maxGroup {
 			s.groups.join(0)
@@ -84,7 +86,7 @@ func TestAFullGroupDoesNotWait(t *testing.T) {
 }
 
 func TestUnansweredStepsDelayOnlyOneGroupAndAtMost5ms(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 100)
 		first := s.groups.join(0)
 		time.Sleep(4 * time.Millisecond) // of virtual time
@@ -106,7 +108,7 @@ func TestUnansweredStepsDelayOnlyOneGroupAndAtMost5ms(t *testing.T) {
 }
 
 func TestNoGroupWaitsForStepsInTheBackground(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newGroupScene(t, maxGroupDelay, 33)
 		for _, id := range s.sent[:30] {
 			s.groups.joinAndLeave(id)

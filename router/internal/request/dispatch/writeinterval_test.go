@@ -3,12 +3,13 @@ package dispatch
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestWritesLeaveOncePerIntervalAndAtOnceAfterAQuietOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		began, flushes := time.Now(), make(chan int64, 10)
 		w := newWriteInterval(10*time.Millisecond, func() { flushes <- time.Since(began).Milliseconds() })
 		for _, ms := range []int{0, 3, 9, 12, 45} {

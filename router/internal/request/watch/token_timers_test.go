@@ -2,12 +2,13 @@ package watch
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestEachRunningTimerAsksForATokenWithinASecondAndAfterTokenEvery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var timers tokenTimers
 		// A burst fills several shared timers, and the later watches are too far apart to share one.
 		for i := range 200 {

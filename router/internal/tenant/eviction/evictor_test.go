@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -91,7 +92,7 @@ func (c *spreadCache) shrink() (keys uint64, took time.Duration) {
 }
 
 func TestAnUnavailableShardNeitherStallsNorEmptiesTheOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newSpreadCache(t)
 		c.change(func() { c.down[0] = true })
 		c.tellRouter(1, lruOf(400))
@@ -120,7 +121,7 @@ func TestAnUnavailableShardNeitherStallsNorEmptiesTheOthers(t *testing.T) {
 }
 
 func TestARouterThatIsBehindWaitsForThePolicyAndEvictsByIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newSpreadCache(t)
 		c.record = c.tellRouter(2, lruOf(400))
 		c.change(func() { c.revision = 3 })

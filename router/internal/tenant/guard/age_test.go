@@ -3,15 +3,15 @@ package guard_test
 import (
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 func TestAnOutdatedPolicyAdmitsNoUserUntilItIsConfirmed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		g, c := enforcing(policy("secret", nil))
 		go g.LimitAge(t.Context(), time.Minute, slog.New(slog.DiscardHandler))
 		after := func(d time.Duration, want kvpb.Reason) {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -93,7 +94,7 @@ func (s *slowCache) writeFrom(t *testing.T, callers []*guard.Caller, each int) {
 
 func TestWritersThatOutrunEvictionWait(t *testing.T) {
 	for _, quota := range []*pdpb.Quota{byStorage, byKeys} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			s := &slowCache{perStep: 3}
 			var callers []*guard.Caller
 			for range 3 {
@@ -109,7 +110,7 @@ func TestWritersThatOutrunEvictionWait(t *testing.T) {
 }
 
 func TestWritersGoOnWhileACacheShrinksToALowerQuota(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := &slowCache{keys: 100 * fittingKeys, perStep: 10}
 		_, c := s.router(t, byStorage, 1)
 		s.writeFrom(t, []*guard.Caller{c}, 10)
@@ -122,7 +123,7 @@ func TestWritersGoOnWhileACacheShrinksToALowerQuota(t *testing.T) {
 }
 
 func TestTheJobsOfOneCommitDoNotWaitForEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := &slowCache{}
 		_, c := s.router(t, byStorage, 1)
 		expect(t, c, allowed, cacheSet)
@@ -140,7 +141,7 @@ func TestTheJobsOfOneCommitDoNotWaitForEachOther(t *testing.T) {
 }
 
 func TestACacheRefusesWritesOnlyIfItCannotEvict(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := &slowCache{keys: 2 * fittingKeys}
 		g, c := s.router(t, byKeys, 1)
 		pass(time.Second)
@@ -164,7 +165,7 @@ func TestACacheRefusesWritesOnlyIfItCannotEvict(t *testing.T) {
 }
 
 func TestACacheIsStillShrunkAfterItsPolicyWasOutdated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s, p := &slowCache{perStep: fittingKeys}, cachePolicy(byKeys)
 		p.Enabled = true
 		g, _ := enforcing(p)

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -66,7 +66,7 @@ func (s *shards) inShop(t *testing.T) *guard.Caller {
 }
 
 func TestAnEmptiedNamespaceAcceptsTheNextWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s shards
 		s.bytes.Store(500)
 		c := s.inShop(t)
@@ -80,7 +80,7 @@ func TestAnEmptiedNamespaceAcceptsTheNextWrite(t *testing.T) {
 }
 
 func TestAnIdleNamespaceIsCountedSeldom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s shards
 		c := s.inShop(t)
 		pass(time.Minute + 5*time.Second)
@@ -100,7 +100,7 @@ func TestAnIdleNamespaceIsCountedSeldom(t *testing.T) {
 }
 
 func TestOverwritesBelowTheQuotaWaitForCountsAndAreNotRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s shards
 		s.bytes.Store(450)
 		c := s.inShop(t)
@@ -117,7 +117,7 @@ func TestOverwritesBelowTheQuotaWaitForCountsAndAreNotRefused(t *testing.T) {
 }
 
 func TestWritesDoNotWaitForCountsThatFail(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s shards
 		s.bytes.Store(500)
 		c := s.inShop(t)
@@ -149,7 +149,7 @@ func TestAUsersQuotaScansOnlyWhatHasNoCounters(t *testing.T) {
 		{"__ns:shop__:2", nil, 10, 1},
 		{"{__ns:shop__}", guard.ErrNoCounters, 10, 1},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			var s shards
 			s.bytes.Store(10)
 			s.err.Store(&test.err)
@@ -165,7 +165,7 @@ func TestAUsersQuotaScansOnlyWhatHasNoCounters(t *testing.T) {
 }
 
 func TestARefusalShortensThePauseAfterAScan(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var stored atomic.Uint64
 		stored.Store(1000)
 		g, c := enforcing(&pdpb.AccessPolicy{Quota: &pdpb.Quota{StorageBytes: 1000}})

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -87,7 +88,7 @@ func TestAtAQuotaOnlyWritesThatDrainPassUpToTwiceTheLimit(t *testing.T) {
 		"storage, many keys": {500, 2, full, full, allowed, full},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				var s stored
 				s.set(test.keys, test.bytes)
 				_, c := s.countedBy(t, &pdpb.Quota{Keys: 10, StorageBytes: 1000})
@@ -121,7 +122,7 @@ func TestRoutersShareWhatMayBeWrittenBetweenTwoCounts(t *testing.T) {
 		{8000, 7999, 100, 1, 10},
 		{256 << 20, 0, 1 << 20, 1, 64},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			var s stored
 			s.set(1, int64(test.stored))
 			g, c := s.countedBy(t, &pdpb.Quota{StorageBytes: uint64(test.limit)})
@@ -134,7 +135,7 @@ func TestRoutersShareWhatMayBeWrittenBetweenTwoCounts(t *testing.T) {
 }
 
 func TestWritesStartACountWhichForgetsOnlyThoseThatHaveEnded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s stored
 		_, c := s.countedBy(t, &pdpb.Quota{StorageBytes: 8000})
 		for _, r := range reserveAll(t, c, putOf(100))[:30] {
@@ -156,7 +157,7 @@ func TestWritesStartACountWhichForgetsOnlyThoseThatHaveEnded(t *testing.T) {
 }
 
 func TestOnlyTheZerosThatAnOffsetAddsAreReserved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s stored
 		_, c := s.countedBy(t, &pdpb.Quota{StorageBytes: 16_000})
 		setBit := func(key string) *kvpb.Request {

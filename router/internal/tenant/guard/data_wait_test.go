@@ -3,9 +3,9 @@ package guard_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -23,7 +23,7 @@ func (p *pacer) Blocked(wait func()) {
 }
 
 func TestOneCountServesTheWritesThatArrivedBeforeIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s shards
 		s.bytes.Store(500)
 		c := s.inShop(t)
@@ -43,7 +43,7 @@ func TestOneCountServesTheWritesThatArrivedBeforeIt(t *testing.T) {
 }
 
 func TestAWaitForRoomEndsWithItsDeadlineOrContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, cache := (&slowCache{keys: 2 * fittingKeys}).router(t, byStorage, 1)
 		shop := new(shards).inShop(t)
 		pass(time.Second)
@@ -69,7 +69,7 @@ func TestAWaitForRoomEndsWithItsDeadlineOrContext(t *testing.T) {
 }
 
 func TestOnlyOneWriteWaitsInVainForStalledOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := new(shards).inShop(t)
 		expect(t, c, allowed, get("a"))
 		stalled := reserveAll(t, c, putOf(1000))
@@ -85,7 +85,7 @@ func TestOnlyOneWriteWaitsInVainForStalledOnes(t *testing.T) {
 }
 
 func TestAReadOfCountersKeepsTheLengthsOfBitmapsForAWhile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := new(shards).inShop(t)
 		expect(t, c, allowed, get("a"))
 		setBit := writing("a", write.Write{Op: command.SetBit, Number: 8 * 900, Value: []byte("1")})

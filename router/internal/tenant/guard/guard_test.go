@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -149,7 +150,7 @@ func TestNothingIsAllowedWithoutAPolicyOrACaller(t *testing.T) {
 }
 
 func TestAnOpenConnectionFollowsThePolicy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		g, c := enforcing(&pdpb.AccessPolicy{})
 		expect(t, c, allowed, get("z"))
 		g.Enforce(policy("secret", nil))
@@ -203,7 +204,7 @@ func TestRatesHoldOverTime(t *testing.T) {
 		"bytes":        {user: &pdpb.Quota{BytesPerSecond: 1000}, response: 40, perSecond: 20},
 		"cluster":      {user: &pdpb.Quota{RequestsPerSecond: 100}, cluster: &pdpb.Quota{RequestsPerSecond: 50}, perSecond: 50},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			p := policy("secret", test.user)
 			p.Quota = test.cluster
 			g, c := enforcing(p)
@@ -228,7 +229,7 @@ func TestRatesHoldOverTime(t *testing.T) {
 }
 
 func TestAScanWaitsForItsBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, c := enforcing(policy("secret", &pdpb.Quota{BytesPerSecond: 1000}))
 		began := time.Now()
 		for range 5 {
@@ -242,7 +243,7 @@ func TestAScanWaitsForItsBytes(t *testing.T) {
 }
 
 func TestAKeyQuotaFollowsTheCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		g, c := enforcing(policy("secret", &pdpb.Quota{Keys: 10}))
 		var perSpan atomic.Int64 // ann may write two spans
 		go g.CountData(t.Context(), guard.Sources{Scan: func(_ context.Context, _ guard.Span, _ bool, visit func([]byte, uint64) bool) error {

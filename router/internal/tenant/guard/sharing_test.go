@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -70,7 +70,7 @@ func expectRates(t *testing.T, what string, got, want [3]int) {
 
 func TestRoutersShareARateByDemand(t *testing.T) {
 	for _, quota := range []*pdpb.Quota{{RequestsPerSecond: 300}, {BytesPerSecond: 3000}} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			r := shareAmongThree(t, quota)
 			expectRates(t, "from the start", r.offer([3]int{250}, steady, 2), [3]int{250})
 			for _, step := range []struct {
@@ -97,7 +97,7 @@ func TestRoutersShareARateByDemand(t *testing.T) {
 
 func TestBurstsOnAllRoutersGetNoMultipleOfARate(t *testing.T) {
 	for _, period := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			got := shareAmongThree(t, &pdpb.Quota{RequestsPerSecond: 100}).offer([3]int{200, 200, 200}, period, 40)
 			if got[0]+got[1]+got[2] > 125 {
 				t.Errorf("with a burst each %v the routers admit %v", period, got)
@@ -107,7 +107,7 @@ func TestBurstsOnAllRoutersGetNoMultipleOfARate(t *testing.T) {
 }
 
 func TestRoutersShareWatchesByDemand(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		r := shareAmongThree(t, &pdpb.Quota{Watches: 30})
 		var releases []func()
 		// insist opens watches on the routers, as clients that retry do.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -56,7 +57,7 @@ func reserved(namespaces ...*pdpb.Namespace) *pdpb.AccessPolicy {
 }
 
 func TestEachDatabaseIsCountedApart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		in := func(d time.Duration) uint64 { return uint64(time.Now().Add(d).UnixMilli()) }
 		c := start(t, reserved(&pdpb.Namespace{Name: "shop", Id: 9}), scanOf([]*kvpb.Record{
 			{Key: []byte("__db:2__:a")},
@@ -76,7 +77,7 @@ func TestEachDatabaseIsCountedApart(t *testing.T) {
 }
 
 func TestNamespacesWithCountersAreReadTogetherAndNeverScanned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		policy := reserved()
 		for id := range uint64(1000) {
 			policy.Namespaces = append(policy.Namespaces, &pdpb.Namespace{Name: fmt.Sprint("n", id), Id: id + 1})
@@ -101,7 +102,7 @@ func TestNamespacesWithCountersAreReadTogetherAndNeverScanned(t *testing.T) {
 }
 
 func TestClientsCannotKeepACounterCounting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var seconds atomic.Int64
 		shop := &pdpb.Namespace{Name: "shop", Id: 9}
 		c := start(t, reserved(shop), func(ctx context.Context, _ guard.Span, _ partition.Range, _ bool, _ func(*kvpb.Record) bool) error {
@@ -122,7 +123,7 @@ func TestClientsCannotKeepACounterCounting(t *testing.T) {
 }
 
 func TestALargeRootIsEstimatedFromOneShard(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const perShard = maxExactKeys / 2
 		record, visited := &kvpb.Record{Key: []byte("a")}, 0
 		c := start(t, reserved(), func(_ context.Context, s guard.Span, hashes partition.Range, _ bool, visit func(*kvpb.Record) bool) error {
@@ -144,7 +145,7 @@ func TestALargeRootIsEstimatedFromOneShard(t *testing.T) {
 }
 
 func TestThePrefixesAreFreeOnlyAfterACompleteLook(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var state atomic.Int32 // 0: a shard is down, 1: there is an old key, 2: it is gone
 		c := start(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING},
 			func(ctx context.Context, s guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error {

@@ -13,9 +13,9 @@ import (
 	"runtime"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/internal/pairs"
 )
 
@@ -106,7 +106,7 @@ func runHere(t *testing.T, c pairs.Campaign) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour) // a bubble begins in 2000, before the epoch of versions
 		var r result
 		if r.Outcome, err = cases[0].Run(t.Context(), NewSite(os.Stderr), *caseDir, os.Stderr); err != nil {
