@@ -19,7 +19,7 @@ NO_RACE := /internal/archtest|/router/internal/redis/hyperloglog|/shard/collecti
 RACE = $(shell $(GO) list ./internal/... ./shard/... ./kvnode/... ./router/... ./pd/... ./tools/... | grep -vE '$(NO_RACE)')
 # What `make race-short` leaves out as well. Under the race detector, router/simtest still runs the Redis server with its scripts,
 # and kvnode/store the log files.
-SLOW_RACE := /miruvor/(pd|shard|tools|internal/(backup|bulk|importer))(/|$$)|/kvnode/(rocks|cmd|segment)|/router(/internal/(api/.*|redis/(commands|eval|optimistic|resp|script)|request/(scan|watch)|tenant/load)|/cmd/.*)?$$
+SLOW_RACE := /miruvor/(pd|shard|tools)(/|$$)|/kvnode/(rocks|cmd|segment)|/router(/internal/(api/.*|redis/(commands|eval|optimistic|resp|script)|request/(scan|watch)|tenant/load)|/cmd/.*)?$$
 
 # The RocksDB to build with: the system's if empty, else a directory with include/ and lib/,
 # or a version that micromamba fetches from conda-forge.

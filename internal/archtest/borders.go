@@ -33,12 +33,12 @@ var borders = []border{
 	},
 	{
 		imported: "go.etcd.io/etcd",
-		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "internal/importer", "tools/lab/simulator/daemons"}, // the last simulates it
+		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "tools/miructl/importer", "tools/lab/simulator/daemons"}, // the last simulates it
 		why:      "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
 	},
 	{
 		imported: "github.com/minio/minio-go",
-		only:     []string{"internal/backup/s3", "tools/lab/e2e"}, // the last makes buckets
+		only:     []string{"tools/miructl/backup/s3", "tools/lab/e2e"}, // the last makes buckets
 		why:      "only the backups of miructl speak S3",
 	},
 	{
@@ -55,7 +55,7 @@ var borders = []border{
 	{
 		imported: "router",
 		except:   []string{"router/client", "router/coord", "router/routing"},
-		only:     []string{"router", "kvnode/cmd", "internal/testutil/clustertest"}, // these run one beside a store, and for tests
+		only:     []string{"router", "kvnode/cmd", "tools/internal/clustertest"}, // these run one beside a store, and for tests
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{
@@ -65,7 +65,7 @@ var borders = []border{
 	},
 	{
 		imported: "router/client",
-		only:     []string{"router", "tools", "docs/examples", "internal/backup", "internal/importer", "internal/bulk", "internal/testutil/clustertest"},
+		only:     []string{"router", "tools", "docs/examples"},
 		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{

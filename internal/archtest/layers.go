@@ -19,8 +19,8 @@ var layers = [][]string{
 		"router/routing", "router/internal", "router/client",
 		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild",
 	},
-	{"kvnode", "router", "pd", "internal/backup", "internal/importer", "internal/bulk"},
-	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples", "internal/testutil/clustertest"},
+	{"kvnode", "router", "pd"},
+	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples"},
 }
 
 // neighbours are the imports allowed within a layer: importer to imported.
@@ -64,10 +64,6 @@ var neighbours = map[string][]string{
 	"router/internal/redis/commands": {"router/internal/redis/wire", "router/internal/redis/rdb", "router/internal/redis/optimistic", "router/internal/tenant/guard"},
 	"router/internal/redis/eval":     {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/redis/script", "router/internal/tenant/fairlru", "router/internal/tenant/guard"},
 	"router/internal/redis/sentinel": {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load"},
-
-	"internal/backup":   {"internal/backup", "internal/bulk"},
-	"internal/bulk":     {"internal/bulk"},
-	"internal/importer": {"internal/bulk"},
 
 	"tools/miruchaos": {"tools/miruload/load", "tools/miruload/report", "tools/miruload/result", "tools/miruload/target"},
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // pagesAndShop has a cache and a durable namespace.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/table"
 
-	"github.com/miruvor/miruvor/internal/backup"
-	"github.com/miruvor/miruvor/internal/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 // chainView describes one chain of a continuous backup.

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/backup"
-	"github.com/miruvor/miruvor/internal/testutil/clustertest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/internal/clustertest"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // pastCluster makes its cuts at an earlier time, and has no history.

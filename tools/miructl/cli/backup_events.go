@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/miruvor/miruvor/internal/backup"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // restoreRootEvents gives the root the notify-keyspace-events of the backup, unless the cluster has its own.

@@ -12,8 +12,8 @@ import (
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // Keys have the formats of age. No error quotes one, because a user may have confused the two kinds.

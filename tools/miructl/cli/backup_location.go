@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/backup"
-	"github.com/miruvor/miruvor/internal/backup/s3"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
 )
 
 // locationHelp ends the help of each backup command.

@@ -12,8 +12,8 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/backup"
-	"github.com/miruvor/miruvor/internal/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 func newBackupLs(e *env) *cobra.Command {

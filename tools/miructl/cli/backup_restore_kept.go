@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/miruvor/miruvor/internal/bulk/kvtext"
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
 // The bounds on the differing keys that a restore names: in JSON or YAML, and in text.

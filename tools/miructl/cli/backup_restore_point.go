@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/backup"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // restoreSource is what backup restore reads: one backup, or a point of a continuous one.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/backup"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 const momentExamples = `such as "10m ago", "14:05", "2030-01-31 14:05:30", "2030-01-31 14:05 UTC", 2030-01-31T14:05:30+01:00 or latest`

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // dropUnstorable removes from policies what the cluster's release or feature level cannot store, and returns the

@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/miruvor/miruvor/internal/backup"
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 // saveUsers returns the attachment with users, roles and quotas: an export with the hashes.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/backup/s3"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 

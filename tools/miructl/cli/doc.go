@@ -4,7 +4,7 @@
 // JSON names are documented in docs/reference/cli.md, and shows it as a table, as JSON or
 // as YAML. The views that the console shows too are in internal/adminview.
 // What runs a cluster lives in tools/miructl/playground, the text form
-// of records in internal/bulk/kvtext.
+// of records in tools/miructl/bulk/kvtext.
 //
 // A command's flags, view and table are in the file of its name, such as user.go or kv_scan.go,
 // except as listed here.
@@ -26,7 +26,7 @@
 //	the screen of `watch`; its keys and polling      watch_render.go; watch.go
 //	the rows of settings fixed at creation           settled.go
 //	`kv get`, `del`; `put`, `cas`; `load`, `verify`  kv.go; kv_put.go; kv_bulk.go
-//	batches of `load`, `verify`; of a restore        internal/bulk; internal/backup/restore.go
+//	batches of `load`, `verify`; of a restore        tools/miructl/bulk; tools/miructl/backup/restore.go
 //	`backup create`; its locations and exit codes    backup.go; backup_location.go
 //	the settings and users in a backup               backup_settings.go, backup_users.go
 //	`import`; its sources; its output                import.go; import_source.go; import_view.go

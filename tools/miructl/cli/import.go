@@ -13,12 +13,12 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/bulk"
-	"github.com/miruvor/miruvor/internal/bulk/kvtext"
-	"github.com/miruvor/miruvor/internal/importer"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
 const importHelp = `

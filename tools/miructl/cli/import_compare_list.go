@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"github.com/miruvor/miruvor/internal/bulk/kvtext"
-	"github.com/miruvor/miruvor/internal/importer"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
 const (

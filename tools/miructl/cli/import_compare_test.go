@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/importer"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
 func TestAListOfDifferencesKeepsItsPairAndKeysOfAnyLength(t *testing.T) {

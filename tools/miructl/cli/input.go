@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
 // recordFile is the input of kv load and kv verify.

@@ -6,8 +6,8 @@ import (
 	"io"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/bulk"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 func TestASignalEndsTheWaitForInput(t *testing.T) {

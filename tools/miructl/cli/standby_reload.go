@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/backup"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
 func newStandbyReload(e *env) *cobra.Command {

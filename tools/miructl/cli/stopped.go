@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/miruvor/miruvor/internal/bulk"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 // This file has what backups, restores and imports say about a run that was disturbed.

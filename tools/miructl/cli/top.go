@@ -11,8 +11,8 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/bulk/kvtext"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
 func newTop(e *env) *cobra.Command {

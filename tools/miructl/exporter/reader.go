@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/bulk"
-	"github.com/miruvor/miruvor/internal/bulk/kvtext"
-	"github.com/miruvor/miruvor/internal/importer"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
 // Source is the namespace that an export reads.

@@ -9,10 +9,10 @@ import (
 	"math"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/bulk"
-	"github.com/miruvor/miruvor/internal/bulk/kvtext"
-	"github.com/miruvor/miruvor/internal/importer"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
 // Snapshot holds the keys of a namespace in temporary files.

@@ -1,0 +1,183 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// A window is written when it reaches one of these limits. The first pieces of its collections take about 1 MiB
+// each, and at most 4 MiB.
+const (
+	windowCollections = 16
+	windowRecords     = 1024
+	windowBytes       = 4 << 20
+	// elementBytes estimates the memory of one decoded element of a collection, without its contents.
+	elementBytes = 128
+)
+
+// window buffers scanned records, so that the collections among them can be read concurrently. A scan brings the
+// elements of only small collections along. With one round trip after another for the rest, latency would decide how
+// long a backup takes.
+type window struct {
+	records            []client.Record
+	collections, bytes int
+}
+
+// add appends a record, and reports whether the window should be written now. A window buffers records only after one
+// that needs a dump.
+func (w *window) add(record client.Record) (due bool) {
+	w.records = append(w.records, record)
+	w.bytes += len(record.Key) + len(record.Value)
+	if record.Piece != nil {
+		w.bytes += elementBytes * len(record.Piece.Elements)
+	}
+	if needsDump(record) {
+		w.collections++
+	}
+	return w.collections == 0 || w.collections == windowCollections || len(w.records) == windowRecords || w.bytes >= windowBytes
+}
+
+// needsDump reports whether a record is a collection whose elements the scan has not brought along.
+func needsDump(r client.Record) bool { return r.Type != client.TypeString && r.Piece == nil }
+
+// writeWindow writes the window's records to the backup and empties it. It advances the start of r past each key that
+// is completely written, so that a retry resumes there.
+func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *client.Range) error {
+	records := w.records
+	*w = window{records: records[:0]}
+	small := make([]*client.Piece, len(records))
+	var reading sync.WaitGroup
+	for i, record := range records {
+		small[i] = record.Piece
+		if needsDump(record) {
+			reading.Go(func() { small[i] = onlyPiece(ctx, from, record.Key, r.Cut) })
+		}
+	}
+	reading.Wait()
+	for i, record := range records {
+		var err error
+		switch {
+		case record.Type == client.TypeString:
+			err = c.writeRecord(ctx, recordOfString(record))
+		case small[i] != nil:
+			err = c.writeRecord(ctx, recordOfPiece(record.Key, *small[i]))
+		case r.Cut != nil:
+			err = c.dumpAtCut(ctx, from, record.Key, r.Cut)
+		default:
+			err = c.dumpWithoutCut(ctx, from, record)
+		}
+		if err != nil {
+			return err
+		}
+		c.advance(record.Key, r)
+	}
+	return nil
+}
+
+// onlyPiece reads a collection that fits into one piece. It returns nil for a larger one and after any error, and the
+// caller then dumps the collection in full.
+func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece {
+	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
+		if err != nil || !p.Last {
+			return nil
+		}
+		return &p
+	}
+	return nil
+}
+
+// dumpAtCut writes the pieces of a collection as they arrive. A cut does not change, so a retry gets the same pieces
+// again, and skips those that are already written.
+func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
+	found := false
+	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
+		if err != nil {
+			return err
+		}
+		found = true
+		if p.Offset < c.order.nextOffset {
+			continue
+		}
+		if err := c.writeRecord(ctx, recordOfPiece(key, p)); err != nil {
+			return err
+		}
+	}
+	if !found {
+		c.warnOfHalfLoaded(key)
+	}
+	return nil
+}
+
+func (c *creation) warnOfHalfLoaded(key []byte) {
+	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
+}
+
+// dumpWithoutCut collects the pieces of a collection in a temporary file before it writes them, because a concurrent
+// write invalidates all pieces read so far. In that case it returns a retryable error, and the scan resumes at this
+// key.
+func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned client.Record) error {
+	key := scanned.Key
+	spool, err := bulk.NewSpool()
+	if err != nil {
+		return spoolError(err)
+	}
+	defer spool.Close()
+	var last client.Piece
+	for last, err = range from.Dump(ctx, key, client.Source{NoTouch: true}) {
+		if errors.Is(err, client.ErrChanged) || errors.Is(err, client.ErrWrongType) {
+			return &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_BUSY, Message: fmt.Sprintf(
+				"the collection %.80q is written faster than it can be read: back up from a cut (--cut=require, with the role admin)", key)}
+		}
+		if err != nil {
+			return err
+		}
+		if err := spool.AddPiece(last); err != nil {
+			return spoolError(err)
+		}
+	}
+	if !last.Last {
+		return c.explainAbsence(ctx, from, scanned)
+	}
+	if err := spool.Flush(); err != nil {
+		return spoolError(err)
+	}
+	for p, err := range spool.Pieces(0) {
+		if err != nil {
+			return spoolError(err)
+		}
+		p.Version, p.Expiry = last.Version, last.Expiry
+		if err := c.writeRecord(ctx, recordOfPiece(key, p)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// explainAbsence handles a scanned collection whose dump has returned no piece. If the key still has the scanned
+// version, it is half loaded, and the backup warns of it. Otherwise it was deleted or is being loaded, which a backup
+// without a cut may miss.
+func (c *creation) explainAbsence(ctx context.Context, from Source, scanned client.Record) error {
+	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true}) {
+		if err != nil {
+			return err
+		}
+		if bytes.Equal(now.Key, scanned.Key) && now.Version == scanned.Version {
+			c.warnOfHalfLoaded(scanned.Key)
+		}
+	}
+	return nil
+}
+
+func spoolError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the temporary copy of a collection: %w; set TMPDIR to a directory with room for the largest one, or back up from a cut", err)
+}

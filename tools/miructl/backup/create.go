@@ -1,0 +1,308 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// Source is the part of a client with which Create reads keys.
+type Source interface {
+	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
+	Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error]
+}
+
+// Options configure a full backup.
+type Options struct {
+	// Cluster and Shards are recorded in the manifest.
+	Cluster string
+	Shards  int
+	// Rate limits the bytes of keys and values that are read per second. Zero means no limit.
+	Rate uint64
+	// Patience is how long a scan is retried without progress. The default is one minute.
+	Patience time.Duration
+	// PartBytes is the size at which a part is closed and the next one begins. The default is the location's.
+	PartBytes int64
+	// Attachments are stored beside the keys. Create adds its own to this map.
+	Attachments Attachments
+	// Cut says whether the backup is read from a consistent snapshot.
+	Cut CutOptions
+	// StringsOnly leaves out the collections, so that releases without them can restore the backup.
+	StringsOnly bool
+	// Excluded names the namespaces whose keys are left out.
+	Excluded Excluded
+	// Recipients are the public keys for which the backup is encrypted. Without any it is not encrypted.
+	Recipients Recipients
+	// Warn, if set, is called when a key is left out, and when the backup waits for the cluster.
+	Warn func(message string)
+
+	// warnAfter is how long a backup waits without a warning: 5 s, except in tests.
+	warnAfter time.Duration
+}
+
+func (o Options) withDefaults(to Location) Options {
+	if o.Patience <= 0 {
+		o.Patience = time.Minute
+	}
+	if o.PartBytes <= 0 {
+		o.PartBytes = to.PartBytes()
+	}
+	if o.Attachments == nil {
+		o.Attachments = Attachments{}
+	}
+	if o.Warn == nil {
+		o.Warn = func(string) {}
+	}
+	o.warnAfter = cmp.Or(o.warnAfter, 5*time.Second)
+	o.Cut.renewEvery = cmp.Or(o.Cut.renewEvery, renewCutEvery)
+	return o
+}
+
+// Create writes every key to a location that holds no backup. It removes its files on an
+// error.
+//
+// With a cut, the backup holds the keys of one moment, and starts over if the cut is lost. Without
+// one, each page of the scan is read at a different time: every record was current at some time
+// between Started and Ended, and a key that existed throughout appears exactly once. A collection is
+// always of one moment.
+func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
+	return createWith(ctx, to, o, done, func(c *creation) error { return c.scanCut(ctx, from) })
+}
+
+// createWith writes a backup of the records that fill passes to writeRecord.
+func createWith(ctx context.Context, to Location, o Options, done *bulk.Progress, fill func(*creation) error) (Manifest, error) {
+	c := &creation{to: to, options: o.withDefaults(to), rateLimiter: newRateLimiter(o.Rate), done: done}
+	err := c.run(ctx, fill)
+	if err == nil {
+		return c.manifest, nil
+	}
+	left := c.removeFiles(ctx, 0)
+	if ctx.Err() != nil {
+		err = interrupted{cause: ctx.Err(), removed: left == nil}
+	}
+	return Manifest{}, errors.Join(err, left)
+}
+
+// interrupted is the error of a cancelled backup. It replaces the various errors that the cancellation causes in
+// running calls.
+type interrupted struct {
+	cause error
+	// removed says that all files of the backup were removed.
+	removed bool
+}
+
+func (i interrupted) Error() string {
+	if i.removed {
+		return "interrupted; its files were removed"
+	}
+	return "interrupted"
+}
+
+func (i interrupted) Unwrap() error { return i.cause }
+
+// creation is a full backup that is being written. One goroutine owns it. Its steps are:
+//
+//  1. claim makes it the only writer of the location.
+//  2. writeParts scans the cluster and writes the records. If the cut is lost, this step starts over with a new one.
+//  3. complete writes the attachments, then the checksums, and the manifest last.
+//
+// Each file is durable before the next begins, so a backup that has a manifest is complete. After a failure the files
+// are removed in reverse order, which keeps this true. A delta uses a creation too, but only to write the parts of a
+// batch.
+type creation struct {
+	to          Location
+	options     Options
+	rateLimiter *rateLimiter
+	done        *bulk.Progress
+	// written lists the files that may exist, in the order of their creation. The first is the claim.
+	written []string
+	attempt
+}
+
+// attempt is the state of a creation that is reset when the backup starts over with another cut.
+type attempt struct {
+	manifest Manifest
+	// part is the file that is being written. It is nil between two parts.
+	part  *part
+	order orderChecker
+	// leftOut counts the collections that StringsOnly has left out.
+	leftOut int64
+	// advanced is when the scan last completed a key.
+	advanced time.Time
+}
+
+func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
+	if err := c.claim(ctx); err != nil {
+		return err
+	}
+	for restarts := 0; ; restarts++ {
+		err := c.writeParts(ctx, fill)
+		if err == nil {
+			return c.complete(ctx)
+		}
+		if ctx.Err() != nil || !errors.Is(err, client.ErrCutLost) {
+			return err
+		}
+		var again bool
+		if c.options.Cut, again = c.options.Cut.afterLoss(restarts, err); !again {
+			return err
+		}
+		// If the parts cannot be deleted, the next attempt overwrites them, and complete warns of any that remain.
+		_ = c.removeFiles(ctx, 1)
+		c.done.Records.Store(0)
+		c.done.Bytes.Store(0)
+		c.done.Restarts.Add(1)
+	}
+}
+
+func (c *creation) writeParts(ctx context.Context, fill func(*creation) error) error {
+	began := time.Now()
+	c.attempt = attempt{advanced: began, manifest: Manifest{
+		Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{}, EncryptedFor: c.options.Recipients.fingerprint(),
+		Excluded: c.options.Excluded,
+	}}
+	if err := fill(c); err != nil {
+		return err
+	}
+	if err := c.order.end(); err != nil {
+		return err
+	}
+	if err := c.closePart(ctx); err != nil {
+		return err
+	}
+	c.manifest.Ended = began.Add(time.Since(began)).UTC() // the monotonic duration keeps Ended after Started if the clock is set back
+	return nil
+}
+
+func recordOfString(record client.Record) *kvpb.Record {
+	r := &kvpb.Record{Key: record.Key, Value: record.Value, Version: record.Version}
+	if !record.Expiry.IsZero() {
+		r.ExpiryMs = uint64(record.Expiry.UnixMilli())
+	}
+	return r
+}
+
+// writeRecord appends a string or a piece of a collection to the current part. It opens and closes parts as needed.
+func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
+	if err := c.order.accept(r); err != nil {
+		return err
+	}
+	keys := keysIn(r)
+	if r.ExpiryMs != 0 {
+		c.manifest.Expiring += keys
+	}
+	if isPiece(r) {
+		c.manifest.Collections += keys
+	}
+	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
+		return err
+	}
+	if c.part == nil {
+		name := partName(len(c.manifest.Files))
+		file, err := c.to.Create(name)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(c.written, name) {
+			c.written = append(c.written, name)
+		}
+		if c.part, err = newPart(file, name, c.options.Recipients); err != nil {
+			return err
+		}
+	}
+	if err := c.part.add(r); err != nil {
+		return err
+	}
+	c.done.Records.Add(keys)
+	c.done.Bytes.Add(sizeOf(r))
+	if c.part.entry.Stored < c.options.PartBytes {
+		return nil
+	}
+	return c.closePart(ctx)
+}
+
+// closePart makes the current part durable, if there is one, and adds it to the manifest.
+func (c *creation) closePart(ctx context.Context) error {
+	if c.part == nil {
+		return nil
+	}
+	entry, err := c.part.finish(ctx)
+	c.part = nil
+	c.manifest.Files = append(c.manifest.Files, entry)
+	c.manifest.Keys += entry.Keys
+	c.manifest.Bytes += entry.Bytes
+	c.manifest.Stored += entry.Stored
+	return err
+}
+
+// complete writes the attachments, the checksums and finally the manifest.
+func (c *creation) complete(ctx context.Context) error {
+	if parts := len(c.manifest.Files); len(c.written) > 1+parts {
+		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",
+			pathOf(c.to, partName(parts))))
+	}
+	if c.leftOut > 0 {
+		c.options.Attachments[StringsAttachment] = fmt.Appendf(nil, `{"collections_left_out":%d}`, c.leftOut)
+		c.options.Warn("the backup holds only strings, and lacks " + plural.Of(c.leftOut, "collection"))
+	}
+	attached, err := c.options.Attachments.mapSecrets(c.options.Recipients.encrypt)
+	if err != nil {
+		return err
+	}
+	c.manifest.Format = c.manifest.lowestFormat()
+	manifest, err := json.MarshalIndent(c.manifest, "", "  ")
+	if err != nil {
+		return err
+	}
+	manifest = append(manifest, '\n')
+	c.manifest.sum = sumOf(manifest)
+	for _, name := range attached.Names() {
+		if err := c.writeFile(ctx, attachmentName(name), attached[name]); err != nil {
+			return err
+		}
+	}
+	if err := c.writeFile(ctx, sumsName, c.manifest.sums(attached)); err != nil {
+		return err
+	}
+	return c.writeFile(ctx, manifestName, manifest)
+}
+
+func (c *creation) writeFile(ctx context.Context, name string, data []byte) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	c.written = append(c.written, name) // a failed write may have created the file
+	return c.to.WriteFile(ctx, name, data)
+}
+
+// removeTimeout bounds the removal of one file, which also runs after Ctrl-C.
+const removeTimeout = 10 * time.Second
+
+// removeFiles removes the files of this backup, the newest first, and leaves the oldest keep of them. It stops at the
+// first error. What remains is therefore either complete or without a manifest, and still has its claim.
+func (c *creation) removeFiles(ctx context.Context, keep int) error {
+	if c.part != nil {
+		c.part.abandon()
+		c.part = nil
+	}
+	for last := len(c.written) - 1; last >= keep; last-- {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
+		err := c.to.Remove(ctx, c.written[last])
+		cancel()
+		if err != nil {
+			return fmt.Errorf("files of this backup may remain in %s: %w", c.to, err)
+		}
+		c.written = c.written[:last]
+	}
+	return nil
+}

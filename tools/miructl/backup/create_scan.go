@@ -1,0 +1,135 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"golang.org/x/time/rate"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// scanAll writes all keys to the backup. It skips the ranges of the excluded namespaces without reading them. With a
+// nil cut it reads the current keys.
+func (c *creation) scanAll(ctx context.Context, from Source, cut []byte) error {
+	for _, r := range c.options.Excluded.otherRanges() {
+		if err := c.scan(ctx, from, client.Range{Start: r.Start, End: r.End, Cut: cut}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scan writes the keys of one range. After a retryable error, such as a change of the leader, it resumes behind the
+// last written key.
+func (c *creation) scan(ctx context.Context, from Source, r client.Range) error {
+	pauses := backoff.NewExponentialBackOff()
+	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
+	since, warned := time.Now(), false
+	r.WithTypes, r.WithPieces = true, !c.options.StringsOnly
+	for {
+		before := c.done.Bytes.Load()
+		err := c.scanOnce(ctx, from, &r)
+		if err == nil || ctx.Err() != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+		if c.done.Bytes.Load() > before {
+			since, warned = time.Now(), false
+			pauses.Reset()
+		}
+		if !errors.As(err, new(*client.Error)) { // the location has failed, and not the cluster
+			return err
+		}
+		stuck := time.Since(since) > c.options.Patience
+		// During an upgrade, the routers that can scan a cut may all be restarting.
+		temporary := bulk.Retryable(err) || r.Cut != nil && hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED)
+		if stuck && r.Cut != nil && temporary { // a new cut will not depend on the store that is down
+			return fmt.Errorf("%w: %w", client.ErrCutLost, err)
+		}
+		if stuck || !temporary {
+			return fmt.Errorf("behind key %q: %w", r.Start, err)
+		}
+		if !warned && time.Since(c.advanced) >= c.options.warnAfter {
+			c.warnOfWait(err, c.options.Patience-time.Since(since), r.Cut != nil)
+			warned = true
+		}
+		c.done.Retries.Add(1)
+		select {
+		case <-time.After(pauses.NextBackOff()):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *creation) warnOfWait(cause error, left time.Duration, hasCut bool) {
+	otherwise := "fails"
+	if hasCut {
+		otherwise = "gives up its cut"
+	}
+	c.options.Warn(fmt.Sprintf("the backup waits for the cluster, and %s unless it can go on within %v: %v", otherwise, left.Round(time.Second), cause))
+}
+
+// scanOnce scans the rest of the range until it ends or an error occurs. It advances r as keys are written.
+func (c *creation) scanOnce(ctx context.Context, from Source, r *client.Range) error {
+	var w window
+	for record, err := range from.Scan(ctx, *r) {
+		if err != nil {
+			return cmp.Or(c.writeWindow(ctx, from, &w, r), err)
+		}
+		if c.options.StringsOnly && record.Type != client.TypeString {
+			c.leaveOut(record.Key, r) // the window is empty, because only a collection makes it buffer records
+			continue
+		}
+		if !w.add(record) {
+			continue
+		}
+		if err := c.writeWindow(ctx, from, &w, r); err != nil {
+			return err
+		}
+	}
+	return c.writeWindow(ctx, from, &w, r)
+}
+
+// leaveOut counts a collection that StringsOnly omits, and advances the range past it.
+func (c *creation) leaveOut(key []byte, r *client.Range) {
+	c.leftOut++
+	c.done.Records.Add(1)
+	c.done.Bytes.Add(int64(len(key)))
+	c.advance(key, r)
+}
+
+// advance moves the start of the range past a key that is completely processed.
+func (c *creation) advance(key []byte, r *client.Range) {
+	r.Start = append(bytes.Clone(key), 0)
+	c.advanced = time.Now()
+}
+
+// rateBurstBytes is how many bytes may pass at once. It is small, so that the rate also holds in the first second.
+const rateBurstBytes = 64 << 10
+
+// rateLimiter limits the bytes per second that a backup reads. With a nil limit it never waits.
+type rateLimiter struct{ limit *rate.Limiter }
+
+func newRateLimiter(bytesPerSecond uint64) *rateLimiter {
+	if bytesPerSecond == 0 {
+		return &rateLimiter{}
+	}
+	return &rateLimiter{rate.NewLimiter(rate.Limit(bytesPerSecond), rateBurstBytes)}
+}
+
+// wait blocks until n more bytes fit the rate.
+func (p *rateLimiter) wait(ctx context.Context, n int64) error {
+	for ; p.limit != nil && n > 0; n -= rateBurstBytes {
+		if err := p.limit.WaitN(ctx, int(min(n, rateBurstBytes))); err != nil {
+			return err
+		}
+	}
+	return nil
+}

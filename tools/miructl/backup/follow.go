@@ -1,0 +1,257 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// FollowSource is the part of a client with which Follow makes cuts and reads their changes.
+type FollowSource interface {
+	Source
+	Cutter
+	CreateHeldCut(ctx context.Context) (client.Cut, error)
+	CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (*kvpb.CutChangesResponse, error)
+	DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (client.Piece, error)
+}
+
+// Follow maintains a continuous backup in a location until ctx ends. It writes a delta at each interval and a new base
+// from time to time, and prunes the files that Keep no longer needs. It continues the chain that the location holds.
+// While another backup process writes that chain, it waits as a spare.
+//
+// Until its first delta, it returns any error that a retry cannot mend. After that it reports all errors and tries
+// again.
+func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions) error {
+	if err := o.Validate(); err != nil {
+		return err
+	}
+	p := &backupProcess{from: from, to: to, options: o.withDefaults(), mayHavePredecessor: true}
+	p.maintenance = maintenance{from: from, to: to, options: p.options}
+	defer p.maintenance.stop()
+	for {
+		err := p.step(ctx)
+		pause := time.Until(p.began.Add(p.options.Every))
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, errSuperseded):
+			p.becomeSpare()
+			continue
+		case err != nil && p.written.IsZero() && !bulk.Retryable(err) && !errors.Is(err, client.ErrCutLost):
+			return err
+		case err != nil:
+			pause = min(p.options.Every, maxRetryPause)
+			p.options.Warn(fmt.Sprintf("no delta was written, and the next attempt is in %v: %v", pause, err))
+		}
+		p.options.Report(ctx, p.status(err))
+		p.reported = time.Now()
+		p.idle(ctx, pause)
+	}
+}
+
+// backupProcess is the state of one call of Follow, whose goroutine owns it.
+//
+// Each step writes one delta:
+//
+//  1. If the process has no epoch, it claims one and finds the newest delta (follow_takeover.go).
+//  2. It reads the settings and users, and then makes a cut.
+//  3. It writes the changes since the previous delta's cut. If the stores no longer have them, it begins a new chain.
+//  4. It writes the manifest, and then checks that no other process has claimed a higher epoch.
+//  5. It hands the cut to maintenance if a base is due, and otherwise releases it.
+//
+// No file name is ever used twice. If the write of a manifest fails, the file may still appear later, so the process
+// gives up its epoch and claims a new one. Bases, checks and pruning run on another goroutine, and never delay a
+// delta.
+type backupProcess struct {
+	from        FollowSource
+	to          Location
+	options     FollowOptions
+	maintenance maintenance
+
+	// epoch is the name of the epoch that the process writes. It is empty while the process must claim one.
+	epoch string
+	// head is the newest delta, to which the next one links. It is nil in an empty location, and belongs to an earlier
+	// epoch until this one has a delta.
+	head *Delta
+	// attached has the attachments as they were last stored in this epoch. A delta stores only those that differ.
+	attached Attachments
+	// known has the attachments as they were last read from the cluster. A new epoch and its bases use them while no
+	// placement driver answers.
+	known Attachments
+
+	// began is when the last step began.
+	began time.Time
+	// written is the time of the last delta that this process has written, or zero.
+	written time.Time
+	// reported is when Report or Idle was last called.
+	reported time.Time
+	// mayHavePredecessor says that another backup process may still be writing the location, so this one must wait
+	// before it claims an epoch.
+	mayHavePredecessor bool
+	// extraWait is added to that wait. It grows each time another process takes over from this one.
+	extraWait time.Duration
+}
+
+// status returns the status to report after a step that has ended with err.
+func (p *backupProcess) status(err error) Status {
+	m := &p.maintenance
+	return Status{
+		Newest: p.head, HasBase: m.hasBase(), Written: p.written, NeedsFormerKey: m.stale,
+		Err: cmp.Or(err, m.err, m.damage, m.checkErr), Gap: m.gap,
+	}
+}
+
+// idle waits for a duration, or until ctx ends, and shows meanwhile that the process runs.
+func (p *backupProcess) idle(ctx context.Context, d time.Duration) {
+	for end := time.Now().Add(d); ctx.Err() == nil && time.Now().Before(end); {
+		if time.Since(p.reported) >= idleInterval {
+			report, hadBase := p.options.Idle, p.maintenance.hasBase()
+			p.maintenance.collect()
+			if p.maintenance.hasBase() != hadBase { // the next delta may be an hour away
+				report = p.options.Report
+			}
+			report(ctx, p.status(nil))
+			p.reported = time.Now()
+		}
+		sleep(ctx, min(time.Until(end), idleInterval-time.Since(p.reported)))
+	}
+}
+
+// step writes one delta.
+func (p *backupProcess) step(ctx context.Context) error {
+	if p.epoch == "" {
+		if err := p.takeOver(ctx); err != nil {
+			return err
+		}
+	}
+	p.began = time.Now()
+	attached := p.readAttachments(ctx)
+	cut, err := p.from.CreateHeldCut(ctx)
+	if err != nil {
+		return fmt.Errorf("make a cut: %w", err)
+	}
+	if p.head != nil && !cut.Time.After(p.head.Time) { // another router's clock may be behind
+		cut.Time = p.head.Time.Add(time.Millisecond)
+	}
+	stopHolding := holdCut(ctx, p.from, cut.Token, renewCutEvery)
+	err = p.extendOrBeginChain(ctx, cut, attached)
+	stopHolding()
+	if errors.Is(err, fs.ErrNotExist) { // the directory was removed, and only a claim creates it
+		p.epoch = ""
+	}
+	if err != nil || !p.maintenance.startDueJob(ctx, p.head, cut, p.attached) {
+		releaseCut(ctx, p.from, cut.Token)
+	}
+	return err
+}
+
+// readAttachments returns the current attachments. One that cannot be read keeps its last known contents.
+func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
+	if p.known == nil {
+		p.known = Attachments{}
+	}
+	maps.Copy(p.known, p.options.Attach(ctx))
+	return p.known
+}
+
+// extendOrBeginChain writes a delta that links to the head. It begins a new chain instead if the stores no longer have
+// all changes since the head, or if the excluded namespaces have changed.
+func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, attached Attachments) error {
+	if p.head != nil && !slices.Equal(p.head.Excluded, p.options.Excluded) {
+		return p.beginChain(ctx, cut, attached, "--exclude-namespace has changed")
+	}
+	err := p.writeDelta(ctx, cut, attached, "")
+	if gone, ok := errors.AsType[*client.Error](err); ok && gone.Reason == kvpb.Reason_REASON_HISTORY_GONE {
+		return p.beginChain(ctx, cut, attached, gone.Message)
+	}
+	return err
+}
+
+// beginChain writes the first delta of a new chain, and leaves the files of the old one. A new chain always begins a
+// new epoch, so that a reader finds its beginning without reading every manifest.
+func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
+	if err := p.options.ConfirmCluster(ctx); err != nil {
+		return err
+	}
+	p.options.Warn(fmt.Sprintf("the chain ends at %s, and a new one begins: %s", p.head.Time.Format(TimeFormat), brokenBy))
+	if p.head.link.Epoch == p.epoch {
+		if err := mustBeNewest(ctx, p.to, p.epoch); err != nil {
+			return err
+		}
+		if p.epoch, err = claimEpoch(ctx, p.to); err != nil {
+			return err
+		}
+		p.attached = Attachments{}
+	}
+	return p.writeDelta(ctx, cut, attached, brokenBy)
+}
+
+// writeDelta writes the delta of a cut, and makes it the head. If there is no head, or brokenBy is set, the delta is
+// the first of a chain and has no changes.
+func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
+	d := &Delta{
+		Cluster: p.options.Cluster, Excluded: p.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: p.options.Every.Milliseconds(),
+		BrokenBy: brokenBy, EncryptedFor: p.options.Recipients.fingerprint(), SavesUsers: p.options.Users, at: p.to.Sub(p.epoch),
+	}
+	d.Format = d.lowestFormat()
+	d.setPositions(cut.Positions)
+	if p.options.AccessRevision != nil {
+		d.AccessRevision = new(p.options.AccessRevision())
+	}
+	if p.head != nil {
+		d.Number = p.head.Number + 1
+	}
+	files := newDeltaCreation(p.from, cut, d, p.options.Options)
+	if p.head != nil && brokenBy == "" {
+		d.Previous = p.head.link
+		err = files.writeChanges(ctx, p.head)
+	}
+	changed := maps.Clone(attached)
+	maps.DeleteFunc(changed, func(name string, text []byte) bool { return bytes.Equal(text, p.attached[name]) })
+	if err == nil {
+		err = files.attach(ctx, changed)
+	}
+	if err != nil {
+		return errors.Join(err, files.removeFiles(ctx))
+	}
+	if err := p.commit(ctx, d); err != nil {
+		p.epoch = "" // the manifest may exist, or appear later, so its name cannot be used again
+		return err
+	}
+	maps.Copy(p.attached, changed)
+	p.head, p.written = d, d.Time
+	if d.Previous == (Link{}) {
+		p.maintenance.adopt(&Chain{First: d, Last: d})
+	}
+	return nil
+}
+
+// commit writes the manifest of a delta. It then fails with errSuperseded if another process has taken over.
+func (p *backupProcess) commit(ctx context.Context, d *Delta) error {
+	text, err := d.encode(p.epoch)
+	if err != nil {
+		return err
+	}
+	if err := d.at.WriteFile(ctx, deltaName(d.Number), text); err != nil {
+		return err
+	}
+	return mustBeNewest(ctx, p.to, p.epoch)
+}
+
+// sleep waits for a duration, or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}

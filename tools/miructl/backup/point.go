@@ -1,0 +1,347 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// Point is the state of all keys at one delta of a chain. It consists of a base and the deltas after it, and
+// implements Contents.
+//
+// Replaying the deltas into a cluster would expose old values and deleted keys, and would break the rules for keys
+// that already exist. So a point merges base and deltas on this machine, and a restore writes only the result:
+//
+//  1. The records of all deltas are sorted by key into a temporary file, each key's in the order of their deltas.
+//  2. The base, which is already sorted, is streamed and merged with that file, once for each pass of the restore.
+//
+// If verification finds the base damaged, the point switches to an older base, which leads to the same state. The
+// caller must call Close to remove the temporary file.
+type Point struct {
+	Base Base
+	// Last is the delta whose cut is restored. It may be older than the chain's last delta.
+	Last *Delta
+	// ShiftMs is added to all expiries.
+	ShiftMs uint64
+	// Warn, if set, is called when the point switches from a damaged base to an older one.
+	Warn func(message string)
+
+	chain *Chain
+	// deltas are the deltas after the base, up to Last.
+	deltas []*Delta
+	// sorted holds the sorted records of the deltas. It is nil until they are first read.
+	sorted *sorter
+}
+
+// PointAt returns the newest point of the chains whose time is not after at.
+func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error) {
+	for _, c := range slices.Backward(chains) {
+		if len(c.Bases) > 0 && !c.Bases[0].Time.After(at) {
+			return c.pointAt(ctx, at)
+		}
+		// An older chain must not stand in for a damaged one.
+		if err := c.errNoBase(); !c.First.Time.After(at) && errors.Is(err, ErrDamaged) {
+			return nil, err
+		}
+	}
+	for _, c := range chains {
+		if len(c.Bases) > 0 {
+			return nil, fmt.Errorf("%w of that time in %s: the oldest is of %s", ErrNoBackup, c.at, c.Bases[0].Time.Format(TimeFormat))
+		}
+	}
+	return nil, fmt.Errorf("%w yet: the first base is not complete", ErrNoBackup)
+}
+
+// pointAt returns the chain's newest point whose time is not after at. It fails if a damaged delta after the last
+// readable one may have been that point.
+func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
+	p, err := c.point(ctx, c.Last.Number, at)
+	if err == nil && c.damagedEnd != nil && at.After(c.Last.Time) {
+		return nil, withLastTime(c.damagedEnd, c.Last)
+	}
+	return p, err
+}
+
+// withLastTime adds to the error of a delta the last time that can still be restored.
+func withLastTime(err error, last *Delta) error {
+	return fmt.Errorf("%w; the last time before it is %s", err, last.Time.Format(TimeFormat))
+}
+
+// TimeFormat prints the time of a delta with milliseconds, so that a restore to the printed time reaches exactly that
+// delta.
+const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
+
+// Point returns the point at the chain's delta with this number.
+func (c *Chain) Point(ctx context.Context, number uint64) (*Point, error) {
+	return c.point(ctx, number, c.Last.Time)
+}
+
+// point returns the point at the newest delta that is neither above the number last nor after the time at. It starts
+// from the newest base within these bounds.
+func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, error) {
+	var base Base
+	for _, b := range c.Bases {
+		if b.Number <= last && !b.Time.After(at) {
+			base = b
+		}
+	}
+	if base.At == nil {
+		return nil, c.errNoBase()
+	}
+	p, err := c.pointFrom(ctx, base, last, at)
+	return p, c.explainPruned(ctx, base, err)
+}
+
+// pointFrom is like point, but starts from a given base.
+func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.Time) (*Point, error) {
+	p := &Point{Base: base, chain: c}
+	for d, err := range c.deltas(ctx, p.Base.Number, last) {
+		switch {
+		case err != nil && p.Last != nil:
+			return nil, withLastTime(err, p.Last)
+		case err != nil:
+			return nil, err
+		case base.mustMatch(d) != nil:
+			return nil, base.mustMatch(d)
+		case d.Time.After(at):
+			return p, nil
+		case p.Last != nil:
+			p.Last.Positions = nil // the positions of all deltas would take most of the memory
+			p.deltas = append(p.deltas, d)
+		}
+		p.Last = d
+		if d.Time.Equal(at) {
+			break
+		}
+	}
+	return p, nil
+}
+
+// mustMatch fails with ErrDamaged if a delta has the number of the base, but belongs to another cut.
+func (b Base) mustMatch(d *Delta) error {
+	if d.Number == b.Number && (!d.Time.Equal(b.Time) || d.Cluster != b.Manifest.Cluster) {
+		return damage(b.At, manifestName, "it is not of the cut of "+deltaName(d.Number))
+	}
+	return nil
+}
+
+// deltas yields the manifests with the numbers from first to last, in order. It checks that each links to the one
+// before, and stops at the first error.
+func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta, error] {
+	return func(yield func(*Delta, error) bool) {
+		var previous *Delta
+		for ; first <= last; first += ReadsAtOnce {
+			read := make([]*Delta, min(ReadsAtOnce, last-first+1))
+			errs := make([]error, len(read))
+			var reading errgroup.Group
+			for i := range read {
+				reading.Go(func() error {
+					read[i], errs[i] = c.Delta(ctx, first+uint64(i))
+					return nil
+				})
+			}
+			_ = reading.Wait()
+			for i, d := range read {
+				if errs[i] == nil && previous != nil {
+					errs[i] = d.mustFollow(previous.link)
+				}
+				if !yield(d, errs[i]) || errs[i] != nil {
+					return
+				}
+				previous = d
+			}
+		}
+	}
+}
+
+// Verify reads and checks all bases and deltas of the chain. It counts the deltas in done.Records.
+func (c *Chain) Verify(ctx context.Context, done *bulk.Progress) error {
+	err := c.verify(ctx, done)
+	if len(c.Bases) == 0 {
+		return err
+	}
+	return c.explainPruned(ctx, c.Bases[0], err)
+}
+
+func (c *Chain) verify(ctx context.Context, done *bulk.Progress) error {
+	for _, b := range c.Bases {
+		if err := b.Manifest.Verify(ctx, b.At, new(bulk.Progress)); err != nil {
+			return err
+		}
+	}
+	var window []*Delta
+	for d, err := range c.deltas(ctx, c.First.Number, c.Last.Number) {
+		if err != nil {
+			return cmp.Or(c.verifyDeltas(ctx, window, done), err)
+		}
+		window = append(window, d)
+		if len(window) < ReadsAtOnce {
+			continue
+		}
+		if err := c.verifyDeltas(ctx, window, done); err != nil {
+			return err
+		}
+		window = nil
+	}
+	return c.verifyDeltas(ctx, window, done)
+}
+
+func (c *Chain) verifyDeltas(ctx context.Context, deltas []*Delta, done *bulk.Progress) error {
+	for d := range prefetchAll(ctx, deltas, (*Delta).files) {
+		if err := d.Verify(ctx); err != nil {
+			return err
+		}
+		for _, b := range c.Bases {
+			if err := b.mustMatch(d); err != nil {
+				return err
+			}
+		}
+		done.Records.Add(1)
+	}
+	return nil
+}
+
+// Deltas returns the number of deltas between the base and the point.
+func (p *Point) Deltas() int { return len(p.deltas) }
+
+// Bytes estimates the total size of the point's keys and values. A key that several deltas change counts several
+// times.
+func (p *Point) Bytes() int64 {
+	bytes := p.Base.Manifest.Bytes
+	for _, d := range p.deltas {
+		bytes += d.Size().Bytes
+	}
+	return bytes
+}
+
+// Attachments returns the settings and users as they were at the point.
+func (p *Point) Attachments(ctx context.Context) (Attachments, error) {
+	attached, err := p.readAttachments(ctx)
+	return attached, p.chain.explainPruned(ctx, p.Base, err)
+}
+
+func (p *Point) readAttachments(ctx context.Context) (Attachments, error) {
+	attached, err := p.Base.Manifest.Unlock(ctx, p.Base.At)
+	if err != nil {
+		return nil, err
+	}
+	for d := range prefetchAll(ctx, p.deltas, (*Delta).attachedFiles) {
+		changed, err := d.Attachments(ctx)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(attached, changed)
+	}
+	return attached, nil
+}
+
+// Close removes the temporary file.
+func (p *Point) Close() {
+	if p.sorted != nil {
+		p.sorted.close()
+		p.sorted = nil
+	}
+}
+
+// verify reads the whole point. If the base is damaged, it switches to the next older base and tries again.
+func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
+	if err := p.sortDeltas(ctx, done); err != nil {
+		return p.chain.explainPruned(ctx, p.Base, err)
+	}
+	damaged := p.verifyMerged(ctx, done, probes)
+	base, found := p.olderBase()
+	if !found || !errors.Is(damaged, ErrDamaged) {
+		return damaged
+	}
+	older, err := p.chain.pointFrom(ctx, base, p.Last.Number, p.Last.Time)
+	if err != nil {
+		return errors.Join(damaged, err)
+	}
+	if p.Warn != nil {
+		p.Warn(fmt.Sprintf("%v; trying the base of %s and the deltas after it", damaged, base.Time.Format(TimeFormat)))
+	}
+	p.Close()
+	p.Base, p.deltas = base, older.deltas
+	if err := p.verify(ctx, done, probes); err != nil {
+		return errors.Join(damaged, err)
+	}
+	return nil
+}
+
+// olderBase returns the newest base of the chain that precedes the point's current base.
+func (p *Point) olderBase() (_ Base, found bool) {
+	for _, b := range slices.Backward(p.chain.Bases) {
+		if b.Number < p.Base.Number {
+			return b, true
+		}
+	}
+	return Base{}, false
+}
+
+// verifyMerged reads all merged records, counts them in done, and notes keys of collections in probes.
+func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
+	for r, err := range p.records(ctx) {
+		if err != nil {
+			return err
+		}
+		done.Bytes.Add(sizeOf(r))
+		done.Records.Add(keysIn(r))
+		if isPiece(r) && keysIn(r) > 0 {
+			probes.Note(r.Key)
+		}
+	}
+	return nil
+}
+
+// sortDeltas sorts the records of the deltas into the temporary file, unless that is already done.
+func (p *Point) sortDeltas(ctx context.Context, done *bulk.Progress) error {
+	if p.sorted != nil {
+		return nil
+	}
+	sorted := &sorter{limit: sortBytes}
+	for d := range prefetchAll(ctx, p.deltas, (*Delta).partFiles) {
+		for r, err := range d.records(ctx) {
+			if err == nil {
+				err = sorted.add(r)
+			}
+			if err != nil {
+				sorted.close()
+				return err
+			}
+			done.Bytes.Add(sizeOf(r))
+		}
+	}
+	p.sorted = sorted
+	return nil
+}
+
+func (p *Point) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
+	return func(yield func(*kvpb.Record, error) bool) {
+		err := p.sortDeltas(ctx, new(bulk.Progress))
+		if err == nil {
+			err = mergeChanges(p.Base.Manifest.records(ctx, p.Base.At), p.sorted.records(), func(r *kvpb.Record) error {
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				shiftExpiries(r, p.ShiftMs)
+				if !yield(r, nil) {
+					return errStopped
+				}
+				return nil
+			})
+		}
+		if err != nil && !errors.Is(err, errStopped) {
+			yield(nil, p.chain.explainPruned(ctx, p.Base, err))
+		}
+	}
+}

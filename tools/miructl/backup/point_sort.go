@@ -1,0 +1,188 @@
+package backup
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"container/heap"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+const (
+	// sortBytes is how many bytes of records are sorted in memory before they are written as a run.
+	sortBytes = 32 << 20
+	// recordBytes estimates the memory of a record without its key and value.
+	recordBytes = 160
+)
+
+// sorter is an external merge sort for the records of deltas. It orders them by key, and keeps the records of one key
+// in the order in which they were added. It writes sorted runs to a temporary file, and merges the runs again for each
+// reader.
+type sorter struct {
+	limit int64
+	// pending has the records of the next run, and bytes estimates their memory.
+	pending []*kvpb.Record
+	bytes   int64
+	// spool is the temporary file. It is nil until the first run is written.
+	spool *bulk.Spool
+	// ends has the offset in the file at which each run ends.
+	ends []int64
+}
+
+func (s *sorter) add(r *kvpb.Record) error {
+	s.pending = append(s.pending, r)
+	s.bytes += sizeOf(r) + int64(len(r.Edit.GetRuns())) + recordBytes
+	if s.bytes < s.limit {
+		return nil
+	}
+	return tempError(s.spill())
+}
+
+// spill sorts the pending records and writes them as a run. It drops each record that a later record of the same run
+// replaces.
+func (s *sorter) spill() (err error) {
+	if len(s.pending) == 0 {
+		return nil
+	}
+	if s.spool == nil {
+		if s.spool, err = bulk.NewSpool(); err != nil {
+			return err
+		}
+	}
+	slices.SortStableFunc(s.pending, func(a, b *kvpb.Record) int { return bytes.Compare(a.Key, b.Key) })
+	var replacedKey []byte
+	for i, r := range slices.Backward(s.pending) {
+		if bytes.Equal(r.Key, replacedKey) {
+			s.pending[i] = nil
+		} else if keysIn(r) > 0 && r.Edit == nil {
+			replacedKey = r.Key
+		}
+	}
+	for _, r := range s.pending {
+		if r == nil {
+			continue
+		}
+		body, err := r.MarshalVT()
+		if err != nil {
+			return err
+		}
+		if err := writeFrame(s.spool, body); err != nil {
+			return err
+		}
+	}
+	s.pending, s.bytes = nil, 0
+	s.ends = append(s.ends, s.spool.End)
+	return s.spool.Flush()
+}
+
+// records yields the added records in sorted order, and stops at the first error. The caller owns the records.
+func (s *sorter) records() iter.Seq2[*kvpb.Record, error] {
+	return func(yield func(*kvpb.Record, error) bool) {
+		if err := s.merge(yield); err != nil {
+			yield(nil, tempError(err))
+		}
+	}
+}
+
+func (s *sorter) merge(yield func(*kvpb.Record, error) bool) error {
+	if err := s.spill(); err != nil {
+		return err
+	}
+	var runs runHeap
+	start := int64(0)
+	for i, end := range s.ends {
+		run := &sortedRun{order: i, from: bufio.NewReaderSize(io.NewSectionReader(s.spool, start, end-start), 32<<10)}
+		if err := run.advance(); err != nil {
+			return err
+		}
+		runs = append(runs, run)
+		start = end
+	}
+	heap.Init(&runs)
+	for len(runs) > 0 && yield(runs[0].record, nil) {
+		switch err := runs[0].advance(); {
+		case errors.Is(err, io.EOF):
+			heap.Pop(&runs)
+		case err != nil:
+			return err
+		default:
+			heap.Fix(&runs, 0)
+		}
+	}
+	return nil
+}
+
+func (s *sorter) close() {
+	if s.spool != nil {
+		s.spool.Close()
+	}
+}
+
+// sortedRun reads the records of one run from the temporary file.
+type sortedRun struct {
+	// order is the index of the run. Among records with the same key, those of an earlier run come first.
+	order  int
+	from   *bufio.Reader
+	record *kvpb.Record
+}
+
+func (r *sortedRun) advance() error {
+	body, err := readFrame(r.from)
+	if err != nil {
+		return err
+	}
+	r.record = &kvpb.Record{}
+	return r.record.UnmarshalVT(body)
+}
+
+// runHeap orders runs by their current records. It implements heap.Interface.
+type runHeap []*sortedRun
+
+func (h runHeap) Len() int      { return len(h) }
+func (h runHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *runHeap) Push(run any) { *h = append(*h, run.(*sortedRun)) }
+
+func (h runHeap) Less(i, j int) bool {
+	return cmp.Or(bytes.Compare(h[i].record.Key, h[j].record.Key), h[i].order-h[j].order) < 0
+}
+
+func (h *runHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
+}
+
+// writeFrame appends the length of body as a varint, and then body.
+func writeFrame(to *bulk.Spool, body []byte) error {
+	head := binary.AppendUvarint(to.AvailableBuffer(), uint64(len(body)))
+	to.End += int64(len(head) + len(body))
+	_, _ = to.Write(head) // a buffered writer returns an error again at the next write
+	_, err := to.Write(body)
+	return err
+}
+
+// readFrame reads a varint length, and returns that many bytes. It returns io.EOF after the last frame.
+func readFrame(from *bufio.Reader) ([]byte, error) {
+	size, err := binary.ReadUvarint(from)
+	if err != nil {
+		return nil, err
+	}
+	body := make([]byte, size)
+	_, err = io.ReadFull(from, body)
+	return body, err
+}
+
+func tempError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the temporary copy of the deltas: %w; set TMPDIR to a directory with room for all deltas since a base", err)
+}

@@ -1,0 +1,389 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+var (
+	// ErrNotEmpty means that the cluster holds keys and Merge is not set.
+	ErrNotEmpty = errors.New("the cluster holds keys")
+	// ErrConflict says that the cluster holds a key of the backup.
+	ErrConflict = errors.New("the cluster holds a key of the backup")
+)
+
+// Existing is the policy for keys that the cluster already holds.
+type Existing string
+
+// The policies: keep the keys, replace them, or write nothing.
+const (
+	Skip      Existing = "skip"
+	Overwrite Existing = "overwrite"
+	Fail      Existing = "fail"
+)
+
+// RestoreOptions say what Restore may do.
+type RestoreOptions struct {
+	// Merge allows a restore into a cluster that already holds keys.
+	Merge bool
+	// Existing is the policy for keys that the cluster already holds. The default is Skip.
+	Existing Existing
+	// StringsOnly leaves out the collections, which a cluster below their feature level cannot hold.
+	StringsOnly bool
+	// Selection says which keys are restored, and under which names. Without Merge, only the prefixes that it writes
+	// to must be empty.
+	Selection Selection
+	// DryRun makes Restore run all checks and count the outcomes, but write nothing.
+	DryRun bool
+	// Patience is how long one batch is retried. The default is one minute.
+	Patience time.Duration
+	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
+	// error ends the restore.
+	Checked func(context.Context) error
+	// Differs, if set, is called for each existing key that Skip keeps although the backup has other contents for it.
+	// It is called concurrently.
+	Differs func(key []byte)
+	// Selected, if set, is called with the new key of each selected record, once per pass and from a single goroutine.
+	Selected func(key []byte)
+}
+
+func (o RestoreOptions) withDefaults() RestoreOptions {
+	if o.Existing == "" {
+		o.Existing = Skip
+	}
+	if o.Patience <= 0 {
+		o.Patience = time.Minute
+	}
+	if o.Checked == nil {
+		o.Checked = func(context.Context) error { return nil }
+	}
+	return o
+}
+
+// Replaces reports whether the restore may overwrite values that the cluster holds.
+func (o RestoreOptions) Replaces() bool { return o.Merge && o.Existing == Overwrite && !o.DryRun }
+
+// surveys reports whether the restore needs a survey: a pass before the first write that finds the keys which the
+// cluster already holds.
+func (o RestoreOptions) surveys() bool { return o.DryRun || o.Existing == Fail }
+
+// compares reports whether existing keys are compared with the backup.
+func (o RestoreOptions) compares() bool { return o.Differs != nil && o.Existing == Skip }
+
+// Passes returns how many times Restore reads the whole backup: once to verify it, once for a survey if it needs
+// one, and once to write unless DryRun is set.
+func (o RestoreOptions) Passes() int64 {
+	passes := int64(1)
+	if o.surveys() {
+		passes++
+	}
+	if !o.DryRun {
+		passes++
+	}
+	return passes
+}
+
+// Restored counts the keys of a restore by their outcome.
+type Restored struct {
+	// Written counts the keys that were written, or that a dry run would write.
+	Written int64 `json:"written"`
+	// Existing counts the keys that the cluster was found to hold. With Overwrite, only a dry run checks that.
+	Existing int64 `json:"existing"`
+	// Expired counts the keys that had already expired by this machine's clock, and were not written.
+	Expired int64 `json:"expired"`
+	// LeftOut counts the collections that StringsOnly has left out.
+	LeftOut int64 `json:"collections_left_out,omitempty"`
+	// NotSelected counts the keys outside the Selection.
+	NotSelected int64 `json:"not_selected,omitempty"`
+	// Unknown counts the keys that may or may not be written, or are half loaded. It is 0 unless Restore fails.
+	Unknown int64 `json:"-"`
+}
+
+// Restore writes a backup to a cluster with any number of shards. It verifies the whole backup
+// before the first write. A later failure is not rolled back; run it again with Merge to
+// resume.
+func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done *bulk.Progress) (Restored, error) {
+	o = o.withDefaults()
+	var probes bulk.Probes
+	if err := from.verify(ctx, done, &probes); err != nil {
+		return Restored{}, err
+	}
+	r := &restoration{to: to, options: o, done: done}
+	if err := r.checkLevel(ctx, probes); err != nil {
+		return Restored{}, err
+	}
+	if !o.Merge {
+		if err := r.mustBeEmpty(ctx); err != nil {
+			return Restored{}, err
+		}
+	}
+	if o.surveys() {
+		if err := r.batches(ctx, from, r.survey, r.surveyLarge); err != nil {
+			return Restored{}, err
+		}
+		found := r.counted()
+		if o.Existing == Fail && found.Existing > 0 {
+			return Restored{Existing: found.Existing}, fmt.Errorf("%w, %q, and %d in all: nothing was written", ErrConflict, *r.conflict.Load(), found.Existing)
+		}
+		if o.DryRun {
+			if err := o.Checked(ctx); err != nil {
+				return Restored{}, err
+			}
+			return found, nil
+		}
+		r.reset()
+	}
+	if err := o.Checked(ctx); err != nil {
+		return Restored{}, err
+	}
+	err := r.batches(ctx, from, r.writeBatch, r.writeLarge)
+	r.countUnfinished(r.large)
+	return r.counted(), err
+}
+
+// restoration is the state of a running restore. A restore passes over the backup up to three times:
+//
+//  1. It verifies all files, so that a damaged backup changes nothing.
+//  2. For a dry run or the policy Fail, it surveys which keys the cluster already holds.
+//  3. It writes the keys.
+//
+// In the last two passes one goroutine reads the backup. It groups strings and collections of one piece into batches,
+// which run concurrently, so the counters are atomic. It handles the pieces of a larger collection itself and in
+// order, and so owns the fields whose names begin with large.
+//
+// An Applier and a Standby also use a restoration, for its batches and retries.
+type restoration struct {
+	to      Sink
+	options RestoreOptions
+	done    *bulk.Progress
+	// large is the load of the most recent collection that has several pieces.
+	large *bulk.CollectionLoad
+	// largeExists says that the survey has found the key of that collection in the cluster.
+	largeExists bool
+	// largeDigest is the digest of that collection's pieces so far, if the cluster's key is kept and compared.
+	largeDigest bulk.Digest
+
+	written, existing, expired, leftOut, notSelected, unknown atomic.Int64
+	// conflict is the first key of the backup that the cluster was found to hold.
+	conflict atomic.Pointer[[]byte]
+}
+
+func (r *restoration) counted() Restored {
+	return Restored{
+		Written: r.written.Load(), Existing: r.existing.Load(), Expired: r.expired.Load(), LeftOut: r.leftOut.Load(),
+		NotSelected: r.notSelected.Load(), Unknown: r.unknown.Load(),
+	}
+}
+
+// reset clears the counters of the survey, so that the writing pass can use them.
+func (r *restoration) reset() {
+	r.written.Store(0)
+	r.existing.Store(0)
+	r.expired.Store(0)
+	r.leftOut.Store(0)
+	r.notSelected.Store(0)
+}
+
+// checkLevel fails if the cluster's feature level is too low for the collections that are to be written.
+func (r *restoration) checkLevel(ctx context.Context, probes bulk.Probes) error {
+	if r.options.StringsOnly {
+		return nil
+	}
+	err := bulk.Probes(r.options.Selection.probes(probes)).Check(ctx, r.to, r.retries(), r.done)
+	if hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED) {
+		return fmt.Errorf("%w\n--strings-only restores the other keys.", err)
+	}
+	return err
+}
+
+// mustBeEmpty fails with ErrNotEmpty if the cluster has any key under the prefixes that the restore writes to.
+func (r *restoration) mustBeEmpty(ctx context.Context) error {
+	return r.retry(ctx, func(ctx context.Context) error {
+		for _, prefix := range r.options.Selection.targets() {
+			for record, err := range r.to.Scan(ctx, client.Range{Prefix: prefix, Limit: 1, KeysOnly: true}) {
+				if err != nil {
+					return err
+				}
+				remedy := "restore into a new cluster, or merge the backup into this one"
+				if len(prefix) > 0 {
+					remedy = "restore under another name, or add the missing keys with --merge"
+				}
+				return fmt.Errorf("%w, such as %q: %s", ErrNotEmpty, record.Key, remedy)
+			}
+		}
+		return nil
+	})
+}
+
+// batches makes one pass over the records. It counts and skips those that are not selected or have expired, and passes
+// the others to do in concurrent batches. The pieces of a collection that has several go to doLarge instead, one by
+// one. An error stops the reading, but does not cancel the running calls, because their outcomes would then be
+// unknown.
+func (r *restoration) batches(ctx context.Context, from recordSource,
+	do func(context.Context, []*kvpb.Record) error, doLarge func(context.Context, *kvpb.Record) error,
+) error {
+	group, reading := errgroup.WithContext(ctx)
+	group.SetLimit(batchesInflight)
+	open := batcher{send: func(batch []*kvpb.Record) {
+		group.Go(func() error {
+			if err := reading.Err(); err != nil {
+				return err
+			}
+			return do(ctx, batch)
+		})
+	}}
+	var stopped error
+	for record, err := range from.records(reading) {
+		if stopped = err; stopped != nil {
+			break
+		}
+		if record, stopped = r.selected(record); stopped != nil {
+			break
+		}
+		if record == nil {
+			continue
+		}
+		if r.options.StringsOnly && isPiece(record) {
+			r.leftOut.Add(keysIn(record))
+			r.progress(record)
+			continue
+		}
+		if p := extentOf(record); p.Offset > 0 || !p.Last {
+			if stopped = doLarge(ctx, record); stopped != nil {
+				break
+			}
+			continue
+		}
+		if hasExpired(record) {
+			r.expired.Add(1)
+			r.progress(record)
+			continue
+		}
+		open.add(record)
+	}
+	if stopped == nil {
+		open.finish()
+	}
+	// Prefer the batch's error to the cancellation that it caused.
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	return stopped
+}
+
+// selected returns the record under its new name. If the record is not selected, it counts it and returns nil.
+func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
+	renamed, err := r.options.Selection.apply(record)
+	if renamed == nil {
+		r.notSelected.Add(keysIn(record))
+		r.progress(record)
+		return nil, err
+	}
+	if r.options.Selected != nil {
+		r.options.Selected(renamed.Key)
+	}
+	r.done.Bytes.Add(sizeOf(record) - sizeOf(renamed)) // progress counts the backup's bytes
+	return renamed, nil
+}
+
+// progress reports a record as processed.
+func (r *restoration) progress(record *kvpb.Record) {
+	r.done.Records.Add(keysIn(record))
+	r.done.Bytes.Add(sizeOf(record))
+}
+
+// survey counts the keys of a batch that the cluster holds, and compares them with the backup if that was asked for.
+func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
+	existing, err := r.countExisting(ctx, batch)
+	if err != nil {
+		return err
+	}
+	for _, record := range batch {
+		r.progress(record)
+	}
+	return r.compareKept(ctx, existing)
+}
+
+// countExisting counts the outcomes that writing a batch would have, and returns the records whose keys the cluster
+// holds.
+func (r *restoration) countExisting(ctx context.Context, batch []*kvpb.Record) (existing []*kvpb.Record, err error) {
+	exists, err := r.findExisting(ctx, batch)
+	if err != nil {
+		return nil, err
+	}
+	for i, held := range exists {
+		if held {
+			r.existing.Add(1)
+			r.conflict.CompareAndSwap(nil, &batch[i].Key)
+			existing = append(existing, batch[i])
+		}
+		if !held || r.options.Existing == Overwrite {
+			r.written.Add(1)
+		}
+	}
+	return existing, nil
+}
+
+// readKeys reads the keys of some records from the cluster, with retries.
+func (r *restoration) readKeys(ctx context.Context, batch []*kvpb.Record, options ...client.ReadOption) (answers []client.Answer, err error) {
+	keys := keysOf(batch)
+	err = r.retry(ctx, func(ctx context.Context) error {
+		answers = r.to.BatchGet(ctx, keys, options...)
+		for i, a := range answers {
+			if a.Err != nil {
+				return fmt.Errorf("read key %q: %w", keys[i], a.Err)
+			}
+		}
+		return nil
+	})
+	return answers, err
+}
+
+func keysOf(records []*kvpb.Record) [][]byte {
+	keys := make([][]byte, len(records))
+	for i, record := range records {
+		keys[i] = record.Key
+	}
+	return keys
+}
+
+// Contents is what a restore writes: either a full backup (see Manifest.In) or a Point of a chain.
+type Contents interface {
+	// verify reads and checks all files. It notes some keys of collections in probes, with which the restore tests the
+	// cluster's feature level.
+	verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error
+	recordSource
+}
+
+// recordSource is a sequence of records that can be read several times.
+type recordSource interface {
+	// records yields the records, and stops at the first error. The pieces of a collection are consecutive.
+	records(ctx context.Context) iter.Seq2[*kvpb.Record, error]
+}
+
+// In returns the contents of the backup at a location.
+func (m Manifest) In(at Location) Contents { return fullBackup{m, at} }
+
+// fullBackup implements Contents for a single backup.
+type fullBackup struct {
+	manifest Manifest
+	at       Location
+}
+
+func (b fullBackup) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
+	return b.manifest.verify(ctx, b.at, done, probes)
+}
+
+func (b fullBackup) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
+	return b.manifest.records(ctx, b.at)
+}

@@ -1,0 +1,214 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// pendingWrite is a record of a batch that is not known to be written yet.
+type pendingWrite struct {
+	*kvpb.Record
+	// uncertain says that an earlier attempt had an unknown outcome, and so may have written the record.
+	uncertain bool
+}
+
+// write writes a batch of strings. It retries the unwritten records until all are done or an error is final.
+func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
+	left := make([]pendingWrite, len(batch))
+	for i, record := range batch {
+		left[i].Record = record
+	}
+	var allKept []*kvpb.Record
+	err := r.retry(ctx, func(ctx context.Context) (err error) {
+		var kept []*kvpb.Record
+		left, kept, err = r.attempt(ctx, left)
+		allKept = append(allKept, kept...)
+		return err
+	})
+	for _, p := range left {
+		if p.uncertain {
+			r.unknown.Add(1)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return r.compareKept(ctx, allKept)
+}
+
+// attempt sends the records once. It returns those that have failed, those whose keys already existed, and the most
+// severe error.
+func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left []pendingWrite, kept []*kvpb.Record, first error) {
+	records := make([]*kvpb.Record, len(batch))
+	for i, p := range batch {
+		records[i] = p.Record
+	}
+	outcomes, all := r.to.Put(ctx, records, r.options.Existing != Overwrite)
+	if all == nil && len(outcomes) != len(batch) {
+		all = fmt.Errorf("a batch of %d was answered with %s", len(batch), plural.Of(len(outcomes), "outcome"))
+	}
+	for i, p := range batch {
+		err, applied := all, false
+		if all == nil {
+			err, applied = outcomes[i].Err, outcomes[i].Applied
+		}
+		if err == nil && !applied {
+			applied, err = r.resolveExisting(ctx, p)
+		}
+		if err != nil {
+			// A refusal does not resolve an earlier unknown outcome.
+			p.uncertain = p.uncertain || !errors.Is(err, client.ErrRefused) && !errors.Is(err, ErrConflict)
+			left = append(left, p)
+			first = moreSevere(first, fmt.Errorf("write key %q: %w", p.Key, err))
+			continue
+		}
+		if applied {
+			r.written.Add(1)
+		} else {
+			r.existing.Add(1)
+			kept = append(kept, p.Record)
+		}
+		r.progress(p.Record)
+	}
+	return left, kept, first
+}
+
+// moreSevere returns the error to report of two: a final error rather than a retryable one, and otherwise the first. a
+// may be nil.
+func moreSevere(a, b error) error {
+	if a == nil || bulk.Retryable(a) && !bulk.Retryable(b) {
+		return b
+	}
+	return a
+}
+
+// resolveExisting handles a write that found its key present, and reports whether an earlier attempt of this restore
+// has written it. The client's session cannot tell that, because it covers only one call, and each attempt is a new
+// call.
+func (r *restoration) resolveExisting(ctx context.Context, p pendingWrite) (ours bool, err error) {
+	if p.uncertain {
+		answers, err := r.readKeys(ctx, []*kvpb.Record{p.Record}, client.WithTypes())
+		if err != nil {
+			return false, err
+		}
+		if matchesRecord(answers[0], p.Record) {
+			return true, nil
+		}
+	}
+	if r.options.Existing == Fail {
+		return false, fmt.Errorf("%w, written by another client during the restore", ErrConflict)
+	}
+	return false, nil
+}
+
+// matchesRecord reports whether the cluster's answer has the value and the expiry of a record.
+func matchesRecord(a client.Answer, r *kvpb.Record) bool {
+	var expiry uint64
+	if !a.Record.Expiry.IsZero() {
+		expiry = uint64(a.Record.Expiry.UnixMilli())
+	}
+	return hasValue(a, r) && expiry == r.ExpiryMs
+}
+
+// retry calls do until it succeeds, fails permanently or has failed for too long.
+func (r *restoration) retry(ctx context.Context, do func(context.Context) error) error {
+	_, err := bulk.Retry(ctx, r.retries(), r.done, func() (struct{}, error) { return struct{}{}, do(ctx) })
+	return err
+}
+
+func (r *restoration) retries() bulk.Options { return bulk.Options{Patience: r.options.Patience} }
+
+// Sink is the part of a client with which Restore reads and writes keys.
+type Sink interface {
+	Source
+	bulk.Collections
+	// Put writes strings. With ifAbsent it writes only those whose keys do not exist. It returns one outcome for each
+	// record, or one error for all.
+	Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error)
+}
+
+// To returns a sink that writes through a client. The client's options must set a timeout for calls that have no
+// deadline.
+func To(kv *client.Client) DeltaSink { return cluster{kv} }
+
+type cluster struct{ *client.Client }
+
+func (c cluster) Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error) {
+	return c.BatchWrite(ctx, putOps(records, ifAbsent)...)
+}
+
+func putOps(records []*kvpb.Record, ifAbsent bool) []client.Op {
+	ops := make([]client.Op, len(records))
+	for i, r := range records {
+		var options []client.WriteOption
+		if r.ExpiryMs != 0 {
+			options = append(options, client.ExpireAt(expiryOf(r)))
+		}
+		if ifAbsent {
+			options = append(options, client.IfAbsent())
+		}
+		ops[i] = client.PutOp(r.Key, r.Value, options...)
+	}
+	return ops
+}
+
+func hasExpired(r *kvpb.Record) bool { return r.ExpiryMs != 0 && !expiryOf(r).After(time.Now()) }
+
+func expiryOf(r *kvpb.Record) time.Time { return time.UnixMilli(int64(r.ExpiryMs)) }
+
+const (
+	// batchRecords and batchBytes are the limits of a batch. A single record may exceed batchBytes.
+	batchRecords = 1024
+	batchBytes   = 1 << 20
+	// batchesInflight bounds the batches that run concurrently.
+	batchesInflight = 8
+	// hashGroups is the number of ranges of hashes. A batcher fills one batch per range, so that a batch touches few shards.
+	hashGroups = 16
+)
+
+// batcher groups records into batches by the range of their hash, because a batch costs a log entry in each shard that
+// it touches. With 256 shards, a restored key cost 124 us of CPU in ungrouped batches of 256 records, 48 us in grouped
+// ones, and 38 us in grouped batches of 1,024.
+type batcher struct {
+	send   func([]*kvpb.Record)
+	groups [hashGroups]openBatch
+}
+
+type openBatch struct {
+	records []*kvpb.Record
+	bytes   int64
+}
+
+func (b *batcher) add(r *kvpb.Record) {
+	b.addTo(&b.groups[uint64(partition.Of(r.Key))*hashGroups>>32], r)
+}
+
+func (b *batcher) addTo(open *openBatch, r *kvpb.Record) {
+	if n := len(open.records); n == batchRecords || n > 0 && open.bytes+sizeOf(r) > batchBytes {
+		b.send(open.records)
+		*open = openBatch{}
+	}
+	open.records = append(open.records, r)
+	open.bytes += sizeOf(r)
+}
+
+// finish sends the remaining records of all groups, in as few batches as possible.
+func (b *batcher) finish() {
+	var rest openBatch
+	for _, group := range b.groups {
+		for _, r := range group.records {
+			b.addTo(&rest, r)
+		}
+	}
+	if len(rest.records) > 0 {
+		b.send(rest.records)
+	}
+}

@@ -1,0 +1,152 @@
+package s3
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"io"
+	"io/fs"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// partBytes is the size at which a part is closed. An upload is buffered in memory, so it takes this much plus one
+// block.
+const partBytes = 32 << 20
+
+// Prefix is a backup.Location that consists of the objects under one prefix of a bucket.
+type Prefix struct {
+	*connection
+	prefix string
+}
+
+// connection is the client and its settings, which a Prefix shares with those that Sub derives from it.
+type connection struct {
+	// client is replaced at most once, by followRegion.
+	client    atomic.Pointer[minio.Core]
+	options   minio.Options
+	dualStack bool
+	// regionUnknown is set until the user or a refusal of the server has named the region.
+	regionUnknown atomic.Bool
+
+	endpoint *url.URL
+	bucket   string
+	patience time.Duration
+	// answered is set once a request has succeeded. Before that, a failure more likely means a wrong endpoint than an
+	// outage, so it is retried only briefly.
+	answered atomic.Bool
+}
+
+// Open returns the location s3://BUCKET/PREFIX. It finds the credentials, and does not contact S3.
+func Open(location string, o Options) (*Prefix, error) {
+	bucket, prefix, err := parseLocation(location)
+	if err != nil {
+		return nil, err
+	}
+	profile, err := readProfile()
+	if err != nil {
+		return nil, err
+	}
+	o = o.withDefaults(profile)
+	endpoint, err := parseEndpoint(o.Endpoint)
+	if err != nil {
+		return nil, err
+	}
+	trust, err := tlsConfig(o.CA)
+	if err != nil {
+		return nil, err
+	}
+	secrets, err := findCredentials(o.InstanceRole, profile)
+	if err != nil {
+		return nil, err
+	}
+	if o.transport == nil {
+		o.transport = newTransport(trust, o.Timeout)
+	}
+	p := &Prefix{&connection{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, patience: o.Patience}, prefix}
+	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // Prefix.retry does the retries
+	p.regionUnknown.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
+	if err := p.useRegion(o.Region); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// useRegion replaces the client by one for this region. With an empty region, the client asks the server for it.
+func (p *Prefix) useRegion(region string) error {
+	options := p.options
+	options.Region = region
+	client, err := minio.NewCore(p.endpoint.Host, &options)
+	if err != nil {
+		return err
+	}
+	client.SetS3EnableDualstack(p.dualStack)
+	p.client.Store(client)
+	return nil
+}
+
+func (p *Prefix) String() string { return strings.TrimSuffix(scheme+p.bucket+"/"+p.prefix, "/") }
+
+// PartBytes implements backup.Location.
+func (p *Prefix) PartBytes() int64 { return partBytes }
+
+// Open implements backup.Location.
+func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	d := &download{ctx: ctx, from: p, name: name}
+	if err := p.retry(ctx, "read", name, d.request); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// WriteFile implements backup.Location. The server checks the data against both sums: the
+// signature covers the SHA-256, and a bucket with object lock demands the MD5.
+func (p *Prefix) WriteFile(ctx context.Context, name string, data []byte) error {
+	weak, strong := md5.Sum(data), sha256.Sum256(data)
+	return p.retry(ctx, "write", name, func() error {
+		_, err := p.client.Load().PutObject(ctx, p.bucket, p.prefix+name, bytes.NewReader(data), int64(len(data)),
+			base64.StdEncoding.EncodeToString(weak[:]), hex.EncodeToString(strong[:]), minio.PutObjectOptions{DisableContentSha256: true})
+		return err
+	})
+}
+
+// Create implements backup.Location.
+func (p *Prefix) Create(name string) (backup.Writer, error) { return &upload{to: p, name: name}, nil }
+
+// Remove implements backup.Location.
+func (p *Prefix) Remove(ctx context.Context, name string) error {
+	err := p.retry(ctx, "remove", name, func() error {
+		return p.client.Load().RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{})
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// Sub implements backup.Location.
+func (p *Prefix) Sub(name string) backup.Location {
+	return &Prefix{p.connection, p.prefix + name + "/"}
+}
+
+// upload is a backup.Writer that collects a file in memory, and sends it with one request at Commit.
+type upload struct {
+	bytes.Buffer
+	to   *Prefix
+	name string
+}
+
+func (u *upload) Commit(ctx context.Context) error { return u.to.WriteFile(ctx, u.name, u.Bytes()) }
+
+func (u *upload) Abandon() {}

@@ -1,0 +1,250 @@
+package backup
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// Check compares the presence and size of each part with the manifest, and returns the verified
+// attachments. It reads no part.
+func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
+	sizes, err := at.List(ctx, ownFile.MatchString)
+	if err != nil {
+		return nil, err
+	}
+	if err := compareSizes(at, m.Files, sizes); err != nil {
+		return nil, err
+	}
+	return m.attachments(ctx, at, sizes)
+}
+
+// compareSizes fails with ErrDamaged unless each file is in the listing sizes, and has its recorded size.
+func compareSizes(at Location, files []File, sizes map[string]int64) error {
+	for _, f := range files {
+		switch size, found := sizes[f.Name]; {
+		case !found:
+			return damage(at, f.Name, "the file is missing")
+		case size != f.Stored:
+			return damage(at, f.Name, fmt.Sprintf("the file has %s, the manifest says %d", plural.Of(size, "byte"), f.Stored))
+		}
+	}
+	return nil
+}
+
+// Unlock is like Check, but also decrypts the attachments.
+func (m Manifest) Unlock(ctx context.Context, at Location) (Attachments, error) {
+	attached, err := m.Check(ctx, at)
+	switch {
+	case err != nil || m.EncryptedFor == "":
+		return attached, err
+	case len(m.Identities) == 0:
+		return nil, fmt.Errorf("%s: %w", at, errNoIdentity)
+	}
+	if attached, err = attached.mapSecrets(m.Identities.decrypt); err != nil {
+		return nil, fmt.Errorf("%s: %w", at, err)
+	}
+	return attached, nil
+}
+
+// damage returns an error that wraps ErrDamaged, names a file, and says what is wrong with it.
+func damage(at Location, name, how string) error {
+	return fmt.Errorf("%s: %w: %s", pathOf(at, name), ErrDamaged, how)
+}
+
+// Verify reads everything and compares it with the manifest. Without an identity, it compares only the
+// checksums of an encrypted backup.
+func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
+	if !m.isLocked() {
+		return m.verify(ctx, at, done, new(bulk.Probes))
+	}
+	if _, err := m.Check(ctx, at); err != nil {
+		return err
+	}
+	return m.readParts(ctx, at)
+}
+
+// isLocked reports whether the backup is encrypted and the caller has given no identity.
+func (m Manifest) isLocked() bool { return m.EncryptedFor != "" && len(m.Identities) == 0 }
+
+// readParts reads each part and compares it with its entry in the manifest. If the parts cannot be decrypted, it
+// compares only their checksums.
+func (m Manifest) readParts(ctx context.Context, at Location) error {
+	if m.isLocked() {
+		for _, f := range m.Files {
+			if err := f.compareSum(ctx, at); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	for _, err := range m.records(ctx, at) {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareSum reads the stored file, and fails with ErrDamaged if it is missing or has another checksum.
+func (f File) compareSum(ctx context.Context, at Location) error {
+	file, err := at.Open(ctx, f.Name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return damage(at, f.Name, "the file is missing")
+	}
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	sum := sha256.New()
+	if _, err := io.Copy(sum, file); err != nil {
+		return err
+	}
+	if hex.EncodeToString(sum.Sum(nil)) != f.SHA256 {
+		return damage(at, f.Name, "its checksum is not that in the manifest")
+	}
+	return nil
+}
+
+func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, probes *bulk.Probes) error {
+	if _, err := m.Check(ctx, at); err != nil {
+		return err
+	}
+	var expiring, collections int64
+	for r, err := range m.records(ctx, at) {
+		if err != nil {
+			return err
+		}
+		done.Bytes.Add(sizeOf(r))
+		if keysIn(r) == 0 {
+			continue
+		}
+		done.Records.Add(1)
+		if r.ExpiryMs != 0 {
+			expiring++
+		}
+		if isPiece(r) {
+			collections++
+			probes.Note(r.Key)
+		}
+	}
+	if expiring != m.Expiring {
+		return fmt.Errorf("%w: %s an expiry, the manifest says %d", ErrDamaged, plural.Choose(expiring, "key has", "keys have"), m.Expiring)
+	}
+	if collections != m.Collections {
+		return fmt.Errorf("%w: it has %s, the manifest says %d", ErrDamaged, plural.Of(collections, "collection"), m.Collections)
+	}
+	return nil
+}
+
+// records yields all records in key order and stops at the first error. A part is checked
+// against the manifest only after its records were yielded.
+func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Record, error] {
+	return func(yield func(*kvpb.Record, error) bool) {
+		var order orderChecker
+		for _, entry := range m.Files {
+			stopped := false
+			err := m.readPart(ctx, at, entry, func(r *kvpb.Record) error {
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				if err := order.accept(r); err != nil {
+					return err
+				}
+				if !yield(r, nil) {
+					stopped = true
+					return errStopped
+				}
+				return nil
+			})
+			if stopped {
+				return
+			}
+			if err != nil {
+				yield(nil, m.explain(ctx, at, entry, err))
+				return
+			}
+		}
+		if err := order.end(); err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// errStopped ends the reading of records when the consumer of an iterator has stopped.
+var errStopped = errors.New("the caller stopped reading")
+
+// explain adds the name of a part to the error from reading it. Decryption cannot tell damage from a wrong key, so for
+// an encrypted part it compares the checksum first.
+func (m Manifest) explain(ctx context.Context, at Location, f File, err error) error {
+	if m.EncryptedFor != "" {
+		if damaged := f.compareSum(ctx, at); errors.Is(damaged, ErrDamaged) {
+			return damaged
+		}
+	}
+	return fmt.Errorf("%s: %w", pathOf(at, f.Name), err)
+}
+
+// readPart calls visit for each record of a part, and then compares the part's totals and checksum with its entry in
+// the manifest.
+func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(*kvpb.Record) error) error {
+	file, err := at.Open(ctx, f.Name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: the file is missing", ErrDamaged)
+	}
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	sum := sha256.New()
+	read := &countingReader{from: io.TeeReader(file, sum)}
+	var blocks io.Reader = bufio.NewReaderSize(read, int(min(f.Stored, 1<<20)))
+	if m.EncryptedFor != "" {
+		if blocks, err = m.Identities.reader(blocks); err != nil {
+			return err
+		}
+	}
+	records := NewReader(blocks)
+	var keys, size int64
+	for {
+		r, err := records.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		keys, size = keys+keysIn(r), size+sizeOf(r)
+		if err := visit(r); err != nil {
+			return err
+		}
+	}
+	is := File{f.Name, keys, size, read.n, hex.EncodeToString(sum.Sum(nil))}
+	if is != f {
+		return fmt.Errorf("%w: it has %s of %d bytes in %d with SHA-256 %s, the manifest says %d of %d in %d with %s",
+			ErrDamaged, plural.Of(is.Keys, "key"), is.Bytes, is.Stored, is.SHA256, f.Keys, f.Bytes, f.Stored, f.SHA256)
+	}
+	return nil
+}
+
+// countingReader counts the bytes that are read through it.
+type countingReader struct {
+	from io.Reader
+	n    int64
+}
+
+func (c *countingReader) Read(b []byte) (int, error) {
+	n, err := c.from.Read(b)
+	c.n += int64(n)
+	return n, err
+}

@@ -1,0 +1,187 @@
+package bulk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+)
+
+// Small collections share calls, because a call costs far more than their data. A batch settles only
+// the common cases. All else takes a call for each key, and so does a cluster that has no batches.
+
+const (
+	// batchWords bounds the words in a batch of loads. A router takes about 150 bytes to decode one,
+	// and refuses a request that needs more than 12 MiB.
+	batchWords = 32 << 10
+	// singlesInflight bounds the calls for single keys that one batch runs at a time.
+	singlesInflight = 16
+)
+
+// WholeLoad is the load of a collection that has one piece.
+type WholeLoad struct {
+	*CollectionLoad
+	Piece client.Piece
+}
+
+// LoadAll is Add for up to 1,024 collections of a few MiB together. They must have the same To.
+func LoadAll(ctx context.Context, loads []WholeLoad) error {
+	var batch []WholeLoad
+	words := 0
+	for _, l := range loads {
+		if l.expiresWithin(0) {
+			continue
+		}
+		n := wordsIn(l.Piece)
+		if words+n > batchWords {
+			if err := loadBatch(ctx, batch); err != nil {
+				return err
+			}
+			batch, words = nil, 0
+		}
+		batch = append(batch, l)
+		words += n
+	}
+	if err := loadBatch(ctx, batch); err != nil {
+		return err
+	}
+	var open []WholeLoad
+	for _, l := range loads {
+		if l.Outcome == Unfinished {
+			open = append(open, l)
+		}
+	}
+	return Singly(open, func(l WholeLoad) error { return l.Add(ctx, l.Piece) })
+}
+
+func wordsIn(p client.Piece) (words int) {
+	for _, e := range p.Elements {
+		words += len(e)
+	}
+	return words
+}
+
+// loadBatch makes one attempt at each load. It leaves those Unfinished that need another.
+func loadBatch(ctx context.Context, batch []WholeLoad) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	ops := make([]client.LoadOp, len(batch))
+	for i, l := range batch {
+		ops[i] = client.LoadOp{Key: l.Key, Piece: l.Piece, Options: l.expiry()}
+		if l.KeepExisting {
+			ops[i].Options = append(ops[i].Options, client.IfAbsent())
+		}
+	}
+	outcomes, failed := batch[0].To.BatchLoad(ctx, ops...)
+	if isDenied(failed) {
+		return fmt.Errorf("write the %v %.80s and the keys of its batch: %w", batch[0].Piece.Type, kvtext.Escape(batch[0].Key), failed)
+	}
+	if failed != nil {
+		outcomes = make([]client.Outcome, len(batch))
+	}
+	var existing []WholeLoad
+	for i, l := range batch {
+		switch err := cmp.Or(failed, outcomes[i].Err); {
+		case err != nil:
+			l.Touched = !errors.Is(err, client.ErrRefused)
+		case outcomes[i].Applied:
+			l.Outcome = Written
+			l.Touched = true
+		default:
+			existing = append(existing, l)
+		}
+	}
+	return keepExisting(ctx, existing)
+}
+
+// isDenied reports whether the user may not write a batch. Single calls would write a part of it.
+func isDenied(err error) bool {
+	failed, ok := errors.AsType[*client.Error](err)
+	return ok && failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED
+}
+
+// keepExisting ends the loads whose keys hold a string or a whole collection.
+func keepExisting(ctx context.Context, loads []WholeLoad) error {
+	if len(loads) == 0 {
+		return nil
+	}
+	keys := make([][]byte, len(loads))
+	for i, l := range loads {
+		keys[i] = l.Key
+	}
+	held, err := InspectAll(ctx, loads[0].To, keys, loads[0].Options, loads[0].Done)
+	for i, h := range held {
+		if h.Found && !h.HalfLoaded() {
+			loads[i].Outcome = Kept
+		}
+	}
+	return err
+}
+
+// InspectAll is Inspect, with retries, for up to 1,024 keys.
+func InspectAll(ctx context.Context, in Collections, keys [][]byte, o Options, done *Progress) ([]Held, error) {
+	held := make([]Held, len(keys))
+	var open []int
+	for i, a := range DumpSmall(ctx, in, keys) {
+		held[i] = Held{Found: a.Found, Record: a.Record, first: a.Record.Piece}
+		if a.Err != nil || held[i].HalfLoaded() {
+			open = append(open, i)
+		}
+	}
+	err := Singly(open, func(i int) (err error) {
+		held[i], err = Retry(ctx, o, done, func() (Held, error) { return Inspect(ctx, in, keys[i]) })
+		if err != nil {
+			return fmt.Errorf("read key %.80s: %w", kvtext.Escape(keys[i]), err)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return held, nil
+}
+
+// DumpSmall makes one attempt at BatchDump, and returns an error of the call as that of each key.
+func DumpSmall(ctx context.Context, in Collections, keys [][]byte) []client.Answer {
+	if len(keys) == 0 {
+		return nil
+	}
+	answers, err := in.BatchDump(ctx, keys)
+	if err == nil {
+		return answers
+	}
+	answers = make([]client.Answer, len(keys))
+	for i := range answers {
+		answers[i].Err = err
+	}
+	return answers
+}
+
+// Singly calls do for a few items at a time, and starts none after an error. It cancels no call,
+// because that would leave its outcome unknown.
+func Singly[T any](items []T, do func(T) error) error {
+	var group errgroup.Group
+	var failed atomic.Bool
+	group.SetLimit(singlesInflight)
+	for _, item := range items {
+		if failed.Load() {
+			break
+		}
+		group.Go(func() error {
+			err := do(item)
+			if err != nil {
+				failed.Store(true)
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}

@@ -1,0 +1,258 @@
+package bulk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+)
+
+// Writer is what Load asks of a client.
+type Writer interface {
+	Put(ctx context.Context, key, value []byte, options ...client.WriteOption) (client.Write, error)
+}
+
+// Records is what Load and Verify ask of a file, such as a *kvtext.Reader.
+type Records interface {
+	// Next returns a record that the caller owns, or io.EOF.
+	Next() (kvtext.Record, error)
+	// Line is the position of the last record. It grows, from 1.
+	Line() int
+	// Bytes is how much was read.
+	Bytes() int64
+}
+
+// Options bound what is under way.
+type Options struct {
+	// Inflight is how many calls are under way at a time. Default 256.
+	Inflight int
+	// Timeout bounds one attempt. Default 10 s.
+	Timeout time.Duration
+	// Patience bounds all attempts at one record. Default 1 min. A cluster that
+	// lost its majority for longer ends the run with an error.
+	Patience time.Duration
+	// Unit is what errors call a position in the file. Default "line".
+	Unit string
+}
+
+func (o Options) withDefaults() Options {
+	if o.Inflight <= 0 {
+		o.Inflight = 256
+	}
+	if o.Timeout <= 0 {
+		o.Timeout = 10 * time.Second
+	}
+	if o.Patience <= 0 {
+		o.Patience = time.Minute
+	}
+	if o.Unit == "" {
+		o.Unit = "line"
+	}
+	return o
+}
+
+// Progress may be read while a run goes on.
+type Progress struct {
+	Records atomic.Int64 // done
+	Bytes   atomic.Int64 // of the file, read
+	Retries atomic.Int64 // attempts after the first
+	Expired atomic.Int64 // skipped
+	// Restarts is how often the whole run has started over.
+	Restarts atomic.Int64
+}
+
+const (
+	// laneDepth is how many records wait in each lane: enough that a slow call
+	// does not hold up the reader at once.
+	laneDepth = 16
+	// waitingBytes bounds the records in all lanes together.
+	waitingBytes = 64 << 20
+	// gracePeriod is how long an interrupted load waits for the writes in flight.
+	// Cancelling them at once would leave all their outcomes unknown.
+	gracePeriod = 2 * time.Second
+)
+
+// Stopped is the error of a load that ended early.
+type Stopped struct {
+	// Line is where to resume: all records before it are written. Some after it
+	// may be written too.
+	Line int
+	// Unknown is how many records may or may not be written. Progress.Records
+	// counts exactly those that surely are.
+	Unknown int
+	// Err is why the record of Line was not written.
+	Err error
+}
+
+// Error implements error.
+func (s *Stopped) Error() string { return s.Err.Error() }
+
+// Unwrap returns the cause.
+func (s *Stopped) Unwrap() error { return s.Err }
+
+// Load writes every record that has not expired. It retries unknown outcomes, which is safe as
+// long as no other client writes the key.
+//
+// Every error is a *Stopped. After a line fails, the lines before it are still
+// written. When ctx ends, no further write starts.
+func Load(ctx context.Context, to Writer, from Records, o Options, done *Progress) error {
+	l := &load{to: to, options: o.withDefaults(), done: done, room: semaphore.NewWeighted(waitingBytes)}
+	calls, cancel := withGrace(ctx)
+	defer cancel()
+	var writers sync.WaitGroup
+	lanes := make([]chan numbered, l.options.Inflight)
+	for i := range lanes {
+		lanes[i] = make(chan numbered, laneDepth)
+		writers.Go(func() {
+			for r := range lanes[i] {
+				if !l.stoppedBefore(r.line) {
+					l.put(ctx, calls, r)
+				}
+				l.room.Release(r.size())
+			}
+		})
+	}
+	l.dispatch(ctx, from, lanes)
+	for _, lane := range lanes {
+		close(lane)
+	}
+	writers.Wait()
+	if l.stopped.Err != nil {
+		return &l.stopped
+	}
+	return nil
+}
+
+// withGrace returns a context that ends gracePeriod after ctx.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(gracePeriod, cancel) })
+	return later, func() {
+		stop()
+		cancel()
+	}
+}
+
+// load is what the lanes of one Load share.
+type load struct {
+	to      Writer
+	options Options
+	done    *Progress
+	room    *semaphore.Weighted
+
+	mu      sync.Mutex
+	stopped Stopped // holds the lowest line that failed
+}
+
+// numbered is a record and its line.
+type numbered struct {
+	kvtext.Record
+	line int
+}
+
+func (r numbered) size() int64 { return int64(len(r.Key) + len(r.Value)) }
+
+func (r numbered) expiry() []client.WriteOption {
+	switch {
+	case r.Expiry.TTL > 0:
+		return []client.WriteOption{client.TTL(r.Expiry.TTL)}
+	case !r.Expiry.At.IsZero():
+		return []client.WriteOption{client.ExpireAt(r.Expiry.At)}
+	}
+	return nil
+}
+
+// dispatch hands the records to the lanes, all of one key to the same. The lanes
+// keep receiving after a failure, so a send always ends.
+func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered) {
+	seed := maphash.MakeSeed()
+	for !l.stoppedBefore(from.Line() + 1) {
+		record, err := from.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		r := numbered{record, from.Line()}
+		if err == nil {
+			err = l.room.Acquire(ctx, r.size())
+		}
+		if err != nil {
+			l.fail(r.line, false, err)
+			return
+		}
+		lanes[maphash.Bytes(seed, record.Key)%uint64(len(lanes))] <- r
+		l.done.Bytes.Store(from.Bytes())
+	}
+}
+
+// put starts attempts until ctx ends. An attempt runs until calls ends.
+func (l *load) put(ctx, calls context.Context, r numbered) {
+	if r.Expiry.Passed(time.Now()) { // writing it would delete a newer record
+		l.done.Expired.Add(1)
+		return
+	}
+	attempts, unknown := 0, false
+	_, err := backoff.Retry(ctx, func() (client.Write, error) {
+		if ctx.Err() != nil {
+			return client.Write{}, backoff.Permanent(context.Cause(ctx))
+		}
+		if attempts++; attempts > 1 {
+			l.done.Retries.Add(1)
+		}
+		call, cancel := context.WithTimeout(calls, l.options.Timeout)
+		defer cancel()
+		w, err := l.to.Put(call, r.Key, r.Value, r.expiry()...)
+		// A refusal does not undo an earlier attempt.
+		unknown = unknown || !errors.Is(err, client.ErrRefused)
+		if err != nil && !Retryable(err) {
+			return w, backoff.Permanent(err)
+		}
+		return w, err
+	}, retries(l.options)...)
+	if err != nil {
+		l.fail(r.line, unknown, fmt.Errorf("%s %d, key %.80s: %w", l.options.Unit, r.line, kvtext.Escape(r.Key), err))
+		return
+	}
+	l.done.Records.Add(1)
+}
+
+func (l *load) fail(line int, unknown bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if unknown {
+		l.stopped.Unknown++
+	}
+	if l.stopped.Err == nil || line < l.stopped.Line {
+		l.stopped.Line, l.stopped.Err = line, err
+	}
+}
+
+func (l *load) stoppedBefore(line int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stopped.Err != nil && l.stopped.Line < line
+}
+
+func retries(o Options) []backoff.RetryOption {
+	pauses := backoff.NewExponentialBackOff()
+	pauses.InitialInterval = 20 * time.Millisecond
+	pauses.MaxInterval = 2 * time.Second
+	return []backoff.RetryOption{backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(o.Patience)}
+}
+
+// Retryable reports whether another attempt may succeed, according to the table of reasons. A
+// fault is retryable: the store stops, and another one becomes leader.
+func Retryable(err error) bool {
+	var e *client.Error
+	return errors.As(err, &e) && kvpb.RowOf(e.Reason).Retry != kvpb.NoRetry
+}

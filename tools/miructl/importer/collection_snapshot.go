@@ -1,0 +1,155 @@
+package importer
+
+import (
+	"encoding/binary"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// spooled is a collection in the snapshot's index.
+type spooled struct {
+	Key      []byte
+	ExpiryMs int64 // since 1970, or 0 for never
+	// At is the position of its first piece.
+	At     int64
+	Digest bulk.Digest
+	// Small is set if it has one piece of at most smallBytes, and so is written in a batch.
+	Small bool
+	// FieldsExpire is set for a hash with a field that has an expiry.
+	FieldsExpire bool
+}
+
+const smallBytes = 16 << 10
+
+func (c spooled) expiry() time.Time {
+	if c.ExpiryMs == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(c.ExpiryMs)
+}
+
+// collections yields the index.
+func (s *Snapshot) collections() iter.Seq2[spooled, error] {
+	return func(yield func(spooled, error) bool) {
+		decoder := gob.NewDecoder(io.NewSectionReader(s.index, 0, math.MaxInt64))
+		for {
+			var c spooled
+			err := decoder.Decode(&c)
+			if errors.Is(err, io.EOF) || !yield(c, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// builder cuts the elements of one collection into pieces. The collection is part of the snapshot only
+// after finish, so one that is given up leaves only unused bytes behind.
+type builder struct {
+	to    *Snapshot
+	about spooled
+	piece collection.Piece
+	bytes int64
+}
+
+// uncarriable is the kind of omission that makes a whole collection be left out. With a gap it would
+// be other data: a list with shifted indexes, or a job without its payload.
+type uncarriable string
+
+func (u uncarriable) Error() string { return string(u) }
+
+func (s *Snapshot) begin(key string, t collection.Type, expiryMs int64) *builder {
+	return &builder{
+		to: s, about: spooled{Key: slices.Concat(s.keyPrefix, []byte(key)), ExpiryMs: expiryMs, At: s.pieces.End}, piece: collection.Piece{Type: t}, bytes: int64(len(key)),
+	}
+}
+
+func (b *builder) add(words ...string) error {
+	if excess := excessOf(b.piece.Type, words); excess != "" {
+		return uncarriable(fmt.Sprintf("%v with %s", b.piece.Type, excess))
+	}
+	e := make(collection.Element, len(words))
+	for i, word := range words {
+		e[i] = []byte(word)
+		b.bytes += int64(len(word))
+	}
+	if b.piece.Type == collection.Hash && e.FieldExpiry() != 0 {
+		b.about.FieldsExpire = true
+	}
+	if b.piece.Add(e) {
+		return nil
+	}
+	if err := b.flush(); err != nil {
+		return err
+	}
+	b.piece.Add(e)
+	return nil
+}
+
+// excessOf names the limit that an element is beyond, if any.
+func excessOf(t collection.Type, words []string) string {
+	const groupWords = 4 // tag, group, ID and consumer at most; the others are numbers
+	longName := func(name string) bool { return len(name) > collection.MaxGroupName }
+	switch {
+	case t == collection.Stream && words[0] == collection.StreamEntry:
+		if entryBytes(words[2:]) > collection.MaxValue {
+			return fmt.Sprintf("an entry over %d MiB", collection.MaxValue>>20)
+		}
+	case t == collection.Stream:
+		if slices.ContainsFunc(words[:groupWords], longName) {
+			return fmt.Sprintf("a group or consumer name over %d KiB", collection.MaxGroupName>>10)
+		}
+	case t != collection.List && len(words[0]) > collection.MaxName:
+		return fmt.Sprintf("a field or member over %d KiB", collection.MaxName>>10)
+	case slices.ContainsFunc(words, func(word string) bool { return len(word) > collection.MaxValue }):
+		return fmt.Sprintf("a value over %d MiB", collection.MaxValue>>20)
+	}
+	return ""
+}
+
+// entryBytes is the size of a stream's entry as a store counts it.
+func entryBytes(words []string) (size int) {
+	var length [binary.MaxVarintLen64]byte
+	for _, word := range words {
+		size += binary.PutUvarint(length[:], uint64(len(word))) + len(word)
+	}
+	return size
+}
+
+func (b *builder) flush() error {
+	p := bulk.PieceOf(b.piece)
+	b.about.Digest.Add(p)
+	b.piece = collection.Piece{Type: b.piece.Type, Offset: b.about.Digest.Elements}
+	b.to.seen.Add(int64(len(p.Elements)))
+	return temporaryFileError(b.to.pieces.AddPiece(p))
+}
+
+func (b *builder) finish() error {
+	s := b.to
+	if len(b.piece.Elements) == 0 { // it is gone, as only a stream can be empty, and has its counters
+		s.Expired++
+		return nil
+	}
+	b.piece.Last = true
+	b.about.Small = b.piece.Offset == 0 && b.bytes <= smallBytes
+	if err := b.flush(); err != nil {
+		return err
+	}
+	s.count(b.bytes, b.about.ExpiryMs)
+	s.Collections++
+	s.Elements += int64(b.about.Digest.Elements)
+	s.probes.Note(b.about.Key)
+	return temporaryFileError(s.indexEncoder.Encode(b.about))
+}
+
+// pieces yields the pieces of a collection of the index.
+func (c spooled) pieces(s *Snapshot) iter.Seq2[client.Piece, error] { return s.pieces.Pieces(c.At) }

@@ -1,0 +1,195 @@
+package importer
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+)
+
+const (
+	// expiryTolerance is how far the expiry of a copy may be off. Replication tools send the TTL that
+	// is left, which then starts later by the time that the command has waited.
+	expiryTolerance = 5 * time.Second
+	// pageAttempts bounds the reads of a page whose keys change their types meanwhile.
+	pageAttempts = 5
+	// shownBytes is how much of a value a mismatch shows.
+	shownBytes = 60
+)
+
+// mirrorDatabase compares and repairs pages of keys of one database.
+type mirrorDatabase struct {
+	source   *Redis
+	target   Target
+	keyspace keyspace.Keyspace
+}
+
+// page is what Redis holds under some keys.
+type page struct {
+	*Snapshot
+	absent      []string   // the keys that Redis lacks
+	uncarriable []Mismatch // the keys that the cluster cannot hold
+}
+
+func (d mirrorDatabase) compare(ctx context.Context, names []string) ([]Mismatch, error) {
+	p, err := d.read(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	defer p.Close()
+	differences, err := d.target.Compare(ctx, p.Snapshot, new(Progress))
+	if err != nil {
+		return nil, err
+	}
+	found := p.uncarriable
+	for _, difference := range differences {
+		if problem := problemOf(difference); problem != "" {
+			found = append(found, Mismatch{Key{d.keyspace.DB, string(difference.Key[len(p.keyPrefix):])}, problem})
+		}
+	}
+	surplus, err := d.surplusAmong(ctx, p.absent)
+	return append(found, surplus...), err
+}
+
+// problemOf returns "" if only the expiries differ, and by little.
+func problemOf(d bulk.Difference) string {
+	want, has := d.WantExpiry.At, d.HasExpiry
+	switch {
+	case !d.Found:
+		return "is missing"
+	case !bytes.Equal(d.Has, d.Want):
+		return fmt.Sprintf("holds %s, in Redis %s", beginningOf(d.Has), beginningOf(d.Want))
+	case want.IsZero() != has.IsZero() || want.Sub(has).Abs() > expiryTolerance:
+		return fmt.Sprintf("expires %v, in Redis %v", kvtext.Expiry{At: has}, d.WantExpiry)
+	}
+	return ""
+}
+
+func beginningOf(value []byte) string {
+	if len(value) > shownBytes {
+		return fmt.Sprintf("%s... (%d bytes)", kvtext.Escape(value[:shownBytes]), len(value))
+	}
+	return kvtext.Escape(value)
+}
+
+// surplusAmong returns the keys that the cluster holds, unless they are about to expire.
+func (d mirrorDatabase) surplusAmong(ctx context.Context, absent []string) (found []Mismatch, err error) {
+	for names := range slices.Chunk(absent, scanCount) {
+		keys := make([][]byte, len(names))
+		for i, name := range names {
+			keys[i] = d.keyspace.Key([]byte(name))
+		}
+		held, err := bulk.InspectAll(ctx, d.target.Cluster, keys, d.target.Options, new(bulk.Progress))
+		if err != nil {
+			return nil, err
+		}
+		for i, h := range held {
+			if h.Found && (h.Record.Expiry.IsZero() || time.Until(h.Record.Expiry) > expiryTolerance) {
+				found = append(found, Mismatch{Key{d.keyspace.DB, names[i]}, notInRedis})
+			}
+		}
+	}
+	return found, nil
+}
+
+func (d mirrorDatabase) repair(ctx context.Context, names []string) error {
+	p, err := d.read(ctx, names)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	if _, err := d.target.Write(ctx, p.Snapshot, new(Progress)); err != nil {
+		return err
+	}
+	return bulk.Singly(p.absent, func(name string) error {
+		_, err := bulk.Retry(ctx, d.target.Options, new(bulk.Progress), func() (client.Write, error) {
+			return d.target.Cluster.Delete(ctx, d.keyspace.Key([]byte(name)))
+		})
+		return err
+	})
+}
+
+// read takes a snapshot of some keys. The caller closes it.
+func (d mirrorDatabase) read(ctx context.Context, names []string) (p page, err error) {
+	var omitted bytes.Buffer
+	for range pageAttempts {
+		omitted.Reset()
+		p.Snapshot, err = newSnapshot(&omitted, new(atomic.Int64), func(s *Snapshot) error {
+			s.keyPrefix = d.keyspace.Prefix()
+			return d.source.readPage(ctx, names, s)
+		})
+		if !wasReplaced(err) {
+			break
+		}
+	}
+	if err != nil {
+		return page{}, d.source.explain(err)
+	}
+	if err := p.sortOut(d.keyspace.DB, names, omitted.String()); err != nil {
+		p.Close()
+		return page{}, err
+	}
+	return p, nil
+}
+
+func wasReplaced(err error) bool {
+	reply, ok := errors.AsType[redis.Error](err)
+	return ok && (strings.HasPrefix(reply.Error(), "WRONGTYPE") || strings.HasPrefix(reply.Error(), "NOGROUP"))
+}
+
+// sortOut notes the keys that the snapshot lacks. omitted is its list of omissions.
+func (p *page) sortOut(database int, names []string, omitted string) error {
+	held, err := p.names()
+	if err != nil {
+		return temporaryFileError(err)
+	}
+	kinds := map[string]string{}
+	for line := range strings.Lines(omitted) {
+		kind, escaped, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "\t")
+		kinds[escaped] = kind
+	}
+	for _, name := range names {
+		if held[name] {
+			continue
+		}
+		if kind, ok := kinds[kvtext.Escape([]byte(name))]; ok {
+			p.uncarriable = append(p.uncarriable, Mismatch{Key{database, name}, "cannot be carried: " + kind})
+		} else {
+			p.absent = append(p.absent, name)
+		}
+	}
+	return nil
+}
+
+// names returns the keys of the snapshot, without their prefix.
+func (p *page) names() (map[string]bool, error) {
+	names := map[string]bool{}
+	for c, err := range p.collections() {
+		if err != nil {
+			return nil, err
+		}
+		names[string(c.Key[len(p.keyPrefix):])] = true
+	}
+	for records := p.records(); ; {
+		record, err := records.Next()
+		if errors.Is(err, io.EOF) {
+			return names, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		names[string(record.Key[len(p.keyPrefix):])] = true
+	}
+}

@@ -1,0 +1,192 @@
+package importer
+
+import (
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+)
+
+// Summary says what a source held.
+type Summary struct {
+	Keys     int64 `json:"keys"` // that can be carried
+	Bytes    int64 `json:"bytes"`
+	Expiring int64 `json:"keys_with_expiry"`
+	// Collections is how many of the keys are no strings, and Elements what they hold.
+	Collections int64 `json:"collections"`
+	Elements    int64 `json:"elements"`
+	// Expired counts the keys that the source still listed, but whose time had passed.
+	Expired int64 `json:"expired_in_source"`
+	// Revision is set for etcd.
+	Revision int64      `json:"revision,omitempty"`
+	Omitted  []Omission `json:"omitted"`
+	// Databases says where the keys of Redis go. Ignored are its databases with keys that were not asked for.
+	Databases []DatabaseKeys `json:"databases,omitempty"`
+	Ignored   []int          `json:"ignored_databases,omitempty"`
+}
+
+// DatabaseKeys counts the keys for a database of the cluster.
+type DatabaseKeys struct {
+	Database int   `json:"database"`
+	Keys     int64 `json:"keys"`
+}
+
+// Snapshot holds the keys of a source in temporary files. One goroutine fills it.
+type Snapshot struct {
+	Summary
+
+	// strings has entries, and index a spooled for each whole collection in pieces.
+	strings, index, pieces *bulk.Spool
+	encoder, indexEncoder  *gob.Encoder
+	probes                 bulk.Probes
+	omitted                Omissions
+	seen                   *atomic.Int64
+
+	// keyPrefix goes before each key that is added, and kindSuffix after the kind of each omission.
+	keyPrefix  []byte
+	kindSuffix string
+}
+
+// entry is a string.
+type entry struct {
+	Key, Value []byte
+	ExpiryMs   int64 // since 1970, or 0 for never
+}
+
+// Take reads a source. It writes a line "kind<TAB>name" to list for all that cannot be carried, and
+// counts keys and elements in seen as it goes.
+func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
+	return newSnapshot(list, seen, func(s *Snapshot) error { return from.Read(ctx, prefix, s) })
+}
+
+func newSnapshot(list io.Writer, seen *atomic.Int64, read func(*Snapshot) error) (*Snapshot, error) {
+	s := &Snapshot{omitted: NewOmissions(list), seen: seen}
+	if err := s.fill(read); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *Snapshot) fill(read func(*Snapshot) error) (err error) {
+	for _, file := range []**bulk.Spool{&s.strings, &s.index, &s.pieces} {
+		if *file, err = bulk.NewSpool(); err != nil {
+			return temporaryFileError(err)
+		}
+	}
+	s.encoder, s.indexEncoder = gob.NewEncoder(s.strings), gob.NewEncoder(s.index)
+	if err := read(s); err != nil {
+		return err
+	}
+	if s.Omitted, err = s.omitted.Finish(); err != nil {
+		return err
+	}
+	return temporaryFileError(errors.Join(s.strings.Flush(), s.index.Flush(), s.pieces.Flush()))
+}
+
+// Close removes the files.
+func (s *Snapshot) Close() {
+	for _, file := range []*bulk.Spool{s.strings, s.index, s.pieces} {
+		if file != nil {
+			file.Close()
+		}
+	}
+}
+
+func temporaryFileError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the temporary copy of the source: %w; set TMPDIR to a directory with room for all keys and values", err)
+}
+
+// admit reports whether a key is within Miruvor's limits, and omits it otherwise.
+func (s *Snapshot) admit(key string, valueBytes int64) bool {
+	switch {
+	case key == "":
+		s.omit("empty key", key)
+	case len(s.keyPrefix)+len(key) > command.MaxKey:
+		s.omit(fmt.Sprintf("key over %d KiB", command.MaxKey>>10), key)
+	case valueBytes > command.MaxValue:
+		s.omit(fmt.Sprintf("value over %d MiB", command.MaxValue>>20), key)
+	default:
+		return true
+	}
+	return false
+}
+
+func (s *Snapshot) omit(kind, name string) {
+	s.seen.Add(1)
+	s.omitted.Add(kind+s.kindSuffix, name)
+}
+
+func (s *Snapshot) add(e entry) error {
+	if !s.admit(string(e.Key), int64(len(e.Value))) {
+		return nil
+	}
+	s.count(int64(len(e.Key)+len(e.Value)), e.ExpiryMs)
+	e.Key = slices.Concat(s.keyPrefix, e.Key)
+	return temporaryFileError(s.encoder.Encode(e))
+}
+
+func (s *Snapshot) count(bytes, expiryMs int64) {
+	s.seen.Add(1)
+	s.Keys++
+	s.Bytes += bytes
+	if expiryMs != 0 {
+		s.Expiring++
+	}
+}
+
+// expiryAfter turns a remaining lifetime into a time, so that the source's clock does not matter.
+// Redis allows later times than Miruvor, whose last is over 100 million years away.
+func expiryAfter(ms int64) int64 {
+	now := time.Now().UnixMilli()
+	return now + min(ms, command.MaxTime-now)
+}
+
+// records reads the strings of a snapshot, for package bulk.
+type records struct {
+	decoder *gob.Decoder
+	number  int
+	bytes   int64
+	// anyExpiry makes a key with an expiry match any other time.
+	anyExpiry bool
+}
+
+func (s *Snapshot) records() *records {
+	return &records{decoder: gob.NewDecoder(io.NewSectionReader(s.strings, 0, math.MaxInt64))}
+}
+
+func (r *records) Next() (kvtext.Record, error) {
+	var e entry
+	r.number++
+	if err := r.decoder.Decode(&e); err != nil {
+		return kvtext.Record{}, err
+	}
+	r.bytes += int64(len(e.Key) + len(e.Value))
+	return kvtext.Record{Key: e.Key, Value: e.Value, Expiry: expiryToMatch(e.ExpiryMs, r.anyExpiry)}, nil
+}
+
+func expiryToMatch(ms int64, anyTime bool) kvtext.Expiry {
+	expiry := kvtext.Expiry{Stated: true}
+	if ms != 0 {
+		expiry.At = time.UnixMilli(ms)
+		if anyTime {
+			expiry.TTL = max(time.Until(expiry.At).Round(time.Second), time.Second)
+		}
+	}
+	return expiry
+}
+
+func (r *records) Line() int    { return r.number }
+func (r *records) Bytes() int64 { return r.bytes }

@@ -1,0 +1,116 @@
+package importer
+
+import (
+	"context"
+	"iter"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// Cluster is what an import asks of a client.
+type Cluster interface {
+	bulk.Writer
+	bulk.Collections
+	Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error]
+	Delete(ctx context.Context, key []byte, options ...client.WriteOption) (client.Write, error)
+}
+
+// Target is the cluster that an import writes to.
+type Target struct {
+	Cluster Cluster
+	Options bulk.Options
+	// KeepExisting writes only keys that are absent.
+	KeepExisting bool
+}
+
+// Progress may be read while a step goes on. Records counts keys of every type.
+type Progress struct {
+	bulk.Progress
+	Elements atomic.Int64
+}
+
+// Done counts up to the keys and elements of the snapshot.
+func (p *Progress) Done() int64 { return p.Records.Load() + p.Elements.Load() }
+
+// FirstKey returns the full name of a key of a keyspace that begins with prefix, or nil.
+func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix string) ([]byte, error) {
+	ranges := []client.Range{{Prefix: in.Key([]byte(prefix))}}
+	if len(ranges[0].Prefix) == 0 {
+		ranges = nil
+		for _, r := range in.Ranges() {
+			ranges = append(ranges, client.Range{Start: r.Start, End: r.End})
+		}
+	}
+	for _, r := range ranges {
+		r.Limit, r.KeysOnly = 1, true
+		for record, err := range t.Cluster.Scan(ctx, r) {
+			return record.Key, err
+		}
+	}
+	return nil, nil
+}
+
+// ScanRanges scans one range after the other, each with the options of like. An error ends the iteration.
+func ScanRanges(ctx context.Context, in Cluster, ranges []keyspace.Range, like client.Range) iter.Seq2[client.Record, error] {
+	return func(yield func(client.Record, error) bool) {
+		for _, r := range ranges {
+			like.Start, like.End = r.Start, r.End
+			for record, err := range in.Scan(ctx, like) {
+				if !yield(record, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Write writes the snapshot, and returns how many of done.Records existed and were kept. A write
+// that took effect without an answer counts as kept, because its retry finds the key.
+func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept int64, err error) {
+	var to bulk.Writer = t.Cluster
+	absent := &absentWriter{to: t.Cluster}
+	if t.KeepExisting {
+		to = absent
+	}
+	if err = bulk.Load(ctx, to, s.records(), t.options(), &done.Progress); err == nil {
+		kept, err = t.writeCollections(ctx, s, done)
+	}
+	return kept + absent.kept.Load(), err
+}
+
+// Compare returns the keys that the cluster does not hold as the snapshot does. A key that was kept
+// may come from an earlier import, which computed a slightly different expiry. So with
+// KeepExisting it only matters whether a key expires.
+func (t Target) Compare(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
+	want := s.records()
+	want.anyExpiry = t.KeepExisting
+	ofStrings, err := bulk.Verify(ctx, t.Cluster, want, t.options(), &done.Progress)
+	if err != nil {
+		return nil, err
+	}
+	ofCollections, err := t.compareCollections(ctx, s, done)
+	return append(ofStrings, ofCollections...), err
+}
+
+func (t Target) options() bulk.Options {
+	o := t.Options
+	o.Unit = "record"
+	return o
+}
+
+// absentWriter leaves existing keys as they are.
+type absentWriter struct {
+	to   bulk.Writer
+	kept atomic.Int64
+}
+
+func (w *absentWriter) Put(ctx context.Context, key, value []byte, options ...client.WriteOption) (client.Write, error) {
+	write, err := w.to.Put(ctx, key, value, append(options, client.IfAbsent())...)
+	if err == nil && !write.Applied {
+		w.kept.Add(1)
+	}
+	return write, err
+}
