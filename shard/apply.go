@@ -45,4 +45,4 @@ func (a *Apply) AbandonRest() {
 }
 
 // Applicable returns the index up to which the replica has handed out runs, or applied a snapshot.
-func Applicable(r *Replica) uint64 { return max(r.applicable, r.applied) }
+func (r *Replica) Applicable() uint64 { return max(r.applicable, r.applied) }

@@ -13,7 +13,7 @@ import (
 // has acknowledged (R39d). A heartbeat commits only what its recipient has acknowledged in the
 // heartbeat's term. Such a message must not be passed to Step: Raft would panic (P-2), or commit
 // entries that the leader has overwritten.
-func CheckAcknowledged(r *Replica, generation uint32, m *raftpb.Message) error {
+func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error {
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func CheckAcknowledged(r *Replica, generation uint32, m *raftpb.Message) error {
 //
 // The error is set if the leader has committed its version too. It was then elected by a replica
 // that had lost acknowledged entries, and this replica may have their only copy (R39d).
-func CheckCommitted(r *Replica, generation uint32, m *raftpb.Message) (contradicts bool, forked error) {
+func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradicts bool, forked error) {
 	hard := r.log.HardState()
 	theirs := raftlog.Position{Index: m.Index, Term: m.LogTerm}
 	switch {

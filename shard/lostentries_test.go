@@ -40,7 +40,7 @@ func TestAHeartbeatProvesLostEntries(t *testing.T) {
 			}
 			m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(leader), To: uint64(follower), Term: end.Term, Commit: end.Index + 1}
 			c.change(r, &m)
-			if err := CheckAcknowledged(r, c.generation, &m); (err != nil) != c.lost {
+			if err := r.CheckAcknowledged(c.generation, &m); (err != nil) != c.lost {
 				t.Errorf("got %v, want an error: %v", err, c.lost)
 			}
 			if !c.lost {

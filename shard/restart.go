@@ -7,14 +7,14 @@ import (
 
 // CanRestart reports whether Restart may be called. A vote must be recorded first, because the
 // successor would take it for recorded and might send it (R4).
-func CanRestart(r *Replica) bool {
+func (r *Replica) CanRestart() bool {
 	return !r.votes.waiting() && r.receiving.staged == nil && !r.receiving.switching()
 }
 
 // Restart returns a successor of r with the same ID, log and vote, as a restart of the process would (R30).
 // Its state is durable at applied, which must not be below r's. The caller retires r, and persists
 // the successor's Image before any of its messages is sent.
-func Restart(r *Replica, applied raftlog.Position, conf fsm.Configuration) (*Replica, error) {
+func (r *Replica) Restart(applied raftlog.Position, conf fsm.Configuration) (*Replica, error) {
 	image := r.log.Image()
 	log, err := raftlog.Restore(raftlog.Persisted{
 		Shard: r.shard, Generation: r.generation, Peer: r.id,

@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/kvnode/transport"
-	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -234,7 +233,7 @@ func (e *copySettled) handle(w *worker) {
 	if w.replicas[old.shard] != old {
 		return
 	}
-	if w.logs.stuck || !shard.CanRestart(old.raft) {
+	if w.logs.stuck || !old.raft.CanRestart() {
 		old.repair.attempt.settled = e
 		return
 	}
@@ -255,7 +254,7 @@ func (e *copySettled) handle(w *worker) {
 
 func (e *copySettled) successor() *replicaHandle {
 	old := e.replica
-	replica, err := shard.Restart(old.raft, e.state.Applied, e.conf)
+	replica, err := old.raft.Restart(e.state.Applied, e.conf)
 	invariant.NoError(err, "restart a suspended replica")
 	h := &replicaHandle{
 		shard: old.shard, row: old.row, view: e.view, raft: replica,

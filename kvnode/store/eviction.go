@@ -131,7 +131,7 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 		return err
 	}
 	ask := s.request.Call.GetEvict()
-	size, err := fsm.SizeOf(m, ask.Prefix)
+	size, err := m.SizeOf(ask.Prefix)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 		return nil
 	}
 	s.victims, err = s.sweep.Choose(s.table, func(from, to []byte, visit func(lru.Row) bool) error {
-		return fsm.VisitCache(m, ask.Prefix, from, to, func(k *fsm.CachedKey) bool {
+		return m.VisitCache(ask.Prefix, from, to, func(k *fsm.CachedKey) bool {
 			return visit(lru.Row{
 				Key: k.Key, Version: k.Record.Version, Bytes: k.Bytes, ReadBytes: len(k.Key) + len(k.Record.Value),
 				Evictable: !k.Locked && (k.Record.Expiry != 0 || !ask.OnlyExpiring),

@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/localpb"
-	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -86,7 +85,7 @@ func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
 	replica := h.raft
 	if h.isRestarting() { // the state may be that of a snapshot, which only the successor's log fits
 		var err error
-		replica, err = shard.Restart(replica, state.Applied, h.machine.Configuration())
+		replica, err = replica.Restart(state.Applied, h.machine.Configuration())
 		invariant.NoError(err, "restart a suspended replica")
 	}
 	hard, entries := replica.Tail(state.Applied)

@@ -6,20 +6,19 @@ import (
 
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/shard"
 )
 
 // showsLostEntries acts on a message which shows that a disk has lost acknowledged entries, here or
 // on another store (R39d). Raft must not see such a message.
 func (w *worker) showsLostEntries(h *replicaHandle, m *transport.Envelope) bool {
-	contradicts, forked := shard.CheckCommitted(h.raft, m.Generation, &m.Message)
+	contradicts, forked := h.raft.CheckCommitted(m.Generation, &m.Message)
 	if forked != nil {
 		w.repairs.obey(h, &pdpb.Suspend{Copy: uint32(h.view.Space()), Reason: forked.Error()})
 	}
 	if contradicts {
 		return true
 	}
-	lost := shard.CheckAcknowledged(h.raft, m.Generation, &m.Message)
+	lost := h.raft.CheckAcknowledged(m.Generation, &m.Message)
 	if lost != nil {
 		w.store.stopForLostEntries(lost)
 	}

@@ -76,7 +76,7 @@ func (t *leaderRecords) publish(w *worker, h *replicaHandle) {
 	if h.leader != nil {
 		return
 	}
-	lease, term := shard.KeepLease(h.raft)
+	lease, term := h.raft.KeepLease()
 	if lease == nil {
 		return
 	}
@@ -99,7 +99,7 @@ func (t *leaderRecords) tick(w *worker) {
 			return true
 		}
 		if h.leader.used.Swap(false) {
-			shard.KeepLease(h.raft)
+			h.raft.KeepLease()
 			w.touch(h)
 		}
 		return false

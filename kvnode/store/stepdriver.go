@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/shard"
 )
 
 // StepDriver runs the loops of a store that was not started, one turn at a time, for the
@@ -78,8 +77,8 @@ func (h StepDriver) Quiesced(id ident.ShardID) bool {
 // It has a limit only while the replica waits for a sync of the log, a vote's record or a snapshot.
 func (h StepDriver) Applicable(id ident.ShardID) uint64 {
 	w := h.s.workerOf(id)
-	if r := w.replicas[id]; r != nil && (w.logs.syncing || len(w.logs.afterSync) > 0 || !shard.CanRestart(r.raft)) {
-		return shard.Applicable(r.raft)
+	if r := w.replicas[id]; r != nil && (w.logs.syncing || len(w.logs.afterSync) > 0 || !r.raft.CanRestart()) {
+		return r.raft.Applicable()
 	}
 	return math.MaxUint64
 }

@@ -25,7 +25,7 @@ type CachedKey struct {
 
 // VisitCache calls visit for the keys with a prefix that lie in [from, to), until it returns false. A nil bound is
 // open. The argument of visit is valid only during the call. No batch of the machine may be open.
-func VisitCache(m *Machine, prefix, from, to []byte, visit func(*CachedKey) bool) error {
+func (m *Machine) VisitCache(prefix, from, to []byte, visit func(*CachedKey) bool) error {
 	if from == nil {
 		from = prefix
 	}
@@ -73,7 +73,7 @@ func countedBytes(view engine.View, key []byte, r *keys.Record) (uint64, error) 
 }
 
 // SizeOf returns what the namespace with a prefix has in the shard. The machine must be loaded, and have no open batch.
-func SizeOf(m *Machine, prefix []byte) (keys.Amount, error) {
+func (m *Machine) SizeOf(prefix []byte) (keys.Amount, error) {
 	counters, err := readCounters(m.view, keys.CountersKey(prefix))
 	return counters.Total(), err
 }
