@@ -3,6 +3,7 @@ package version
 
 import (
 	"cmp"
+	_ "embed" // for the file VERSION
 	"fmt"
 	"regexp"
 	"runtime"
@@ -12,21 +13,26 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// Set by the linker (see the Makefile), never by the program.
+// versionFile is the source of the version of every program and package. It is in this directory because
+// Go embeds only files below a package.
+//
+//go:embed VERSION
+var versionFile string
+
+// Only the linker sets these variables.
 var (
-	release = ""
+	release = "" // the version of the package that scripts/dist builds, which has a suffix between tags
 	commit  = ""
 )
 
-// Format is the version of something that outlives a process or crosses a
-// wire. A binary refuses a newer one than it names here.
+// Format is the version of a kind of file or message. A binary refuses data in a newer format than its own.
 type Format struct {
 	Name    string // such as "segment"
 	Version uint32
 }
 
-// Release is the version that was built, "dev" if the build did not know one.
-func Release() string { return cmp.Or(release, moduleVersion(buildInfo()), "dev") }
+// Release returns the version that was built, such as "v1.2.3". Commit tells builds of one version apart.
+func Release() string { return cmp.Or(release, "v"+strings.TrimSpace(versionFile)) }
 
 // Module is the version to give "go install" for programs that match this one.
 func Module() string {

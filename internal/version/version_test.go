@@ -1,10 +1,21 @@
 package version
 
 import (
+	"os"
 	"runtime/debug"
 	"strings"
 	"testing"
 )
+
+func TestAPlainBuildHasTheVersionOfTheFile(t *testing.T) {
+	file, err := os.ReadFile("VERSION")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := Release(); got+"\n" != "v"+string(file) {
+		t.Errorf("the release is %q, but the file VERSION has %q", got, file)
+	}
+}
 
 func TestStringNamesTheBuildAndEachFormat(t *testing.T) {
 	got := String("miruvor-x", Format{"segment", 2}, Format{"envelope", 1})
