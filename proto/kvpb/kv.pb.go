@@ -2320,7 +2320,7 @@ func (x *BatchGetRequest) GetWithPieces() bool {
 type BatchGetResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Answers []*BatchGetAnswer      `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	// Confirms one_moment, which a router of release 0.2 or older ignores.
+	// Confirms one_moment, which an older router ignores.
 	OneMoment     bool `protobuf:"varint,2,opt,name=one_moment,json=oneMoment,proto3" json:"one_moment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6258,7 +6258,7 @@ type ScanRequest struct {
 	WithTypes bool `protobuf:"varint,9,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
 	// With with_types: the value of a small collection is an encoded Piece with all its elements. Read
 	// a collection without a value with Dump: it is larger than about 4 KiB or is being loaded, or the
-	// router or the store is of release 0.3.
+	// router or the store is too old to know this field.
 	WithPieces    bool `protobuf:"varint,10,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9341,7 +9341,7 @@ type EvictResponse struct {
 	Term          uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	EvictedInTerm uint64 `protobuf:"varint,7,opt,name=evicted_in_term,json=evictedInTerm,proto3" json:"evicted_in_term,omitempty"`
 	ExpiredInTerm uint64 `protobuf:"varint,8,opt,name=expired_in_term,json=expiredInTerm,proto3" json:"expired_in_term,omitempty"`
-	// Absent unless is_cache was set, and from stores of release 0.5, which ignore min_idle_ms and scan.
+	// Absent unless is_cache was set, and from older stores, which ignore min_idle_ms and scan.
 	ColdKeys      *ColdKeys `protobuf:"bytes,9,opt,name=cold_keys,json=coldKeys,proto3" json:"cold_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -200,7 +200,8 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_FAULT, Kind_KIND_FAULT, codes.Internal, http.StatusInternalServerError, "UNKNOWN", ReadsOnly,
-		"A disk error or a broken invariant; the store stops rather than answer wrongly. A write may have had its effect. A read of a damaged block fails after three attempts, and the store keeps running.",
+		"A disk error or a broken invariant; the store stops rather than answer wrongly. A write may have had its effect. " +
+			"A read of a damaged block fails after three attempts, and the store keeps running.",
 		"Read the store's log, replace the disk if it is at fault; the other replicas serve meanwhile.",
 	},
 	{

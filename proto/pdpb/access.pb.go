@@ -1044,7 +1044,7 @@ type SetAccessRequest struct {
 	KnowsStorageQuotas bool `protobuf:"varint,3,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
 	// Without this, the namespaces stay as they are, and so do those of users and tokens.
 	KnowsNamespaces bool `protobuf:"varint,4,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
-	// The change is not copied from a primary, so a standby may refuse it. Release 0.4 never sets it.
+	// The change is not copied from a primary, so a standby may refuse it. An older client never sets it.
 	Local bool `protobuf:"varint,5,opt,name=local,proto3" json:"local,omitempty"`
 	// Without this, a namespace that keeps a limit also keeps its Quota.eviction.
 	KnowsEviction bool `protobuf:"varint,45,opt,name=knows_eviction,json=knowsEviction,proto3" json:"knows_eviction,omitempty"`

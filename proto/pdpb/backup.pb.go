@@ -259,7 +259,7 @@ type ReportBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset between two deltas, and from a spare.
 	Backup *BackupStatus `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
-	// Unset from a standby, and up to release 0.5.
+	// Unset from a standby, and from an older process.
 	Process       *BackupProcess `protobuf:"bytes,2,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -533,7 +533,7 @@ type RegisterRequest struct {
 	Labels      map[string]string `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The earlier boots of the data directory, oldest first.
 	Ancestors []*metapb.BootMark `protobuf:"bytes,9,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
-	// The store's copy of the placement driver's records, without the records; unset up to release 0.5.
+	// The store's copy of the placement driver's records, without the records. An older store leaves it unset.
 	Copy *RecordsCopy `protobuf:"bytes,10,opt,name=copy,proto3" json:"copy,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
@@ -854,7 +854,7 @@ func (x *CheckRebuiltRequest) GetReserveBytes() uint64 {
 
 type CheckRebuiltResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Never set: releases up to 0.5 would delete the files on it, whatever they hold.
+	// Never set: an older store would delete the files on it, whatever they hold.
 	Rebuilt bool `protobuf:"varint,1,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
 	// Why the files are to be deleted now, or why they wait for an administrator. With neither, they
 	// wait for the rebuild.
@@ -2547,7 +2547,7 @@ type Orders struct {
 	// The placement driver's term. A store ignores instructions of a lower term than it has seen,
 	// because they may be stale.
 	Term uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
-	// Unset by releases up to 0.5.
+	// An older placement driver leaves it unset.
 	Readiness *StoreReadiness `protobuf:"bytes,75,opt,name=readiness,proto3" json:"readiness,omitempty"`
 	// The cluster's feature level; unset means 1.
 	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
@@ -3456,7 +3456,7 @@ type Discard struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Peer  uint64                 `protobuf:"varint,1,opt,name=peer,proto3" json:"peer,omitempty"`
 	// How far other replicas hold the shard's generation. The store keeps a copy that has applied more.
-	// Unset by placement drivers up to release 0.5.
+	// An older placement driver leaves it unset.
 	HeldIndex     *uint64 `protobuf:"varint,2,opt,name=held_index,json=heldIndex,proto3,oneof" json:"held_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4153,7 +4153,7 @@ type RouterReport struct {
 	// The highest feature level that the router supports; unset means 1.
 	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
 	// Where other routers reach this one, and the hash of the token with which it forwards messages.
-	// Up to release 0.4 the hash is empty without a Redis port, and in release 0.2 the address too.
+	// An older router without a Redis port leaves the hash empty, and may leave the address empty too.
 	PeerAddr string `protobuf:"bytes,95,opt,name=peer_addr,json=peerAddr,proto3" json:"peer_addr,omitempty"`
 	PeerId   string `protobuf:"bytes,96,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
 	// Only in AttachRouter, after RouterAck.wants_state, and then at least each second.
@@ -4277,7 +4277,7 @@ type RouterState struct {
 	Mode *ObservedMode `protobuf:"bytes,23,opt,name=mode,proto3" json:"mode,omitempty"`
 	// Why the router refuses the access policy and the routes of the placement driver.
 	Refusal string `protobuf:"bytes,24,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// Unset up to release 0.5.
+	// An older router leaves it unset.
 	Traffic       *RouterTraffic `protobuf:"bytes,25,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4635,9 +4635,9 @@ type ClusterStatusResponse struct {
 	// Temporary restrictions, such as a store that gets no leaders. The cluster stays healthy.
 	Notices []*Finding      `protobuf:"bytes,16,rep,name=notices,proto3" json:"notices,omitempty"`
 	Backups []*BackupStatus `protobuf:"bytes,80,rep,name=backups,proto3" json:"backups,omitempty"`
-	// "read-write", "read-only" or "standby". Empty from a placement driver of release 0.4 or older.
+	// "read-write", "read-only" or "standby". Empty from an older placement driver.
 	Mode string `protobuf:"bytes,81,opt,name=mode,proto3" json:"mode,omitempty"`
-	// The processes that have reported lately. Those of release 0.4 or older do not report.
+	// The processes that have reported lately. Older processes do not report.
 	Processes []*ProcessStatus `protobuf:"bytes,90,rep,name=processes,proto3" json:"processes,omitempty"`
 	// Unlike the warnings, this does not depend on --insecure.
 	Authentication Authentication `protobuf:"varint,91,opt,name=authentication,proto3,enum=miruvor.pd.v1.Authentication" json:"authentication,omitempty"`

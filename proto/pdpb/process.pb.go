@@ -27,7 +27,7 @@ const (
 type Authentication int32
 
 const (
-	// From a placement driver of release 0.4 or older.
+	// From an older placement driver.
 	Authentication_AUTHENTICATION_UNSPECIFIED Authentication = 0
 	Authentication_AUTHENTICATION_OFF         Authentication = 1
 	// Clients without credentials act as the user default.
@@ -98,11 +98,11 @@ type ProcessReport struct {
 	CertificateExpiresMs int64 `protobuf:"varint,9,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
 	// It runs with --tls-require-role.
 	RequiresRole bool `protobuf:"varint,10,opt,name=requires_role,json=requiresRole,proto3" json:"requires_role,omitempty"`
-	// Equal for all processes on one running kernel, also in different containers. Empty up to release 0.5.
+	// Equal for all processes on one running kernel, also in different containers. Empty from an older process.
 	Kernel string `protobuf:"bytes,11,opt,name=kernel,proto3" json:"kernel,omitempty"`
-	// Unset without TLS, and up to release 0.5.
+	// Unset without TLS, and from an older process.
 	Authorities *Authorities `protobuf:"bytes,12,opt,name=authorities,proto3" json:"authorities,omitempty"`
-	// Set by a placement driver once it has tested its connections to the others. Release 0.5 leaves it unset.
+	// Set by a placement driver once it has tested its connections to the others. An older one leaves it unset.
 	DriverLinks   *DriverLinks `protobuf:"bytes,20,opt,name=driver_links,json=driverLinks,proto3" json:"driver_links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

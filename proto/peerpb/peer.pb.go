@@ -211,7 +211,7 @@ type Hello struct {
 	Ancestors []*metapb.BootMark `protobuf:"bytes,7,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	// The last sequence number that this boot has synced; unset in a snapshot.
 	SyncedSequence uint64 `protobuf:"varint,8,opt,name=synced_sequence,json=syncedSequence,proto3" json:"synced_sequence,omitempty"`
-	// The address that the sender advertises; unset up to release 0.5.
+	// The address that the sender advertises. An older store leaves it unset.
 	Addr string `protobuf:"bytes,9,opt,name=addr,proto3" json:"addr,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
 	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
