@@ -32,7 +32,9 @@ func (n *Node) openPD() error {
 	if _, err := n.config.TLS.Server(); err != nil {
 		return err
 	}
-	n.pd, err = client.Open(n.config.PDs, client.Options{Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Member: "store at " + n.Addr(), TLS: n.config.TLS})
+	n.pd, err = client.Open(n.config.PDs, client.Options{
+		Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Member: "store at " + n.Addr(), TLS: n.config.TLS,
+	})
 	return err
 }
 
@@ -277,7 +279,9 @@ func (h host) Unreachable(id ident.StoreID) { h.store.Unreachable(id) }
 func (h host) Suspect(id ident.StoreID) { h.store.Suspect(id) }
 
 // Snapshot implements transport.Host.
-func (h host) Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
+func (h host) Snapshot(
+	ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
+) (*peerpb.SnapshotReceived, error) {
 	return snapshot.Receive(ctx, h.store, from, header, next)
 }
 

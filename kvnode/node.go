@@ -92,7 +92,9 @@ func New(c Config) (*Node, error) {
 	if n.listener, err = c.Listen.On(c.Addr, "addr"); err != nil {
 		return nil, err
 	}
-	n.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: c.Metrics, Ready: n.ready, Log: c.Log, Reach: c.MetricsReach, TLS: c.TLS, Listen: c.Listen})
+	n.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{
+		Registry: c.Metrics, Ready: n.ready, Log: c.Log, Reach: c.MetricsReach, TLS: c.TLS, Listen: c.Listen,
+	})
 	if err != nil {
 		return nil, errors.Join(err, n.listener.Close())
 	}

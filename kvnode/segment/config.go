@@ -88,7 +88,8 @@ func (o Options) validate() error {
 	case o.BudgetBytes > maxBudgetBytes:
 		return fmt.Errorf("segment: a budget of %s for the raft log: at most 2 GiB", bytesText(o.BudgetBytes))
 	case o.FileBytes < headerBytes || o.FileBytes > o.share()/4:
-		return fmt.Errorf("segment: files of %s for a budget of %s and %d workers: a worker's share must hold at least 4 files, of at least 4 KiB each; raise the budget of the raft log",
+		return fmt.Errorf("segment: files of %s for a budget of %s and %d workers: "+
+			"a worker's share must hold at least 4 files, of at least 4 KiB each; raise the budget of the raft log",
 			bytesText(o.FileBytes), bytesText(o.BudgetBytes), o.Workers)
 	}
 	return nil

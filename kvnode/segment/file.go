@@ -51,7 +51,8 @@ func createFile(dir string, h header) (*file, error) {
 	path := filepath.Join(dir, name.String())
 	data, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, os.ErrExist) {
-		return nil, fmt.Errorf("%s is there already: an earlier run of this store had the same boot number, as after its data directory was restored from a copy; remove the file: %w", path, err)
+		return nil, fmt.Errorf("%s is there already: an earlier run of this store had the same boot number, "+
+			"as after its data directory was restored from a copy; remove the file: %w", path, err)
 	}
 	if err != nil {
 		return nil, err

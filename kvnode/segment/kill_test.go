@@ -291,7 +291,8 @@ func TestAKilledProcessLosesNothingThatItPublished(t *testing.T) {
 			within++
 		}
 	}
-	t.Logf("%d kills: %d turns were published; %d kills came within a write, %d of them when it counted already; %d before the first turn", rounds, turns, within, counting, early)
+	t.Logf("%d kills: %d turns were published; %d kills came within a write, %d of them when it counted already; %d before the first turn",
+		rounds, turns, within, counting, early)
 	if turns == 0 {
 		t.Fatal("no process lived long enough to write")
 	}

@@ -44,7 +44,8 @@ func CheckDisk(path string) error {
 	if !inMemory(uint32(fs.Type)) { // the field's type depends on the architecture
 		return nil
 	}
-	return fmt.Errorf("%w: this cluster keeps its log on disks (raft.log=disk), and %s lies on %s; name a directory on a disk with --raft-log-dir, or leave the flag out and keep --data-dir on a disk",
+	return fmt.Errorf("%w: this cluster keeps its log on disks (raft.log=disk), and %s lies on %s; "+
+		"name a directory on a disk with --raft-log-dir, or leave the flag out and keep --data-dir on a disk",
 		ErrInMemory, path, mountOf(place))
 }
 
@@ -95,7 +96,9 @@ func (d *Dir) checkSize() error {
 	}
 	free := int64(space.FreeBytes) + ours
 	if need := 2 * d.options.BudgetBytes; space.CapacityBytes > 0 && free < need {
-		return fmt.Errorf("%w: %s has %s for %s, and twice the budget of %s is needed; make room there (a tmpfs: mount it larger; docker: --shm-size), name another place with --raft-log-dir, or lower the budget with --memory or --log-retain-bytes",
+		return fmt.Errorf("%w: %s has %s for %s, and twice the budget of %s is needed; "+
+			"make room there (a tmpfs: mount it larger; docker: --shm-size), name another place with --raft-log-dir, "+
+			"or lower the budget with --memory or --log-retain-bytes",
 			ErrTooSmall, mountOf(path), bytesText(free), path, bytesText(d.options.BudgetBytes))
 	}
 	return nil

@@ -39,7 +39,8 @@ func (d *Dir) recoverLogs(v Manifest) (*Recovery, error) {
 		return r, nil
 	}
 	if v.Boot >= d.options.Boot {
-		return nil, fmt.Errorf("recover the raft log: its record is of boot %d, and this is boot %d: the data directory was restored from a copy", v.Boot, d.options.Boot)
+		return nil, fmt.Errorf("recover the raft log: its record is of boot %d, and this is boot %d: "+
+			"the data directory was restored from a copy", v.Boot, d.options.Boot)
 	}
 	names, err := d.list()
 	if err != nil {

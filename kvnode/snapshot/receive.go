@@ -26,7 +26,9 @@ type Reception interface {
 
 // Receive reads chunks from next until io.EOF, then waits until the snapshot is installed or
 // discarded.
-func Receive(ctx context.Context, host Host, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
+func Receive(
+	ctx context.Context, host Host, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
+) (*peerpb.SnapshotReceived, error) {
 	h, err := readHeader(from, header)
 	if err != nil {
 		return nil, err

@@ -35,7 +35,8 @@ func TestFramesMatchTheProtoEncoding(t *testing.T) {
 			}
 			if e.GetShard() != uint64(sent[i].Shard) || e.GetGeneration() != sent[i].Generation || e.GetRoom() != sent[i].Room ||
 				e.GetFrom() != uint64(sent[i].From) || e.GetTo() != uint64(sent[i].To) || !bytes.Equal(e.GetMessage(), message) ||
-				e.GetJoin() != sent[i].Join || e.GetWant() != sent[i].Want || e.GetSleep() != sent[i].Quiesce || len(e.GetDead()) != len(sent[i].Dead) || e.GetNonce() != sent[i].Nonce || e.GetClock() != sent[i].Clock ||
+				e.GetJoin() != sent[i].Join || e.GetWant() != sent[i].Want || e.GetSleep() != sent[i].Quiesce ||
+				len(e.GetDead()) != len(sent[i].Dead) || e.GetNonce() != sent[i].Nonce || e.GetClock() != sent[i].Clock ||
 				e.GetDisk() != sent[i].Disk ||
 				e.GetSyncedSequence() != sent[i].Synced || e.GetChecksTerms() != sent[i].ChecksTerms || !proto.Equal(e.GetTermCheck(), sent[i].TermCheck) {
 				t.Fatalf("envelope %d %v became %v", i, sent[i], e)

@@ -86,7 +86,8 @@ func (c *Config) checkHello(h *peerpb.Hello) error {
 			"store %d knows peer format %d, store %d speaks format %d: upgrade store %d first", c.Store, format, from, h.GetFormat(), c.Store)
 	case ident.ClusterID(h.GetCluster()) != c.Cluster:
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_CLUSTER,
-			"store %d belongs to cluster %v, store %d to cluster %v: one of them has the other cluster's address", c.Store, c.Cluster, from, ident.ClusterID(h.GetCluster()))
+			"store %d belongs to cluster %v, store %d to cluster %v: one of them has the other cluster's address",
+			c.Store, c.Cluster, from, ident.ClusterID(h.GetCluster()))
 	case ident.StoreID(h.GetToStore()) != c.Store:
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE,
 			"this is store %d, store %d wants store %d: it has an outdated address", c.Store, from, h.GetToStore())

@@ -109,7 +109,9 @@ func (h *host) Unreachable(store ident.StoreID) { h.change(func() { h.unreachabl
 func (h *host) Suspect(store ident.StoreID) { h.change(func() { h.suspected = store }) }
 
 // Snapshot counts the chunks of a snapshot as an installed one.
-func (h *host) Snapshot(_ context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
+func (h *host) Snapshot(
+	_ context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
+) (*peerpb.SnapshotReceived, error) {
 	for n := 0; ; n++ {
 		if _, err := next(); errors.Is(err, io.EOF) {
 			h.change(func() { h.snapshots = append(h.snapshots, received{from, header.GetShard(), n}) })

@@ -51,7 +51,8 @@ const (
 )
 
 func tooMuchWork(remedy string) error {
-	return tooLarge("the command would read more than %d records or work on more than %d bytes of the collection; nothing was changed: %s", MaxNodes, MaxWork, remedy)
+	return tooLarge("the command would read more than %d records or work on more than %d bytes of the collection; nothing was changed: %s",
+		MaxNodes, MaxWork, remedy)
 }
 
 // failed takes the whole text, because Redis's errors begin with various words.

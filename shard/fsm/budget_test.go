@@ -80,7 +80,8 @@ func TestABatchOverTheOutputBudgetHasNoEffect(t *testing.T) {
 			out := h.do(command.Command{Kind: command.Batch, Writes: writes, Atomic: atomic})[0].Outcome
 			h.commit()
 			wrote := h.machine.State().Sequence - before
-			if fits := n <= fit; out.Applied != fits || (out.Writes[n-1].Refusal == effect.BatchTooLarge) == fits || (wrote == uint64(n)) != fits || !fits && wrote != 0 {
+			if fits := n <= fit; out.Applied != fits || (out.Writes[n-1].Refusal == effect.BatchTooLarge) == fits ||
+				(wrote == uint64(n)) != fits || !fits && wrote != 0 {
 				t.Errorf("%d large values (atomic: %v): applied %v, last %+v, %d written", n, atomic, out.Applied, out.Writes[n-1], wrote)
 			}
 		}

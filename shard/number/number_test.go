@@ -28,7 +28,9 @@ func TestFloatsAddAsRedisDoes(t *testing.T) {
 			t.Errorf("%s + %s is %s (%v), want %s", c.value, c.delta, got, err, c.want)
 		}
 	}
-	for _, text := range []string{"", "pear", " 1", "1 ", "0x10", "inf", "nan", "1e", "1e+", ".", "1.2.3", "1_0", "1e99999", "1p4", "--1", strings.Repeat("1", 6000)} {
+	for _, text := range []string{
+		"", "pear", " 1", "1 ", "0x10", "inf", "nan", "1e", "1e+", ".", "1.2.3", "1_0", "1e99999", "1p4", "--1", strings.Repeat("1", 6000),
+	} {
 		if got, err := AddFloat([]byte("1"), true, []byte(text)); !errors.Is(err, ErrNotFloat) {
 			t.Errorf("1 + %q is %s (%v)", text, got, err)
 		}

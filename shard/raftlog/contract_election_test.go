@@ -135,7 +135,10 @@ func TestContractTermsMayStartAtAFloor(t *testing.T) {
 		}
 	}
 
-	g.members[12].step(raftpb.Message{Type: raftpb.MsgApp, From: 13, To: 12, Term: 8, Index: 100, LogTerm: 7, Commit: 101, Entries: []raftpb.Entry{{Index: 101, Term: 8}}})
+	g.members[12].step(raftpb.Message{
+		Type: raftpb.MsgApp, From: 13, To: 12, Term: 8, Index: 100, LogTerm: 7, Commit: 101,
+		Entries: []raftpb.Entry{{Index: 101, Term: 8}},
+	})
 	g.settle()
 	if last, _ := g.members[12].store.Term(101); last != floor+1 {
 		t.Fatalf("an old generation's append put term %d at 101", last)

@@ -152,7 +152,8 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	case effect.Standby:
 		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY, "this cluster is a read-only standby: write to its primary, or run miructl standby promote")
 	case effect.StaleStandby:
-		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY, "shard %v accepts no writes of this epoch: the standby was promoted, or another process has taken it over", shard)
+		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY,
+			"shard %v accepts no writes of this epoch: the standby was promoted, or another process has taken it over", shard)
 	case effect.Unsupported:
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the operation or its condition is not supported here, and had no effect")
 	}

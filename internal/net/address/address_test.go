@@ -15,7 +15,10 @@ func TestEachFormAcceptsOnlyUsableAddresses(t *testing.T) {
 		"router":                       {"a", "10.0.0.1", "::1", "[::1]"},
 		"etcd":                         {"http://a:1", "https://a:1/", "unixs://a"},
 		"members":                      {"p=a:1", "p=http://a:1, q=b:2"},
-		"":                             {"a:1;b:1", "a:1 b:1", "a:65536", "a:-1", "a:1/", "a:75l0", "http://a", "grpc://a:1", "10.0.0.256:1", "$HOST:1", "a..b:1", "p=a", "p=a:1;q=b:1"},
+		"": {
+			"a:1;b:1", "a:1 b:1", "a:65536", "a:-1", "a:1/", "a:75l0", "http://a",
+			"grpc://a:1", "10.0.0.256:1", "$HOST:1", "a..b:1", "p=a", "p=a:1;q=b:1",
+		},
 	} {
 		for _, addr := range addrs {
 			for name, form := range forms {

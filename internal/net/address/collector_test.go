@@ -17,7 +17,10 @@ func TestOnlyAnHTTPSCollectorHasTLS(t *testing.T) {
 			t.Errorf("%s is %s, %v; want %s", addr, got, err, want)
 		}
 	}
-	for _, addr := range []string{"otel", "otel:0", "http://otel", "https://", "grpc://otel:4317", "http://otel:4318/v1/traces", "https://a:b@otel", "https://otel:70000"} {
+	for _, addr := range []string{
+		"otel", "otel:0", "http://otel", "https://", "grpc://otel:4317",
+		"http://otel:4318/v1/traces", "https://a:b@otel", "https://otel:70000",
+	} {
 		if address.Collector(addr) == nil {
 			t.Errorf("%s is accepted", addr)
 		}

@@ -78,7 +78,10 @@ func TestABegunMessageEndsThirtySecondsAfterItsLastProgress(t *testing.T) {
 		waittest.InVirtualTime(t, func(t *testing.T) {
 			f, began := open(t), time.Now()
 			f.known.Store(true)
-			transport := &http.Transport{Protocols: new(http.Protocols), DialContext: func(context.Context, string, string) (net.Conn, error) { return f.listener.Dial() }}
+			transport := &http.Transport{
+				Protocols:   new(http.Protocols),
+				DialContext: func(context.Context, string, string) (net.Conn, error) { return f.listener.Dial() },
+			}
 			transport.Protocols.SetUnencryptedHTTP2(true)
 			body, sender := io.Pipe()
 			go func() {

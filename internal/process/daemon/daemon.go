@@ -158,8 +158,11 @@ func (o *instance) commonFlags(f *pflag.FlagSet) {
 	f.BoolVar(&o.common.Insecure, "insecure", false, "trust the network: do not warn about missing TLS or users, and allow users without --tls-require-role")
 	f.StringVar(&o.pidFile, "pid-file", "", "write the process id to this `file`, and remove it at the end")
 	f.UintVar(&o.cores, "cores", 0, "`cores` that this process uses at once (default $GOMAXPROCS, else the container's CPU limit, else all)")
-	f.Var(&o.memory, "memory", "`size` that this process may use, such as 2GiB, or 50% of the container's limit or else the machine's memory; caches and buffers follow from it (default 100%)")
-	f.DurationVar(&o.timerSlack, "timer-slack", defaultTimerSlack, "re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
+	f.Var(&o.memory, "memory",
+		"`size` that this process may use, such as 2GiB, or 50% of the container's limit or else the machine's memory; "+
+			"caches and buffers follow from it (default 100%)")
+	f.DurationVar(&o.timerSlack, "timer-slack", defaultTimerSlack,
+		"re-execute at startup so that timers may fire this `time` late, which saves CPU; 0 turns it off")
 	f.Uint64("gc-headroom-bytes", 0, "these `bytes` have no effect; set $GOGC to collect garbage less often")
 	f.BoolVar(&o.printConfig, "print-config", false, "print the configuration as YAML, with the source of each value, and exit")
 	f.BoolVar(&o.common.MetricsReach.RemoteProfiles, "remote-profiles", false, "serve /debug/pprof to all clients of --metrics-addr, not only on loopback")

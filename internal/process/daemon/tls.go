@@ -14,7 +14,8 @@ func (o *instance) tlsFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.common.TLS.Cert, "tls-cert", "", "PEM `file` of this process's certificate; all three files are reloaded when they change")
 	f.StringVar(&o.common.TLS.Key, "tls-key", "", "PEM `file` of its key")
 	f.StringVar(&o.common.TLS.CA, "tls-ca", "", "PEM `file` of the CAs that sign the certificates of peers and clients")
-	f.BoolVar(&o.common.TLS.RequireRole, "tls-require-role", false, "accept only node certificates (common name miruvor-node) as stores, routers and placement drivers")
+	f.BoolVar(&o.common.TLS.RequireRole, "tls-require-role", false,
+		"accept only node certificates (common name miruvor-node) as stores, routers and placement drivers")
 	f.StringVar(&o.tlsClientAuth, "tls-client-auth", "require", "`mode` for the certificates of applications and miructl: require or optional")
 }
 

@@ -169,5 +169,6 @@ func (d Dir) signer() (*tls.Certificate, error) {
 			return &pair, nil
 		}
 	}
-	return nil, fmt.Errorf("%s is not the unencrypted key of an authority in %s: restore it, or add a new authority with miructl certs init --rotate", d.Key(), d.CA())
+	return nil, fmt.Errorf("%s is not the unencrypted key of an authority in %s: "+
+		"restore it, or add a new authority with miructl certs init --rotate", d.Key(), d.CA())
 }

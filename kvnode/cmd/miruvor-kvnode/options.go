@@ -93,25 +93,41 @@ func (o *options) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.DataDir, "data-dir", "", "`directory` of the data and the node's identity (required)")
 	f.StringVar(&c.Addr, "addr", defaults.Addr, "serve routers and other nodes on this `address`")
 	f.StringVar(&c.AdvertiseAddr, "advertise-addr", "", "the `address` that other processes dial, if it is not --addr")
-	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr, "serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
+	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr,
+		"serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringSliceVar(&c.PDs, "pd", defaults.PDs, "`addresses` of the placement drivers, comma-separated")
-	f.StringVar(&c.RaftLogDir, "raft-log-dir", "", "`directory` of the Raft log: on a tmpfs (default /dev/shm/miruvor-<uid>/<cluster>/<store>), or on a disk if the cluster has raft.log=disk (default <data-dir>/raft)")
-	f.String("router-config", "", "also run a router in this process, configured by the section router of this YAML `file`; the two share --memory and fail together")
-	f.Int64Var(&c.RetainBytes, "log-retain-bytes", 0, "`bytes` of log entries kept for followers to catch up from; the log's files take up to twice as much and 64 MiB (default 1/16 of --memory, at most 256 MiB)")
-	f.Int64Var(&c.SnapshotBytesPerSecond, "snapshot-bytes-per-second", defaults.SnapshotBytesPerSecond, "`bytes` per second for all outgoing snapshots, and for copying a shard that is split")
+	f.StringVar(&c.RaftLogDir, "raft-log-dir", "",
+		"`directory` of the Raft log: on a tmpfs (default /dev/shm/miruvor-<uid>/<cluster>/<store>), "+
+			"or on a disk if the cluster has raft.log=disk (default <data-dir>/raft)")
+	f.String("router-config", "",
+		"also run a router in this process, configured by the section router of this YAML `file`; "+
+			"the two share --memory and fail together")
+	f.Int64Var(&c.RetainBytes, "log-retain-bytes", 0,
+		"`bytes` of log entries kept for followers to catch up from; "+
+			"the log's files take up to twice as much and 64 MiB (default 1/16 of --memory, at most 256 MiB)")
+	f.Int64Var(&c.SnapshotBytesPerSecond, "snapshot-bytes-per-second", defaults.SnapshotBytesPerSecond,
+		"`bytes` per second for all outgoing snapshots, and for copying a shard that is split")
 	f.BoolVar(&c.NoQuiesce, "no-sleep", false, "do not quiesce idle shards; use the same value on all nodes")
-	f.DurationVar(&c.MaxClockSkew, "max-clock-skew", defaults.MaxClockSkew, "stop leading if the clock differs from the median of the reachable nodes by more than this `time`")
+	f.DurationVar(&c.MaxClockSkew, "max-clock-skew", defaults.MaxClockSkew,
+		"stop leading if the clock differs from the median of the reachable nodes by more than this `time`")
 	o.clockFlags(f)
-	f.DurationVar(&c.FeedRetain, "feed-retain", defaults.FeedRetain, "`time` for which shards keep their changes for watches, at most 64 MiB each; use the same value on all nodes")
+	f.DurationVar(&c.FeedRetain, "feed-retain", defaults.FeedRetain,
+		"`time` for which shards keep their changes for watches, at most 64 MiB each; use the same value on all nodes")
 	f.StringToStringVar(&c.Labels, "label", nil, "placement label, `name=value`, such as zone=a")
 	f.BoolVar(&c.NoReadBoost, "no-read-boost", false, "do not raise GOMAXPROCS while reads or syncs wait for a slow disk")
 	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores, at most one per 8 MiB of --log-retain-bytes)")
 	f.Uint64Var(&o.rocks.BlockCacheBytes, "block-cache-bytes", 0, "`bytes` of memory for blocks read from disk (default up to 1/4 of --memory)")
 	f.Uint64Var(&o.rocks.HotBytes, "hot-bytes", 0, "`bytes` of memory for the read cache, at least 32 MiB (default 1/16 of --memory, at most 64 MiB)")
-	f.Uint64Var(&o.rocks.DBWriteBufferBytes, "memtable-bytes", 0, "`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default up to 1/8 of --memory, at most 1 GiB)")
+	f.Uint64Var(&o.rocks.DBWriteBufferBytes, "memtable-bytes", 0,
+		"`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default up to 1/8 of --memory, at most 1 GiB)")
 	f.IntVar(&c.MaxReplicas, "max-replicas", 256, "`replicas` that this node hosts at most")
 	f.BoolVar(&o.rocks.NoCompactions, "no-compactions", false, "do not compact table files, so that a store with a damaged one stays up while you save its data")
-	f.Var(&c.CopiedRaftLog, "copied-raft-log", "`action` if a Raft log on disk is a copy with entries that the database lacks: refuse to start, use it (only if it was copied after the store last ran), or discard it; discard also lets a data directory that was refused as an old copy rejoin")
-	f.StringVar(&c.RestoreAs, "restore-as", "", "make this data directory, a volume snapshot, part of a new cluster; give all stores the same `name`, which no earlier restore has used; this cannot be undone")
-	f.Bool("malloc-tuning", false, "has no effect; accepted for configurations of release 0.2")
+	f.Var(&c.CopiedRaftLog, "copied-raft-log",
+		"`action` if a Raft log on disk is a copy with entries that the database lacks: "+
+			"refuse to start, use it (only if it was copied after the store last ran), or discard it; "+
+			"discard also lets a data directory that was refused as an old copy rejoin")
+	f.StringVar(&c.RestoreAs, "restore-as", "",
+		"make this data directory, a volume snapshot, part of a new cluster; "+
+			"give all stores the same `name`, which no earlier restore has used; this cannot be undone")
+	f.Bool("malloc-tuning", false, "has no effect; accepted so that existing configurations keep working")
 }

@@ -163,7 +163,9 @@ func (n *node) Remember(id ident.StoreID, seen *metapb.BootMark) error {
 
 func (n *node) Answered(ident.StoreID, error) {}
 
-func (n *node) Snapshot(ctx context.Context, from ident.StoreID, h *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error) {
+func (n *node) Snapshot(
+	ctx context.Context, from ident.StoreID, h *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
+) (*peerpb.SnapshotReceived, error) {
 	return snapshot.Receive(ctx, n.Store, from, h, next)
 }
 

@@ -29,14 +29,18 @@ func TestRecordsAreReadUpToTheFirstDamage(t *testing.T) {
 		"empty":           {},
 		"padded block":    {[][]byte{fragment(fullFragment, most-6), make([]byte, 6), small}, []int{most - 6, 3}, blockBytes + 10, endOfFile, nil},
 		"three fragments": {[][]byte{first, fragment(middleFragment, most), fragment(lastFragment, 3)}, []int{2*most + 3}, 2*blockBytes + 10, endOfFile, nil},
-		"empty fragment":  {[][]byte{fragment(fullFragment, most-7), fragment(firstFragment, 0), fragment(lastFragment, 3)}, []int{most - 7, 3}, blockBytes + 10, endOfFile, nil},
-		"no last":         {[][]byte{first}, nil, 0, corrupt, nil},
-		"no first":        {[][]byte{small, fragment(lastFragment, 3)}, []int{3}, 10, corrupt, nil},
-		"torn header":     {[][]byte{small, small[:4]}, []int{3}, 10, corrupt, nil},
-		"torn body":       {[][]byte{small, small[:9]}, []int{3}, 10, corrupt, nil},
-		"wrong checksum":  {[][]byte{small[:9], {'y'}, small}, nil, 0, corrupt, nil},
-		"zeros":           {[][]byte{small, make([]byte, blockBytes-10), small}, []int{3}, 10, zeros, nil},
-		"unknown type":    {parts: [][]byte{fragment(9, 3)}, err: ErrFormat},
+		"empty fragment": {
+			[][]byte{fragment(fullFragment, most-7), fragment(firstFragment, 0), fragment(lastFragment, 3)},
+			[]int{most - 7, 3},
+			blockBytes + 10, endOfFile, nil,
+		},
+		"no last":        {[][]byte{first}, nil, 0, corrupt, nil},
+		"no first":       {[][]byte{small, fragment(lastFragment, 3)}, []int{3}, 10, corrupt, nil},
+		"torn header":    {[][]byte{small, small[:4]}, []int{3}, 10, corrupt, nil},
+		"torn body":      {[][]byte{small, small[:9]}, []int{3}, 10, corrupt, nil},
+		"wrong checksum": {[][]byte{small[:9], {'y'}, small}, nil, 0, corrupt, nil},
+		"zeros":          {[][]byte{small, make([]byte, blockBytes-10), small}, []int{3}, 10, zeros, nil},
+		"unknown type":   {parts: [][]byte{fragment(9, 3)}, err: ErrFormat},
 	} {
 		path := filepath.Join(t.TempDir(), "000001.log")
 		if err := os.WriteFile(path, slices.Concat(c.parts...), 0o600); err != nil {
