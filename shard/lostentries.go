@@ -17,7 +17,7 @@ func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error 
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
 		return nil
 	}
-	if !heeds(r, generation, m) {
+	if !r.heeds(generation, m) {
 		return nil
 	}
 	term, last := r.node.BasicStatus().Term, r.log.Last().Index
@@ -53,7 +53,7 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 	}
 	// Terms never fall along a log.
 	own, err := r.log.Term(hard.Commit)
-	if err != nil || theirs.Index > hard.Commit || theirs.Term <= own || m.Term < hard.Term || !heeds(r, generation, m) {
+	if err != nil || theirs.Index > hard.Commit || theirs.Term <= own || m.Term < hard.Term || !r.heeds(generation, m) {
 		return false, nil
 	}
 	if m.Commit < theirs.Index {
@@ -63,6 +63,6 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 }
 
 // heeds is false if Step drops the message, or caps its commit index because the replica was removed.
-func heeds(r *Replica, generation uint32, m *raftpb.Message) bool {
+func (r *Replica) heeds(generation uint32, m *raftpb.Message) bool {
 	return generation == r.generation && m.To == uint64(r.id) && !r.retired && !r.removed && !r.conf.Left(ident.PeerID(m.From))
 }

@@ -85,7 +85,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	m.committedState, m.committedConf = s, c
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
-	m.evaluator.RangesHold = ranges{m}.hold
+	m.evaluator.RangesHold = m.rangesHold
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m
 }

@@ -22,7 +22,7 @@ func (m *Machine) conflict(c *command.Command) *lock {
 			return l
 		}
 	}
-	return ranges{m}.firstLock(c)
+	return m.firstLockInRanges(c)
 }
 
 // lockOn returns a lock that excludes a change or a read of a key, or nil.

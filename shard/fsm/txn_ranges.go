@@ -8,14 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ranges compares ranges of keys for the commit of a wide job (X30).
+// rangeSum is what the commit of a wide job compares of a range of keys (X30).
 //
 // The number of a range's live records and the sum of their versions show any change. Each write has a
 // version above all earlier ones, so if as many records have come as have gone, the sum has grown. A key that
 // was created and deleted again leaves no trace, as with the comparison of one absent key.
-type ranges struct{ m *Machine }
-
-// rangeSum is what is compared of a range.
 type rangeSum struct {
 	records  int64
 	versions uint64 // modulo 2^64
@@ -28,19 +25,20 @@ func (s *rangeSum) add(r *keys.Record, nowMs uint64) {
 	}
 }
 
-// hold merges the engine with the overlay, so the result does not depend on where a replica ends its batches.
-func (r ranges) hold(compares []command.Command) (bool, error) {
-	overlaid := r.m.overlaid(nil, nil)
+// rangesHold reports whether all compared ranges are unchanged. It merges the engine with the overlay, so
+// the result does not depend on where a replica ends its batches.
+func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
+	overlaid := m.overlaid(nil, nil)
 	slices.SortFunc(overlaid, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
 	for i := range compares {
 		c := &compares[i]
-		sum, err := r.sumStored(c)
+		sum, err := m.sumStored(c)
 		if err != nil {
 			return false, err
 		}
 		at, _ := slices.BinarySearchFunc(overlaid, c.Key, func(f foundRecord, key []byte) int { return bytes.Compare(f.key, key) })
 		for ; at < len(overlaid) && bytes.Compare(overlaid[at].key, c.Value) <= 0; at++ {
-			sum.add(&overlaid[at].record, r.m.state.Time)
+			sum.add(&overlaid[at].record, m.state.Time)
 		}
 		if sum != (rangeSum{c.Number, c.Condition.Version}) {
 			return false, nil
@@ -50,8 +48,7 @@ func (r ranges) hold(compares []command.Command) (bool, error) {
 }
 
 // sumStored adds up the records that the open batch has not written. It stops at the first one too many.
-func (r ranges) sumStored(c *command.Command) (sum rangeSum, err error) {
-	m := r.m
+func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
 	it, err := m.view.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
 	if err != nil {
 		return sum, err
@@ -73,12 +70,12 @@ func (r ranges) sumStored(c *command.Command) (sum rangeSum, err error) {
 	return sum, it.Err()
 }
 
-// firstLock returns a lock in a range that a command compares, or nil. Its key may be absent here, and yet
+// firstLockInRanges returns a lock in a range that a command compares, or nil. Its key may be absent here, and yet
 // exist for all other shards (X6).
-func (r ranges) firstLock(c *command.Command) *lock {
+func (m *Machine) firstLockInRanges(c *command.Command) *lock {
 	for i := range c.Writes {
 		if part := &c.Writes[i]; part.Kind == command.CompareRange {
-			if l := r.m.firstLock(part.Key, endOfRange(part)); l != nil {
+			if l := m.firstLock(part.Key, endOfRange(part)); l != nil {
 				return l
 			}
 		}
