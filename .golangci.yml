@@ -22,6 +22,7 @@ linters:
     - copyloopvar
     - gochecknoinits
     - intrange
+    - lll
     - misspell
     - nakedret
     - nolintlint
@@ -31,7 +32,7 @@ linters:
     - unparam
     - usestdlibvars
     - usetesting
-    # what the house forbids by name
+    # what this project forbids by name
     - forbidigo
     - depguard
   settings:
@@ -51,6 +52,8 @@ linters:
       default-signifies-exhaustive: true
       # Switches pick a few members from these. Reasons have a table, which a test keeps complete.
       ignore-types: (raftpb\.MessageType|codes\.Code|http\.ConnState|kvpb\.Reason)$
+    lll:
+      line-length: 160
     staticcheck:
       checks:
         - all

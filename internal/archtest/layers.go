@@ -12,12 +12,15 @@ const module = "github.com/miruvor/miruvor/"
 // own layer only as neighbours says.
 var layers = [][]string{
 	{"proto", "internal"},
-	{"router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm"},
+	{
+		"router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait",
+		"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm",
+	},
 	{"shard"},
 	{
-		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks", "kvnode/pdcopy", "kvnode/kept",
+		"kvnode/store", "kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/rocks", "kvnode/pdcopy", "kvnode/kept", "kvnode/localspace",
 		"router/routing", "router/internal", "router/client",
-		"pd/client", "pd/cluster", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild",
+		"pd/client", "pd/cluster", "pd/health", "pd/placement", "pd/operation", "pd/schedule", "pd/meta", "pd/rebuild",
 	},
 	{"kvnode", "router", "pd"},
 	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples"},
@@ -34,36 +37,70 @@ var neighbours = map[string][]string{
 	"shard/fsmtest":    {"shard/write", "shard/request"},
 	"shard/keys":       {"shard/partition", "shard/collection"},
 	"shard/raftlog":    {"shard/engine"},
-	"shard/fsm":        {"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog"},
-	"shard/request":    {"shard/write"},
+	"shard/fsm": {
+		"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog",
+	},
+	"shard/request": {"shard/write"},
 
-	"kvnode/rocks": {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
-	"kvnode/store": {"kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot"},
+	"kvnode/rocks":      {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
+	"kvnode/localspace": {"kvnode/segment"},
+	// The packages below kvnode/store are its features. They cannot import kvnode/store itself.
+	"kvnode/store": {
+		"kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/localspace",
+		"kvnode/store/upkeep", "kvnode/store/watchdog", "kvnode/store/feed", "kvnode/store/waits", "kvnode/store/cuts", "kvnode/store/refusal",
+	},
 
-	"router/internal/api/calls":    {"router/internal/request/dispatch", "router/internal/tenant/guard", "router/routing/routes"},
-	"router/internal/request/scan": {"router/internal/api/calls", "router/routing/cut", "router/internal/request/dispatch", "router/internal/tenant/guard", "router/routing/parts", "router/routing/routes"},
-	"router/internal/api/rpc":      {"router/internal/api/calls", "router/routing/cut", "router/internal/request/dispatch", "router/internal/tenant/guard", "router/internal/tenant/load", "router/routing/parts", "router/routing/routes", "router/internal/request/scan", "router/internal/request/tracing", "router/internal/request/watch", "pd/client"},
+	"router/internal/api/calls": {"router/internal/request/dispatch", "router/internal/tenant/guard", "router/routing/routes"},
+	"router/internal/request/scan": {
+		"router/internal/api/calls", "router/routing/cut", "router/internal/request/dispatch", "router/internal/tenant/guard",
+		"router/routing/parts", "router/routing/routes",
+	},
+	"router/internal/api/rpc": {
+		"router/internal/api/calls", "router/routing/cut", "router/internal/request/dispatch", "router/internal/tenant/guard",
+		"router/internal/tenant/load", "router/routing/parts", "router/routing/routes", "router/internal/request/scan",
+		"router/internal/request/tracing", "router/internal/request/watch", "pd/client",
+	},
 
-	"router/internal/api/console":      {"router/internal/tenant/guard", "router/internal/api/rest", "pd/client"},
-	"router/routing/cut":               {"router/routing/parts", "router/routing/routes"},
-	"router/internal/request/dispatch": {"router/internal/request/backend", "router/internal/tenant/guard", "router/internal/tenant/load", "router/routing/parts", "router/routing/retry", "router/routing/routes", "router/internal/request/tracing", "router/routing/transact"},
-	"router/internal/tenant/eviction":  {"router/internal/api/calls", "router/internal/request/dispatch", "router/internal/tenant/guard", "router/routing/parts"},
+	"router/internal/api/console": {"router/internal/tenant/guard", "router/internal/api/rest", "pd/client"},
+	"router/routing/cut":          {"router/routing/parts", "router/routing/routes"},
+	"router/internal/request/dispatch": {
+		"router/internal/request/backend", "router/internal/tenant/guard", "router/internal/tenant/load", "router/routing/parts",
+		"router/routing/retry", "router/routing/routes", "router/internal/request/tracing", "router/routing/transact",
+	},
+	"router/internal/tenant/eviction": {
+		"router/internal/api/calls", "router/internal/request/dispatch", "router/internal/tenant/guard", "router/routing/parts",
+	},
 	"router/internal/redis/execute":    {"router/internal/tenant/guard", "router/internal/redis/optimistic", "router/routing/transact"},
 	"router/internal/tenant/keycount":  {"router/internal/tenant/guard", "router/routing/routes"},
 	"router/internal/tenant/load":      {"router/internal/tenant/keycount", "router/internal/tenant/guard", "router/routing/routes"},
 	"router/routing/parts":             {"router/routing/routes"},
 	"router/internal/redis/optimistic": {"router/internal/redis/readahead", "router/internal/redis/scheduler", "router/routing/transact"},
-	"router/internal/redis/resp":       {"router/internal/redis/eval", "router/internal/tenant/fairlru", "router/internal/redis/commands", "router/internal/redis/wire", "router/internal/tenant/keycount", "router/internal/redis/execute", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/redis/script", "router/internal/redis/tracking", "router/routing/transact"},
-	"router/internal/api/rest":         {"router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/request/tracing", "router/internal/request/watch"},
-	"router/routing/retry":             {"router/routing/parts", "router/routing/routes"},
-	"router/routing/transact":          {"router/routing/parts", "router/routing/routes"},
-	"router/internal/request/watch":    {"router/internal/request/dispatch", "router/internal/tenant/guard"},
+	"router/internal/redis/resp": {
+		"router/internal/redis/eval", "router/internal/tenant/fairlru", "router/internal/redis/commands", "router/internal/redis/wire",
+		"router/internal/tenant/keycount", "router/internal/redis/execute", "router/internal/redis/optimistic",
+		"router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/redis/script",
+		"router/internal/redis/tracking", "router/routing/transact",
+	},
+	"router/internal/api/rest": {
+		"router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/request/tracing", "router/internal/request/watch",
+	},
+	"router/routing/retry":          {"router/routing/parts", "router/routing/routes"},
+	"router/routing/transact":       {"router/routing/parts", "router/routing/routes"},
+	"router/internal/request/watch": {"router/internal/request/dispatch", "router/internal/tenant/guard"},
 
 	"router/routertest/livetest": {"router"},
 
-	"router/internal/redis/commands": {"router/internal/redis/wire", "router/internal/redis/rdb", "router/internal/redis/optimistic", "router/internal/tenant/guard"},
-	"router/internal/redis/eval":     {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/optimistic", "router/internal/redis/pubsub", "router/internal/redis/script", "router/internal/tenant/fairlru", "router/internal/tenant/guard"},
-	"router/internal/redis/sentinel": {"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/pubsub", "router/internal/tenant/guard", "router/internal/tenant/load"},
+	"router/internal/redis/commands": {
+		"router/internal/redis/wire", "router/internal/redis/rdb", "router/internal/redis/optimistic", "router/internal/tenant/guard",
+	},
+	"router/internal/redis/eval": {
+		"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/optimistic",
+		"router/internal/redis/pubsub", "router/internal/redis/script", "router/internal/tenant/fairlru", "router/internal/tenant/guard",
+	},
+	"router/internal/redis/sentinel": {
+		"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/pubsub", "router/internal/tenant/guard",
+		"router/internal/tenant/load",
+	},
 
 	"tools/miruchaos": {"tools/miruload/load", "tools/miruload/report", "tools/miruload/result", "tools/miruload/target"},
 
@@ -71,9 +108,10 @@ var neighbours = map[string][]string{
 
 	"docs/examples": {"docs/examples/go/connect"},
 
+	"pd/health":    {"pd/cluster"},
 	"pd/placement": {"pd/cluster"},
 	"pd/operation": {"pd/cluster", "pd/placement"},
-	"pd/schedule":  {"pd/cluster", "pd/placement", "pd/operation"},
+	"pd/schedule":  {"pd/cluster", "pd/health", "pd/placement", "pd/operation"},
 }
 
 // Layers finds imports that do not point down.
