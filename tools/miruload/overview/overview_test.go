@@ -1,8 +1,10 @@
 package overview_test
 
 import (
-	"encoding/xml"
 	"errors"
+	"fmt"
+	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -83,16 +85,26 @@ func TestTheBarsAreProportionalToTheCost(t *testing.T) {
 	if err := overview.SVG(&out, measured()); err != nil {
 		t.Fatal(err)
 	}
-	var svg struct {
-		Rects []struct {
-			Width float64 `xml:"width,attr"`
-		} `xml:"rect"`
+	// A bar is a rectangle that is not white. The groups are its left and right edges.
+	bar := regexp.MustCompile(`d="M([\d.]+),[^L]*L[^L]*L([\d.]+),[^"]*" style="fill:#[^F]`)
+	var lengths []float64
+	for _, edges := range bar.FindAllStringSubmatch(out.String(), -1) {
+		var left, right float64
+		if _, err := fmt.Sscan(edges[1]+" "+edges[2], &left, &right); err != nil {
+			t.Fatal(err)
+		}
+		lengths = append(lengths, right-left)
 	}
-	if err := xml.Unmarshal([]byte(out.String()), &svg); err != nil {
-		t.Fatal(err)
+	const ours, etcd = 0, 4
+	if len(lengths) != 12 || lengths[ours] == 0 || math.Abs(lengths[etcd]/lengths[ours]-4) > 0.01 {
+		t.Errorf("lengths %v", lengths)
 	}
-	const ours, etcd = 1, 5 // after the background
-	if len(svg.Rects) != 13 || svg.Rects[ours].Width == 0 || svg.Rects[etcd].Width != 4*svg.Rects[ours].Width {
-		t.Errorf("widths %v", svg.Rects)
+}
+
+// The report is written after each load, and the first loads are not in the chart.
+func TestAChartWithoutBarsCanBeDrawn(t *testing.T) {
+	var out strings.Builder
+	if err := overview.SVG(&out, &result.Bench{}); err != nil || strings.Contains(out.String(), "NaN") {
+		t.Errorf("%v in\n%s", err, out.String())
 	}
 }
