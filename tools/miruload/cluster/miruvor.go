@@ -64,8 +64,8 @@ func (c *Cluster) Set(ctx context.Context, name, value string) error {
 	return err
 }
 
-// CreateNamespace creates the cluster's only namespace, with one shard.
-func (c *Cluster) CreateNamespace(ctx context.Context, name string) error {
+// CreateNamespace creates the cluster's only namespace, with one shard, and adds the given users.
+func (c *Cluster) CreateNamespace(ctx context.Context, name string, users ...*pdpb.User) error {
 	pd, err := c.OpenPD()
 	if err != nil {
 		return err
@@ -73,6 +73,7 @@ func (c *Cluster) CreateNamespace(ctx context.Context, name string) error {
 	defer pd.Close()
 	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
 		p.Namespaces = []*pdpb.Namespace{{Name: name, Id: 1}}
+		p.Users = append(p.Users, users...)
 		return nil
 	}); err != nil {
 		return fmt.Errorf("create a namespace: %w", err)

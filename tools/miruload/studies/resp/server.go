@@ -67,18 +67,10 @@ func (s *study) connect(ctx context.Context, name string, to *cluster.Cluster, l
 
 // inNamespace connects to a new namespace of one shard, through the same router.
 func (s *study) inNamespace(ctx context.Context, root *server) (*server, error) {
-	pd, err := root.cluster.OpenPD()
-	if err != nil {
-		return nil, err
-	}
-	defer pd.Close()
 	token, secret := access.NewToken(namespace)
-	if _, err := pd.EditAccess(ctx, func(p *pdpb.AccessPolicy) error {
-		p.Namespaces = []*pdpb.Namespace{{Name: namespace, Id: 1}}
-		p.Users = []*pdpb.User{{Name: namespace, Namespace: namespace, Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Read: true, Write: true}}}}
-		return nil
-	}); err != nil {
-		return nil, fmt.Errorf("create a namespace: %w", err)
+	user := &pdpb.User{Name: namespace, Namespace: namespace, Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Read: true, Write: true}}}
+	if err := root.cluster.CreateNamespace(ctx, namespace, user); err != nil {
+		return nil, err
 	}
 	// Without authentication, a router that lacks the user would serve the root.
 	if err := root.cluster.Await(ctx, time.Minute, func(ctx context.Context) error { return checkApart(ctx, root, token) }); err != nil {
