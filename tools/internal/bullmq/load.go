@@ -155,7 +155,8 @@ func (l *Ledger) Check(ctx context.Context, c *redis.Client) error {
 		}
 	}
 	if len(lost) > 0 {
-		return fmt.Errorf("safety violation: %d of %d acknowledged jobs did not run or have no result, such as %v; the first has the fields %v, and %d jobs have failed",
+		return fmt.Errorf("safety violation: %d of %d acknowledged jobs did not run or have no result, such as %v; "+
+			"the first has the fields %v, and %d jobs have failed",
 			len(lost), len(l.added), lost[:min(10, len(lost))], c.HGetAll(ctx, l.Key(fmt.Sprint("job-", lost[0]))).Val(), c.ZCard(ctx, l.Key("failed")).Val())
 	}
 	return nil

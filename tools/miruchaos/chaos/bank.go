@@ -202,7 +202,8 @@ func (b *bank) report(ctx context.Context) error {
 		fmt.Fprintf(c.config.Out, "by %s: %v, %s\n", name, counts{name: b.writes[name]}.all(), plural.Of(b.reads[name], "read"))
 		reads += b.reads[name]
 	}
-	fmt.Fprintf(c.config.Out, "in the rounds without a restart of a router, others aborted %.0f of %.0f transactions\n", b.routed.abortedByOthers, b.routed.transactions)
+	fmt.Fprintf(c.config.Out, "in the rounds without a restart of a router, others aborted %.0f of %.0f transactions\n",
+		b.routed.abortedByOthers, b.routed.transactions)
 	fmt.Fprintf(c.config.Out, "%s: %v; the sum held in %s and %s\n",
 		plural.Of(c.config.Rounds, "round"), b.writes.all(), plural.Of(reads, "read"), plural.Of(b.backups, "restored backup"))
 	return nil

@@ -33,7 +33,8 @@ func newBadDisks(began *bool) *cobra.Command {
 	f.StringVar(&c.Only, "only", "", "run the cases whose names match this `regexp`, such as flip:table:running:leader:memory")
 	f.IntVar(&c.Passes, "passes", 2, "`number` of times that each fault runs; 4 cover leaders and followers with both kinds of Raft log")
 	f.IntVar(&c.Parallel, "parallel", 6, "`number` of clusters that run at once")
-	f.DurationVar(&c.HealthWithin, "health-within", 10*time.Second, "how long requests may fail while health says healthy, or after a stop that ok-to-stop allowed")
+	f.DurationVar(&c.HealthWithin, "health-within", 10*time.Second,
+		"how long requests may fail while health says healthy, or after a stop that ok-to-stop allowed")
 	f.Uint64Var(&c.Seed, "seed", 0, "random seed for the roles and the offsets; timing is not reproducible (default random)")
 	return cmd
 }

@@ -29,8 +29,14 @@ func goals() []goal {
 		{"linearizable get, 256 callers: server CPU per operation, at most 1/5 of etcd's", MiruvorStream, Get, Many, cpu, Etcd, cpu, 1.0 / 5, false},
 		{"get under leases, 256 callers: server CPU per operation, at most 1/8 of etcd's", MiruvorLease, Get, Many, cpu, Etcd, cpu, 1.0 / 8, false},
 		{"put, log synced to disk, 256 callers: server CPU per operation, at most 1/4 of etcd's", MiruvorDisk, Put, Many, cpu, Etcd, cpu, 1.0 / 4, false},
-		{"Redis protocol SET, 256 connections: server CPU per operation, at most that of Redis SET+WAIT 1, everysec", MiruvorRedis, Put, Many, cpu, RedisEverysec, cpu, 1, false},
-		{"Redis protocol SET, 256 connections: server CPU per operation, at most 2/3 of Redis SET+WAIT 1, always", MiruvorRedis, Put, Many, cpu, RedisAlways, cpu, 1 / 1.5, false},
+		{
+			"Redis protocol SET, 256 connections: server CPU per operation, at most that of Redis SET+WAIT 1, everysec",
+			MiruvorRedis, Put, Many, cpu, RedisEverysec, cpu, 1, false,
+		},
+		{
+			"Redis protocol SET, 256 connections: server CPU per operation, at most 2/3 of Redis SET+WAIT 1, always",
+			MiruvorRedis, Put, Many, cpu, RedisAlways, cpu, 1 / 1.5, false,
+		},
 	}
 }
 

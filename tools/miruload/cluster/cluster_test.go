@@ -104,7 +104,8 @@ func TestAFailedStartShowsTheServersLogTail(t *testing.T) {
 
 func TestTheReadyFileListsTheServers(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ready.json")
-	text := `{"pd":[{"addr":"a","pid":1}],"stores":[{"id":1,"addr":"b","pid":2},{"id":2,"pid":3}],"routers":[{"grpc":"127.0.0.1:7400","redis":"127.0.0.1:7401","pid":4}]}`
+	text := `{"pd":[{"addr":"a","pid":1}],"stores":[{"id":1,"addr":"b","pid":2},{"id":2,"pid":3}],` +
+		`"routers":[{"grpc":"127.0.0.1:7400","redis":"127.0.0.1:7401","pid":4}]}`
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

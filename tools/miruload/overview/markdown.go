@@ -106,7 +106,8 @@ func remarks(b *result.Bench) []string {
 			failures = append(failures, fmt.Sprintf("%s: %d found no key.", load, n))
 		}
 	}
-	text := fmt.Sprintf("Figures are medians of rounds of %g s, with their range in brackets. CPU is the time of all servers per operation. YCSB has its own distributions of keys.", window)
+	text := fmt.Sprintf("Figures are medians of rounds of %g s, with their range in brackets. "+
+		"CPU is the time of all servers per operation. YCSB has its own distributions of keys.", window)
 	if len(deviations) > 0 {
 		d := result.SpreadOf(deviations)
 		text += fmt.Sprintf(" A load's CPU differs from its median by up to %.0f %%, and typically by %.0f %%.", d.Max, d.Median)

@@ -96,7 +96,8 @@ func matches(own, peer *result.Cell) bool {
 func cells(b *result.Bench) section {
 	s := section{
 		title: "Figures",
-		intro: "Server CPU is user and system time, summed over all server processes, per operation. Medians of the rounds; in brackets the lowest and the highest. Memory is what all servers hold resident. The client runs on the same cores.",
+		intro: "Server CPU is user and system time, summed over all server processes, per operation. " +
+			"Medians of the rounds; in brackets the lowest and the highest. Memory is what all servers hold resident. The client runs on the same cores.",
 		header: table.Row{
 			"system", "work", "callers", "server CPU us/op", "ops/s",
 			"p50 ms", "p99 ms", "p99.9 ms", "memory", "client CPU us/op", "errors",

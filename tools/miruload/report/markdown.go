@@ -28,11 +28,14 @@ func Markdown(out io.Writer, b *result.Bench) error {
 // method is what a reader must know to measure it again.
 var method = []string{
 	"`make bench` in the source tree; BENCH_SECONDS bounds the time. Nothing is tuned: every server runs with its default settings but for what is named here.",
-	"**Miruvor** is `miructl playground`: a placement driver, three stores, a router through which all requests go, 16 shards. The router's CPU time and the placement driver's are counted. " +
-		"A put is answered when a majority has it in memory that outlives the process; a get is linearizable.",
-	"**etcd** is three servers of the version that Miruvor embeds, default settings, so a put is answered when a majority has it on disk; gets are linearizable. Clients know all three, as they usually do; a follower passes puts on to the leader. " +
+	"**Miruvor** is `miructl playground`: a placement driver, three stores, a router through which all requests go, 16 shards. " +
+		"The router's CPU time and the placement driver's are counted. " +
+		"A put is answered when a majority has it in memory that outlives the process, and the leader has synced it; a get is linearizable.",
+	"**etcd** is three servers of the version that Miruvor embeds, default settings, so a put is answered when a majority has it on disk; " +
+		"gets are linearizable. Clients know all three, as they usually do; a follower passes puts on to the leader. " +
 		"*Leader alone*: clients connect only to the leader, which is the cheapest way to use etcd until the leader changes.",
-	"**Redis** is a master and two replicas with an append-only file; a put is SET and WAIT 1 in one round trip. With appendfsync everysec it is answered when two of three have it in memory; " +
+	"**Redis** is a master and two replicas with an append-only file; a put is SET and WAIT 1 in one round trip. " +
+		"With appendfsync everysec it is answered when two of three have it in memory; " +
 		"a failover may still lose it. Gets go to the master without a leadership check. Each caller has its own connection.",
 }
 

@@ -37,7 +37,8 @@ func bench() *result.Bench {
 	return &result.Bench{
 		Format: result.Format, Started: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Machine: result.Machine{CPU: "Abacus <9>", Cores: 2},
 		Cells: []*result.Cell{
-			cell("Miruvor, Go client", "put", measured("miruvor", "put", 64, 30_000, 40), measured("miruvor", "put", 64, 34_000, 44), measured("miruvor", "put", 64, 32_000, 42)),
+			cell("Miruvor, Go client", "put",
+				measured("miruvor", "put", 64, 30_000, 40), measured("miruvor", "put", 64, 34_000, 44), measured("miruvor", "put", 64, 32_000, 42)),
 			cell("etcd", "put", measured("etcd", "put", 64, 3000, 200), measured("etcd", "put", 64, 3400, 220), measured("etcd", "put", 64, 3200, 210)),
 			cell("etcd", "get"),
 		},

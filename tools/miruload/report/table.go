@@ -89,7 +89,8 @@ func remarks(r *result.Run) []string {
 	}
 	all = append(all, r.Notes...)
 	if v := r.Verify; v != nil {
-		say("%s checked, %d wrong (%s of unknown outcome, %s of earlier runs)", plural.Of(v.Reads, "read"), v.Wrong, plural.Of(v.Unknown, "write"), plural.Of(v.Unverified, "value"))
+		say("%s checked, %d wrong (%s of unknown outcome, %s of earlier runs)",
+			plural.Of(v.Reads, "read"), v.Wrong, plural.Of(v.Unknown, "write"), plural.Of(v.Unverified, "value"))
 		for _, example := range v.Examples {
 			say("  wrong: %s", example)
 		}

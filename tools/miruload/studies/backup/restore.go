@@ -68,7 +68,8 @@ func (r *run) restoreRow(ctx context.Context, location string) ([]string, error)
 	defer running.Stop()
 	r.Say("restoring it")
 	var out, errOut bytes.Buffer
-	cmd := exec.CommandContext(ctx, filepath.Join(r.BinDir, "miructl"), "--endpoints="+running.Endpoints("miruvor")[0], "backup", "restore", location, "-o", "json")
+	cmd := exec.CommandContext(ctx, filepath.Join(r.BinDir, "miructl"),
+		"--endpoints="+running.Endpoints("miruvor")[0], "backup", "restore", location, "-o", "json")
 	cmd.Stdout, cmd.Stderr = &out, &errOut
 	began := time.Now()
 	servers, err := runner.Charge(running.Processes, cmd.Run)

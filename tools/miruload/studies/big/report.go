@@ -16,7 +16,8 @@ func (r *run) report() *result.Study {
 	return &result.Study{
 		Title: report.Count(float64(r.Keys)) + " keys on three stores",
 		Intro: []string{
-			fmt.Sprintf("Keys of %d B with values of %d B, 16 shards, %s of the Go client. Each key is kept three times.", r.KeyBytes, r.ValueBytes, plural.Of(r.Callers, "caller")),
+			fmt.Sprintf("Keys of %d B with values of %d B, 16 shards, %s of the Go client. Each key is kept three times.",
+				r.KeyBytes, r.ValueBytes, plural.Of(r.Callers, "caller")),
 			"The keys are loaded in random order; all stores are killed at once and restarted with a cold page cache; " +
 				"keys are read at random, then scanned in key order until the window ends.",
 			"Phases: " + r.when() + ".",

@@ -34,7 +34,8 @@ func (r *run) report() *result.Study {
 		s.Intro = append(s.Intro, "In each round the store that leads most shards is killed (SIGKILL). A prober for each of its shards writes without a pause; "+
 			"the figure of a shard is the time from the signal to the first acknowledged write that began when the process was gone.")
 	}
-	s.Intro = append(s.Intro, fmt.Sprintf("%d further callers write all over the key space. Then the store is started again, and the next round waits until the cluster is whole.", r.Callers))
+	s.Intro = append(s.Intro, fmt.Sprintf("%d further callers write all over the key space. "+
+		"Then the store is started again, and the next round waits until the cluster is whole.", r.Callers))
 
 	all := r.sorted()
 	s.Tables = []result.Table{distribution(what, wanted, all), r.errorTable()}

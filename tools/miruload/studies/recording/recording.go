@@ -43,7 +43,8 @@ func Study(r *runner.Runner) runner.Study {
 changes, one of them for a watch. Shows the CPU per put of stores and router,
 and the difference of the two clusters that do not record as the noise.`,
 		Flags: func(f *runner.Flags) {
-			runner.Numbers(f, &s.ValueBytes, "value-sizes", []int{4096, 1024, 100}, "size of the values in `bytes`; repeat it to measure several, in that order").AtMost(command.MaxValue)
+			runner.Numbers(f, &s.ValueBytes, "value-sizes", []int{4096, 1024, 100},
+				"size of the values in `bytes`; repeat it to measure several, in that order").AtMost(command.MaxValue)
 			runner.Numbers(f, &s.Callers, "callers", []int{64, 256}, "numbers of concurrent clients").AtMost(maxCallers)
 			runner.Number(f, &s.Keys, "keys", 20_000, "keys that are written")
 			runner.Number(f, &s.Window, "turn", 200*time.Millisecond, "time of load on one cluster in one round")
@@ -303,7 +304,10 @@ func (s *study) report(cells []cell) *result.Study {
 			"The stores keep changes for " + feedRetain + ", so rows that are measured before that time has passed include no trimming.",
 	}}
 	for _, part := range parts {
-		table := result.Table{Title: part.title, Header: []string{"value", "callers", "not recording", "recording", "ratio", "ratio with a watch", "ratio of the control"}}
+		table := result.Table{
+			Title:  part.title,
+			Header: []string{"value", "callers", "not recording", "recording", "ratio", "ratio with a watch", "ratio of the control"},
+		}
 		for _, one := range cells {
 			table.Rows = append(table.Rows, []string{
 				report.Bytes(int64(one.valueBytes)), strconv.Itoa(one.callers),

@@ -386,7 +386,8 @@ func (r *run) report() *result.Study {
 	return &result.Study{
 		Title: "Scans of " + report.Count(float64(r.Keys)) + " keys",
 		Intro: []string{
-			fmt.Sprintf("Keys of %d B with values of %d B on three stores with 16 shards, loaded in %v in batches of %d.", r.KeyBytes, r.ValueBytes, r.loading.Round(time.Second), loadBatch),
+			fmt.Sprintf("Keys of %d B with values of %d B on three stores with 16 shards, loaded in %v in batches of %d.",
+				r.KeyBytes, r.ValueBytes, r.loading.Round(time.Second), loadBatch),
 			fmt.Sprintf("Each scan goes through all keys: one Scan of the Go client, one request of HTTP that is answered in lines, and SCAN with COUNT %d. "+
 				"Every scan found every key, once and in order. The router may grow by %s.", scanCount, report.Bytes(r.MostGrowth)),
 		},

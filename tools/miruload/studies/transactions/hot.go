@@ -59,7 +59,12 @@ func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 		Intro: fmt.Sprintf("%d Redis connections. A transfer is DECR and INCR of two of %s accounts without tags, with a zipfian distribution.",
 			s.HotCallers, report.Count(hotAccounts)),
 	}
-	for _, row := range []struct{ of, script, oneRouter *runner.Load }{{script, nil, nil}, {multi, script, nil}, {script2, nil, script}, {multi2, script2, multi}} {
+	for _, row := range []struct{ of, script, oneRouter *runner.Load }{
+		{script, nil, nil},
+		{multi, script, nil},
+		{script2, nil, script},
+		{multi2, script2, multi},
+	} {
 		l := row.of
 		runner.AddRow(&table, runner.Text("transfer", l.Name), l.Cell(runner.Rate), l.Cell(runner.P99), l.Cell(runner.CPU), l.Refusals(),
 			l.Ratio("rate / script", runner.Rate, row.script), l.Ratio("rate / one router", runner.Rate, row.oneRouter))
