@@ -81,18 +81,24 @@ var borders = []border{
 	},
 	{
 		imported: "shard",
-		except:   []string{"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/write", "shard/request", "shard/delta", "shard/fsmtest"},
-		only:     []string{"shard", "kvnode", "tools/lab/simulator"},
-		why:      "other services know shard/partition, shard/collection, shard/command, shard/keys, shard/effect, shard/write, shard/request and shard/delta, and nothing else of shard",
+		except: []string{
+			"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect",
+			"shard/write", "shard/request", "shard/delta", "shard/fsmtest",
+		},
+		only: []string{"shard", "kvnode", "tools/lab/simulator"},
+		why:  "other services know shard/{partition,collection,command,keys,effect,write,request,delta}, and nothing else of shard",
 	},
 }
 
 // closed lists packages that may import nothing of ours but what is named.
 var closed = map[string][]string{
 	// Other programs import it, so it must stay small.
-	"router/client": {"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/net/callstream", "internal/net/dial", "internal/net/hedge", "internal/keyspace/plainkeys", "internal/session", "internal/security/tlsconfig"},
-	"router/coord":  {"router/client"},
-	"pd/client":     {"pd/client", "proto", "shard/partition", "internal"},
+	"router/client": {
+		"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/net/callstream", "internal/net/dial",
+		"internal/net/hedge", "internal/keyspace/plainkeys", "internal/session", "internal/security/tlsconfig",
+	},
+	"router/coord": {"router/client"},
+	"pd/client":    {"pd/client", "proto", "shard/partition", "internal"},
 }
 
 // Borders finds imports that belong to somebody else.

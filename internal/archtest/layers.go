@@ -13,7 +13,7 @@ const module = "github.com/miruvor/miruvor/"
 var layers = [][]string{
 	{"proto", "internal"},
 	{
-		"router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait",
+		"router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait", "pd/phrase",
 		"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm",
 	},
 	{"shard"},
@@ -109,8 +109,8 @@ var neighbours = map[string][]string{
 	"docs/examples": {"docs/examples/go/connect"},
 
 	"pd/health":    {"pd/cluster"},
-	"pd/placement": {"pd/cluster"},
-	"pd/operation": {"pd/cluster", "pd/placement"},
+	"pd/placement": {"pd/cluster", "pd/health"},
+	"pd/operation": {"pd/cluster", "pd/health", "pd/placement"},
 	"pd/schedule":  {"pd/cluster", "pd/health", "pd/placement", "pd/operation"},
 }
 
