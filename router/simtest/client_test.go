@@ -31,7 +31,7 @@ func newClient(w *world, number int) *client {
 // run makes its calls alone or in short pipelines. In every third seed they are for a namespace of one shard.
 func (c *client) run() (calls []*call) {
 	defer c.disconnect()
-	for len(calls) < callsPerClient {
+	for quota := callsPerClient; len(calls) < quota; {
 		first, length, draw := len(calls), max(1, c.random.IntN(8)-3), newCall
 		if c.random.IntN(12) == 0 {
 			length, draw = 4, scriptOfOneRound
@@ -44,6 +44,10 @@ func (c *client) run() (calls []*call) {
 		}
 		if c.world.wideAfterKeys() > 0 && c.random.IntN(3) > 0 {
 			draw = callOfManyKeys
+		}
+		if c.world.sharesGets() && c.random.IntN(6) == 0 {
+			length, draw = len(stringKeys), getsOf(stringKeys)
+			quota += length // these reads do not replace other calls
 		}
 		for range length {
 			next := draw(c.random, fmt.Sprintf("%c%d%s", 'A'+c.number, len(calls), tokenEnd))

@@ -17,5 +17,6 @@
 //	lost and late messages          network_test.go
 //	leaders, splits, dying routers  world_test.go
 //	the commands                    calls_test.go, calls_namespace_test.go
+//	gets that share a fetch         sharedfetch_test.go
 //	what must hold                  check_test.go
 package simtest

@@ -106,6 +106,7 @@ func (m *message) settle(response *kvpb.Response, cause error) {
 	if m.settled.Swap(true) {
 		return
 	}
+	m.network.world.countSharedFetch(m.request, response)
 	c := m.call
 	c.Fate, c.Cause = callstream.Lost, cause
 	if response != nil {
@@ -137,6 +138,8 @@ func (w *world) answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 		return failure(kvpb.Reason_REASON_LEADERSHIP_LOST)
 	case r.GetGet().GetUnconfirmed():
 		return w.mayOutdate(string(r.GetGet().Key), response)
+	case r.GetFetch().GetUnconfirmed():
+		return w.mayOutdate(fmt.Sprint(r.Target, r.GetFetch()), response)
 	}
 	return response
 }

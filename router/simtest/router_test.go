@@ -50,7 +50,7 @@ func startRouter(w *world) *router {
 		peers:    grpc.NewServer(), peerListener: bufconn.Listen(4 << 10),
 	}
 	r.dispatcher = dispatch.New(dispatch.Config{
-		Routes: cache, Stores: r.network, Local: localStore{r.network, cache},
+		Routes: cache, Stores: r.network, Local: localStore{r.network, cache}, AlwaysShareGets: w.sharesGets(),
 		MaxInflight: 1 << 10, MaxInflightBytes: 1 << 30, UnreadResponses: &budget.Budget{Max: 1 << 30},
 		QueueOf: func(context.Context) *budget.Budget { return nil }, Log: log, Metrics: prometheus.NewRegistry(),
 	})

@@ -56,10 +56,15 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 	if t.Failed() || *seeds < 4*uint64(len(scenarios)) {
 		return
 	}
-	for _, event := range []string{
+	events := []string{
 		"succeeded", "refused", "unknown and applied", "unknown and absent", "split", "death", "adopted", "claim", "outdated",
 		"ranges held: true", "ranges held: false", "local read",
-	} {
+		"shared fetch: answered", "shared fetch: lost", "shared fetch: refused", "shared fetch: met a lock",
+	}
+	if *seeds >= 400 { // only one seed in about twenty has it
+		events = append(events, "shared fetch: met a split")
+	}
+	for _, event := range events {
 		if total[event] == 0 {
 			t.Errorf("no seed had the event %q", event)
 		}

@@ -48,6 +48,9 @@ type Config struct {
 	WriteInterval time.Duration
 	// NoTxnGroups sends each step of a transaction at once (X24).
 	NoTxnGroups bool
+	// AlwaysShareGets lets gets share a Fetch under any load, and right after one has failed. Only
+	// router/simtest sets it, because its few clients and many faults would hardly ever let them share.
+	AlwaysShareGets bool
 	// Recorder gets samples and slow requests. With nil they are not reported.
 	Recorder *load.Recorder
 	// Tracer gets the attempts of traced calls. It may be nil.
@@ -111,6 +114,7 @@ func New(c Config) *Dispatcher {
 		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64}.WithDefaults(),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
 		groups:      newTxnGroups(groupDelay, c.Stores.Flush),
+		gets:        getQueue{always: c.AlwaysShareGets},
 		admission: admission{
 			requests: budget.Budget{Max: int64(c.MaxInflight)},
 			bytes:    budget.Budget{Max: c.MaxInflightBytes},

@@ -23,6 +23,7 @@ import (
 //
 // With 64 connections and pipelines of 16 over 16 shards, a GET takes 0.85 of the CPU (median of nine pairs).
 type getQueue struct {
+	always      bool // Config.AlwaysShareGets
 	pausedUntil atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
@@ -32,10 +33,11 @@ type getQueue struct {
 
 // add takes over a flight whose first attempt is ready, if that may share a Fetch.
 func (q *getQueue) add(f *flight, table *routes.Table) bool {
-	if f.dispatcher.Inflight() < int64(max(fewRequests, minSharedGets*len(table.Routes()))) || !f.mayShareFetch() {
+	busy := q.always || f.dispatcher.Inflight() >= int64(max(fewRequests, minSharedGets*len(table.Routes())))
+	if !busy || !f.mayShareFetch() {
 		return false
 	}
-	if until := q.pausedUntil.Load(); until != nil && f.began.Before(*until) {
+	if until := q.pausedUntil.Load(); until != nil && f.began.Before(*until) && !q.always {
 		return false
 	}
 	q.mu.Lock()
