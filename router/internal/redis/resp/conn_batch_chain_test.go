@@ -108,3 +108,23 @@ func TestAPipelineOfSlowScriptsEndsWhenItsClientHasGone(t *testing.T) {
 		})
 	}
 }
+
+// A client that has turned replies off has no reason to stay, and Redis runs all that it has sent.
+func TestWithoutRepliesThePipelineOfAClientThatHasGoneRunsToItsEnd(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const sent = 10
+		var commits atomic.Int64
+		store := resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+			if writesKey(r, "k") {
+				commits.Add(1)
+				time.Sleep(2 * time.Second) // on the fake clock
+			}
+			return nil
+		})
+		c := sending(resptest.Pipeline("client reply off") + strings.Repeat(resptest.Pipeline("eval redis.call('incr','k') 0"), sent))
+		serveToEnd(t, resp.Config{Store: store}, disconnected{c}, c.closed)
+		if commits.Load() != sent {
+			t.Errorf("%d of %d scripts have run", commits.Load(), sent)
+		}
+	})
+}

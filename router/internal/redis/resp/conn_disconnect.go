@@ -21,6 +21,9 @@ type jobWait struct{ began time.Time }
 
 // clientIsGone precedes a batch with jobs. It tests the connection by sending the replies so far: a hang-up
 // can be stuck behind unread input, and a client that has closed only its sending side still wants them.
+//
+// After CLIENT REPLY OFF nothing is sent, so the client never counts as gone. Such a client may leave right after
+// its last command, and Redis too runs all that it has received. The buffers of the connection bound that work.
 func (w *jobWait) clientIsGone(c *conn) bool {
 	if w.began.IsZero() {
 		w.began = time.Now()
