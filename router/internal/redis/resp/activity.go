@@ -69,7 +69,7 @@ func existing(byID map[uint64]*activity, policy *access.Policy) map[uint64]*acti
 }
 
 // visibleActivities returns those that a connection may see.
-func visibleActivities(c *conn) []*activity {
+func (c *conn) visibleActivities() []*activity {
 	all := &c.server.activities
 	all.mu.Lock()
 	byID := maps.Clone(all.byID)
@@ -114,7 +114,7 @@ func (c *conn) recordTransaction() {
 func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	m.commands[cmd.index].calls.Add(1)
 	if queued := c.tx.open && !cmd.immediate; !queued && !cmd.runsQueue {
-		feedMonitors(c, c.database, invocation{cmd, args})
+		c.feedMonitors(c.database, invocation{cmd, args})
 	}
 }
 

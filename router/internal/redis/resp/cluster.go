@@ -28,7 +28,7 @@ const (
 )
 
 // clusterRefusal returns why the connection sees no cluster, or "".
-func clusterRefusal(c *conn) string {
+func (c *conn) clusterRefusal() string {
 	switch n, _ := c.caller.Namespace(); {
 	case !n.RedisCluster, c.role.replicaOf != "":
 		return errNoCluster
@@ -38,18 +38,18 @@ func clusterRefusal(c *conn) string {
 	return ""
 }
 
-func inClusterMode(c *conn) bool { return clusterRefusal(c) == "" }
+func (c *conn) inClusterMode() bool { return c.clusterRefusal() == "" }
 
 // redisMode is the word of HELLO and INFO.
-func redisMode(c *conn) string {
-	if inClusterMode(c) {
+func (c *conn) redisMode() string {
+	if c.inClusterMode() {
 		return "cluster"
 	}
 	return "standalone"
 }
 
-func infoCluster(c *conn, _ bool) []string {
-	if inClusterMode(c) {
+func (c *conn) infoCluster(_ bool) []string {
+	if c.inClusterMode() {
 		return []string{"cluster_enabled", "1"}
 	}
 	return []string{"cluster_enabled", "0"}
@@ -57,8 +57,8 @@ func infoCluster(c *conn, _ bool) []string {
 
 // redirect returns the error that sends a command with keys to the master, or "". This router could run
 // it, but a client that has lost its master picks a random node for each command until it gets MOVED.
-func redirect(c *conn, in invocation) string {
-	master, own := c.server.masters.Master(roleNamespace(c))
+func (c *conn) redirect(in invocation) string {
+	master, own := c.server.masters.Master(c.roleNamespace())
 	if own {
 		return ""
 	}
@@ -119,7 +119,7 @@ type topology struct {
 // ofTopology returns a subcommand of CLUSTER that needs a master.
 func ofTopology(write func(topology, *wire.Writer)) func(*conn, *wire.Writer, [][]byte) {
 	return func(c *conn, w *wire.Writer, _ [][]byte) {
-		master, _ := c.server.masters.Master(roleNamespace(c))
+		master, _ := c.server.masters.Master(c.roleNamespace())
 		if master == "" {
 			w.Fail(errNoMaster)
 			return

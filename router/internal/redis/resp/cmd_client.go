@@ -166,7 +166,7 @@ func runReset(c *conn, w *wire.Writer, _ [][]byte) {
 	c.endTransaction()
 	c.endSubscriptions()
 	c.endTracking()
-	endMonitor(c)
+	c.endMonitor()
 	w.Proto = 2
 	c.replies = repliesOn
 	c.role.readsAnywhere = false
@@ -215,7 +215,7 @@ func runHello(c *conn, w *wire.Writer, args [][]byte) {
 	w.Int(int64(proto))
 	w.Text("id")
 	w.Int(c.id)
-	for _, pair := range [][2]string{{"mode", redisMode(c)}, {"role", c.helloRole()}} {
+	for _, pair := range [][2]string{{"mode", c.redisMode()}, {"role", c.helloRole()}} {
 		w.Text(pair[0])
 		w.Text(pair[1])
 	}

@@ -57,7 +57,7 @@ func runCluster(c *conn, w *wire.Writer, args [][]byte) {
 	given := commands.Shown(args[1], 128)
 	name := strings.ToLower(given)
 	sub, known := clusterSubcommands[name]
-	switch refusal := clusterRefusal(c); {
+	switch refusal := c.clusterRefusal(); {
 	case refusal != "":
 		w.Fail(refusal)
 	case !known:
@@ -69,25 +69,25 @@ func runCluster(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-func runAsking(c *conn, _ [][]byte) string { return clusterRefusal(c) }
+func runAsking(c *conn, _ [][]byte) string { return c.clusterRefusal() }
 
 func setReadsAnywhere(on bool) func(*conn, [][]byte) string {
 	return func(c *conn, _ [][]byte) string {
-		refusal := clusterRefusal(c)
+		refusal := c.clusterRefusal()
 		c.role.readsAnywhere = on && refusal == ""
 		return refusal
 	}
 }
 
 func (c *conn) helloRole() string {
-	if replicaOf(c) == "" {
+	if c.replicaOf() == "" {
 		return "master"
 	}
 	return "replica"
 }
 
 func runRole(c *conn, w *wire.Writer, _ [][]byte) {
-	master := reportRole(c)
+	master := c.reportRole()
 	if master == "" {
 		w.Array(3)
 		w.Text("master")
@@ -106,7 +106,7 @@ func runRole(c *conn, w *wire.Writer, _ [][]byte) {
 }
 
 func (c *conn) infoReplication(bool) []string {
-	master := reportRole(c)
+	master := c.reportRole()
 	if master == "" {
 		return []string{"role", "master", "connected_slaves", "0"}
 	}

@@ -67,7 +67,7 @@ func runCommandInfo(c *conn, w *wire.Writer, args [][]byte) {
 		runCommand(c, w, args)
 		return
 	}
-	if refusesNames(c, w, args[2:]) {
+	if c.refusesNames(w, args[2:]) {
 		return
 	}
 	w.Array(len(args) - 2)
@@ -84,7 +84,7 @@ func runCommandInfo(c *conn, w *wire.Writer, args [][]byte) {
 var errTooManyCommandNames = "ERR a script can ask about at most " + itoa(maxCommandNames) + " commands at once: name fewer"
 
 // refusesNames bounds the commands that a script asks about, because its reply is held whole.
-func refusesNames(c *conn, w *wire.Writer, names [][]byte) bool {
+func (c *conn) refusesNames(w *wire.Writer, names [][]byte) bool {
 	if w == &c.writer || len(names) <= maxCommandNames {
 		return false
 	}
@@ -136,7 +136,7 @@ func (c *command) aclCategories() []string {
 }
 
 func runCommandDocs(c *conn, w *wire.Writer, args [][]byte) {
-	if refusesNames(c, w, args[2:]) {
+	if c.refusesNames(w, args[2:]) {
 		return
 	}
 	t := c.server.table

@@ -85,18 +85,18 @@ type section struct {
 }
 
 var sections = []section{
-	{name: "Server", visibleRows: infoServer},
+	{name: "Server", visibleRows: (*conn).infoServer},
 	{name: "Clients", rows: (*Server).infoClients, ownRows: (*conn).infoOwnClients},
-	{name: "Memory", visibleRows: infoMemory},
+	{name: "Memory", visibleRows: (*conn).infoMemory},
 	{name: "Persistence", rows: (*Server).infoPersistence},
-	{name: "Stats", visibleRows: infoStats},
+	{name: "Stats", visibleRows: (*conn).infoStats},
 	{name: "Replication", visibleRows: (*conn).infoReplication},
 	{name: "CPU", rows: (*Server).infoCPU},
-	{name: "Commandstats", visibleRows: infoCommandStats, notDefault: true},
-	{name: "Errorstats", visibleRows: infoErrorStats},
-	{name: "Cluster", visibleRows: infoCluster},
+	{name: "Commandstats", visibleRows: (*conn).infoCommandStats, notDefault: true},
+	{name: "Errorstats", visibleRows: (*conn).infoErrorStats},
+	{name: "Cluster", visibleRows: (*conn).infoCluster},
 	{name: "Miruvor", rows: (*Server).infoMiruvor},
-	{name: "Keyspace", visibleRows: infoKeyspace},
+	{name: "Keyspace", visibleRows: (*conn).infoKeyspace},
 }
 
 func runInfo(c *conn, w *wire.Writer, args [][]byte) {
@@ -153,12 +153,12 @@ func (c *conn) infoOwnClients() []string {
 	}
 }
 
-func infoServer(c *conn, _ bool) []string {
+func (c *conn) infoServer(_ bool) []string {
 	s := c.server
 	_, port, _ := net.SplitHostPort(c.net.LocalAddr().String())
 	up := int64(time.Since(s.started).Seconds())
 	return []string{
-		"redis_version", redisVersion, "redis_mode", redisMode(c), "server_name", "miruvor", "miruvor_version", s.config.Version,
+		"redis_version", redisVersion, "redis_mode", c.redisMode(), "server_name", "miruvor", "miruvor_version", s.config.Version,
 		"os", runtime.GOOS + " " + runtime.GOARCH, "arch_bits", itoa(strconv.IntSize),
 		"go_version", runtime.Version(), "process_id", itoa(int64(os.Getpid())),
 		"run_id", s.runID, "tcp_port", cmp.Or(port, "0"),
@@ -190,11 +190,11 @@ func (s *Server) infoPersistence() []string {
 	return []string{"loading", "1", "loading_eta_seconds", "1"}
 }
 
-func infoStats(c *conn, named bool) []string {
+func (c *conn) infoStats(named bool) []string {
 	if c.namespace.IsRoot() {
-		return slices.Concat(c.server.infoRouterStats(), infoTraffic(c))
+		return slices.Concat(c.server.infoRouterStats(), c.infoTraffic())
 	}
-	return slices.Concat(infoOwnStats(c), infoTraffic(c), infoRemovals(c, named))
+	return slices.Concat(c.infoOwnStats(), c.infoTraffic(), c.infoRemovals(named))
 }
 
 func (s *Server) infoRouterStats() []string {

@@ -15,10 +15,10 @@ import (
 // commandTotals is a sum of commandCounts.
 type commandTotals struct{ calls, micros, rejected, failed int64 }
 
-// totalsOf returns the counts that a connection may see, by command.index.
-func totalsOf(c *conn) []commandTotals {
+// commandTotals returns the counts that a connection may see, by command.index.
+func (c *conn) commandTotals() []commandTotals {
 	totals := make([]commandTotals, len(c.server.table.rows))
-	for _, a := range visibleActivities(c) {
+	for _, a := range c.visibleActivities() {
 		for i := range totals {
 			t, counts := &totals[i], &a.commands[i]
 			t.calls += counts.calls.Load()
@@ -30,9 +30,9 @@ func totalsOf(c *conn) []commandTotals {
 	return totals
 }
 
-func errorsOf(c *conn) map[string]int64 {
+func (c *conn) errorCounts() map[string]int64 {
 	byCode := map[string]int64{}
-	for _, a := range visibleActivities(c) {
+	for _, a := range c.visibleActivities() {
 		a.mu.Lock()
 		for code, n := range a.errors {
 			byCode[code] += n
@@ -42,8 +42,8 @@ func errorsOf(c *conn) map[string]int64 {
 	return byCode
 }
 
-func infoCommandStats(c *conn, _ bool) (rows []string) {
-	for i, t := range totalsOf(c) {
+func (c *conn) infoCommandStats(_ bool) (rows []string) {
+	for i, t := range c.commandTotals() {
 		if t.calls+t.rejected > 0 {
 			rows = append(rows, "cmdstat_"+c.server.table.rows[i].Name, fmt.Sprintf("calls=%d,usec=%d,usec_per_call=%.2f,rejected_calls=%d,failed_calls=%d",
 				t.calls, t.micros, float64(t.micros)/float64(max(1, t.calls)), t.rejected, t.failed))
@@ -52,20 +52,20 @@ func infoCommandStats(c *conn, _ bool) (rows []string) {
 	return rows
 }
 
-func infoErrorStats(c *conn, _ bool) (rows []string) {
-	byCode := errorsOf(c)
+func (c *conn) infoErrorStats(_ bool) (rows []string) {
+	byCode := c.errorCounts()
 	for _, code := range slices.Sorted(maps.Keys(byCode)) {
 		rows = append(rows, "errorstat_"+code, "count="+itoa(byCode[code]))
 	}
 	return rows
 }
 
-func infoOwnStats(c *conn) []string {
+func (c *conn) infoOwnStats() []string {
 	var calls, failures int64
-	for _, t := range totalsOf(c) {
+	for _, t := range c.commandTotals() {
 		calls += t.calls
 	}
-	for _, n := range errorsOf(c) {
+	for _, n := range c.errorCounts() {
 		failures += n
 	}
 	return []string{
@@ -74,9 +74,9 @@ func infoOwnStats(c *conn) []string {
 	}
 }
 
-func infoTraffic(c *conn) []string {
+func (c *conn) infoTraffic() []string {
 	var rate, hits, misses int64
-	for _, a := range visibleActivities(c) {
+	for _, a := range c.visibleActivities() {
 		rate += a.lastSecondsCalls(time.Now())
 		hits += a.lookups.hits.Load()
 		misses += a.lookups.misses.Load()
@@ -85,7 +85,7 @@ func infoTraffic(c *conn) []string {
 }
 
 // infoKeyspace shows the databases that the user may read entirely, and all to the role monitor.
-func infoKeyspace(c *conn, named bool) (rows []string) {
+func (c *conn) infoKeyspace(named bool) (rows []string) {
 	var visible []int
 	readable, _ := c.caller.ReadableSpans() // none after an error
 	monitors := c.caller.Monitors()
@@ -141,7 +141,7 @@ func latencyCommand() command {
 
 func runLatencyLatest(c *conn, w *wire.Writer, _ [][]byte) {
 	var all slowest
-	for _, a := range visibleActivities(c) {
+	for _, a := range c.visibleActivities() {
 		a.mu.Lock()
 		if a.slow.at.After(all.at) {
 			all.at, all.latest = a.slow.at, a.slow.latest
@@ -168,7 +168,7 @@ func runLatencyReset(c *conn, w *wire.Writer, args [][]byte) {
 	}
 	c.caller.Audit("latency|reset", "", nil)
 	found := false
-	for _, a := range visibleActivities(c) {
+	for _, a := range c.visibleActivities() {
 		a.mu.Lock()
 		found = found || !a.slow.at.IsZero()
 		a.slow = slowest{}

@@ -16,13 +16,13 @@ import (
 // This file has the fields of INFO by which a cache is monitored: its size, limit, hits and removals.
 
 // infoMemory describes the keys of a namespace. The root has no such limit, and gets the router's own memory.
-func infoMemory(c *conn, named bool) []string {
+func (c *conn) infoMemory(named bool) []string {
 	s := c.server
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}}
 	metrics.Read(samples)
 	used, resident := samples[0].Value.Uint64(), samples[1].Value.Uint64()
 	if !c.namespace.IsRoot() {
-		used = namespaceBytes(c, named)
+		used = c.namespaceBytes(named)
 		resident = used
 	}
 	quota := s.quotaOf(c.namespace.Namespace)
@@ -38,7 +38,7 @@ func infoMemory(c *conn, named bool) []string {
 		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.evaluator.CachedScripts()))
 }
 
-func namespaceBytes(c *conn, named bool) uint64 {
+func (c *conn) namespaceBytes(named bool) uint64 {
 	if c.server.config.Size == nil || !c.server.config.Store.Ready() {
 		return 0
 	}
@@ -77,7 +77,7 @@ func humanBytes(bytes uint64) string {
 }
 
 // infoRemovals returns the keys of a namespace that have been evicted or have expired, whichever router has written them.
-func infoRemovals(c *conn, named bool) []string {
+func (c *conn) infoRemovals(named bool) []string {
 	var evicted, expired uint64
 	if removals := c.server.config.Removals; removals != nil && c.server.config.Store.Ready() {
 		ctx, cancel := infoContext(named)

@@ -80,7 +80,7 @@ func (m *monitor) start() bool {
 	return true
 }
 
-func endMonitor(c *conn) {
+func (c *conn) endMonitor() {
 	m := c.monitor
 	if m == nil {
 		return
@@ -101,7 +101,7 @@ func endMonitor(c *conn) {
 }
 
 // feedMonitors leaves out administrative commands, as Redis does. ACL SETUSER holds passwords.
-func feedMonitors(c *conn, db *commands.Database, in invocation) {
+func (c *conn) feedMonitors(db *commands.Database, in invocation) {
 	monitors := c.meter.monitors.Load()
 	if monitors == nil || in.cmd.HasFlag("admin") {
 		return

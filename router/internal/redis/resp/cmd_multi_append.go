@@ -25,7 +25,7 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 	if form == execute.Function {
 		return false
 	}
-	unchanged := compareIfShort(c, keys, maxAppendedBytes-addedBytes)
+	unchanged := c.compareIfShort(keys, maxAppendedBytes-addedBytes)
 	if len(unchanged) < len(keys) {
 		return false
 	}
@@ -66,7 +66,7 @@ func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 }
 
 // compareIfShort reads full keys, and returns a comparison for each that has at most maxBytes.
-func compareIfShort(c *conn, keys [][]byte, maxBytes int) (compares []*kvpb.Compare) {
+func (c *conn) compareIfShort(keys [][]byte, maxBytes int) (compares []*kvpb.Compare) {
 	c.executeBatch() // a request that is shared with earlier writes may return no versions
 	for _, key := range keys {
 		head := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}

@@ -28,14 +28,14 @@ type execution struct {
 
 // runExec shows monitors the commands that have run and then the EXEC, as Redis does.
 func runExec(c *conn, q wire.Command) {
-	startExec(c, q)
+	c.startExec(q)
 	if c.meter.monitors.Load() != nil {
 		c.executeBatch()
-		feedMonitors(c, c.database, invocation{c.last.Load(), q.Args})
+		c.feedMonitors(c.database, invocation{c.last.Load(), q.Args})
 	}
 }
 
-func startExec(c *conn, q wire.Command) {
+func (c *conn) startExec(q wire.Command) {
 	switch {
 	case !c.tx.open:
 		c.addReply(commands.Fails("ERR EXEC without MULTI"), q.Bytes)
@@ -103,7 +103,7 @@ func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 	case in.cmd.configure != nil:
 		s.Reply = commands.OKUnless(in.cmd.configure(c, in.args))
 	case in.cmd.runsScript:
-		call, errText := parseEval(c, in, x.database)
+		call, errText := c.parseEval(in, x.database)
 		if errText != "" {
 			return eval.RefusedStep(errText, strings.HasPrefix(errText, script.NotCompiled))
 		}
@@ -190,7 +190,7 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 		}
 		if len(results) == 0 || slices.ContainsFunc(results, mayHaveRun) {
 			for _, s := range x.Monitored {
-				feedMonitors(c, s.Database, c.server.table.invocationOf(s.Invocation))
+				c.feedMonitors(s.Database, c.server.table.invocationOf(s.Invocation))
 			}
 		}
 		if d != nil && len(results) == 1 {

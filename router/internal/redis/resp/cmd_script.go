@@ -30,7 +30,7 @@ func evalCommands() []command {
 }
 
 func runEval(c *conn, cmd *command, q wire.Command) {
-	call, errText := parseEval(c, invocation{cmd, q.Args}, c.database)
+	call, errText := c.parseEval(invocation{cmd, q.Args}, c.database)
 	if errText != "" {
 		c.addReply(commands.Fails(errText), q.Bytes)
 		return
@@ -42,12 +42,12 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 }
 
 // parseEval returns the call of a script that begins in a database, or the error reply.
-func parseEval(c *conn, in invocation, db *commands.Database) (call *eval.Call, errText string) {
+func (c *conn) parseEval(in invocation, db *commands.Database) (call *eval.Call, errText string) {
 	call, errText = c.jobs.ParseCall(eval.Request{
 		Args: in.args, BySHA: in.cmd.bySHA, ReadOnly: in.cmd.HasFlag("readonly"), Database: db, Proto: c.writer.Proto,
 	})
 	if errText == "" && c.tracker != nil {
-		call.SetTracker(newScriptTracking(c))
+		call.SetTracker(c.newScriptTracking())
 	}
 	return call, errText
 }

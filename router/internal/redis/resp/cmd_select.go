@@ -37,15 +37,15 @@ func runSelect(c *conn, q wire.Command) {
 		c.addReply(commands.Fails(errText), q.Bytes)
 		return
 	}
-	planIn(c, db)
+	c.planIn(db)
 	c.addReply(func(w *wire.Writer, _ []*kvpb.Response) {
-		showDatabase(c, db)
+		c.showDatabase(db)
 		w.OK()
 	}, q.Bytes)
 }
 
 // planIn sets the database of the commands that are parsed from now on.
-func planIn(c *conn, db *commands.Database) {
+func (c *conn) planIn(db *commands.Database) {
 	if db != c.database {
 		c.database, c.planner.Database = db, db
 		c.jobs = c.server.evaluator.NewSession(c.caller, jobConn{c, db})
@@ -53,7 +53,7 @@ func planIn(c *conn, db *commands.Database) {
 }
 
 // showDatabase sets the database that CLIENT INFO and CLIENT LIST report.
-func showDatabase(c *conn, db *commands.Database) {
+func (c *conn) showDatabase(db *commands.Database) {
 	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
 }
 
@@ -75,9 +75,9 @@ func (x *execution) planSelect(c *conn, in invocation) eval.Step {
 	x.database = db
 	return eval.Step{Reply: func(w *wire.Writer, _ []*kvpb.Response) {
 		if x.local { // otherwise the transaction ends in the database in which it began
-			planIn(c, db)
+			c.planIn(db)
 		}
-		showDatabase(c, db)
+		c.showDatabase(db)
 		w.OK()
 	}}
 }

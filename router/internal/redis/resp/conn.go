@@ -168,7 +168,7 @@ func (c *conn) serve() {
 	defer c.endTransaction()
 	defer c.endSubscriptions()
 	defer c.closeTracking()
-	defer endMonitor(c)
+	defer c.endMonitor()
 	if err := c.handshake(); err != nil {
 		return
 	}

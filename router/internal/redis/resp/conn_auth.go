@@ -85,7 +85,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		return errText
 	}
 	if !cmd.needs.public { // a login may follow, and change the namespace
-		if errText := claimSlot(c); errText != "" {
+		if errText := c.claimSlot(); errText != "" {
 			c.quit = true // after a refused MULTI, its commands could run one by one
 			return errText
 		}
@@ -93,7 +93,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.followNamespace(cmd); errText != "" {
 		return errText
 	}
-	if errText := checkRole(c, invocation{cmd, args}); errText != "" {
+	if errText := c.checkRole(invocation{cmd, args}); errText != "" {
 		return errText
 	}
 	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
@@ -212,7 +212,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 		restore := c.caller.SaveLogin()
 		d := c.caller.Login(action, credentials)
 		if d == nil { // a refusal leaves the connection open, because libraries repeat a failed HELLO as AUTH
-			return claimSlotOrRestore(c, restore)
+			return c.claimSlotOrRestore(restore)
 		}
 		if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 			return commands.RefusalText(d)

@@ -76,8 +76,8 @@ func (c *conn) enter(n guard.Namespace) {
 }
 
 func (c *conn) use(db *commands.Database) {
-	planIn(c, db)
-	showDatabase(c, db)
+	c.planIn(db)
+	c.showDatabase(db)
 }
 
 // recordNamespace follows a login. The former namespace must not list the connection while it is idle.

@@ -8,7 +8,7 @@ import (
 )
 
 // claimSlot counts a connection for the namespace of its caller. It returns the error reply or "".
-func claimSlot(c *conn) string {
+func (c *conn) claimSlot() string {
 	if d := c.caller.ClaimConnection(c.slot); d != nil {
 		n, _ := c.caller.Namespace() // the connection may not have entered it
 		c.server.activityOf(n.ID).rejected.Add(1)
@@ -18,15 +18,15 @@ func claimSlot(c *conn) string {
 }
 
 // claimSlotOrRestore is claimSlot after a login. After a refusal the connection has its former user and claim.
-func claimSlotOrRestore(c *conn, restoreLogin func()) string {
+func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	wasClaimed := c.slot.Claimed()
-	errText := claimSlot(c)
+	errText := c.claimSlot()
 	if errText == "" {
 		return ""
 	}
 	restoreLogin()
 	if wasClaimed {
-		claimSlot(c) // if another connection was faster, the next command gets the refusal
+		c.claimSlot() // if another connection was faster, the next command gets the refusal
 	}
 	return errText
 }

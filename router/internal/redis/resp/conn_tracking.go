@@ -149,7 +149,7 @@ type scriptTracking struct {
 }
 
 // newScriptTracking returns the eval.Tracker for one call of a script. The connection must have a tracker.
-func newScriptTracking(c *conn) *scriptTracking {
+func (c *conn) newScriptTracking() *scriptTracking {
 	c.checkTrackingPolicy()
 	return &scriptTracking{table: &c.server.table, tracker: c.tracker, since: c.tracker.Now(), tracksReads: c.tracker.tracksReads()}
 }

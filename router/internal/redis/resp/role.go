@@ -63,7 +63,7 @@ func (s *Server) ServeAsMaster(ctx context.Context, l net.Listener) error {
 		select {
 		case <-s.masters.Changes():
 			for _, c := range s.list() {
-				closeIfOutdated(c)
+				c.closeIfOutdated()
 			}
 		case err := <-ended:
 			return err
@@ -77,7 +77,7 @@ func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master stri
 }
 
 // closeIfOutdated leaves the connections of a stopping server to Stop, which lets their commands end.
-func closeIfOutdated(c *conn) {
+func (c *conn) closeIfOutdated() {
 	assumed := c.role.assumed.Load()
 	if assumed == nil {
 		return
@@ -89,14 +89,14 @@ func closeIfOutdated(c *conn) {
 
 // checkRole precedes each command, and returns the error reply or "". It keeps a router that was replaced
 // while frozen from running the commands in its sockets, which would undo their clients' later writes.
-func checkRole(c *conn, in invocation) string {
+func (c *conn) checkRole(in invocation) string {
 	if !c.role.followsSentinel || in.cmd.needs.public { // a login may change the namespace
 		return ""
 	}
-	if inClusterMode(c) {
-		return redirect(c, in)
+	if c.inClusterMode() {
+		return c.redirect(in)
 	}
-	namespace := roleNamespace(c)
+	namespace := c.roleNamespace()
 	_, own := c.server.masters.Master(namespace)
 	assumed := c.role.assumed.Load()
 	if assumed != nil && assumed.namespace != namespace {
@@ -114,17 +114,17 @@ func checkRole(c *conn, in invocation) string {
 }
 
 // roleNamespace asks the caller, because the connection follows a login only with its next command.
-func roleNamespace(c *conn) string {
+func (c *conn) roleNamespace() string {
 	n, _ := c.caller.Namespace()
 	return cmp.Or(n.Name, c.server.config.Namespace)
 }
 
 // replicaOf returns the master's address if the connection's port calls itself a replica, or else "".
-func replicaOf(c *conn) string {
+func (c *conn) replicaOf() string {
 	if !c.role.followsSentinel {
 		return c.role.replicaOf
 	}
-	master, own := c.server.masters.Master(roleNamespace(c))
+	master, own := c.server.masters.Master(c.roleNamespace())
 	if own {
 		return ""
 	}
@@ -133,11 +133,11 @@ func replicaOf(c *conn) string {
 
 // reportRole is replicaOf for ROLE and INFO, whose answers clients remember. HELLO does not count: libraries
 // that ignore the role send it too, and may arrive just before a promotion.
-func reportRole(c *conn) (master string) {
-	master = replicaOf(c)
-	if c.role.followsSentinel && !inClusterMode(c) { // cluster clients learn of a change by MOVED
-		c.role.assumed.Store(&assumedRole{roleNamespace(c), master == ""})
-		closeIfOutdated(c) // ServeAsMaster may just have passed this connection
+func (c *conn) reportRole() (master string) {
+	master = c.replicaOf()
+	if c.role.followsSentinel && !c.inClusterMode() { // cluster clients learn of a change by MOVED
+		c.role.assumed.Store(&assumedRole{c.roleNamespace(), master == ""})
+		c.closeIfOutdated() // ServeAsMaster may just have passed this connection
 	}
 	return master
 }
