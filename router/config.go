@@ -274,7 +274,8 @@ func (c Config) validate() error {
 	for name, n := range map[string]int{
 		"max-clients": c.MaxClients, "http-max-clients": c.HTTPMaxClients,
 		"max-inflight": c.MaxInflight, "max-inflight-per-stream": c.MaxInflightPerStream,
-		"max-inflight-bytes": int(c.MaxInflightBytes), "max-inflight-per-store": c.MaxInflightPerStore, "max-scans": c.MaxScans, "scan-window-bytes": c.ScanWindowBytes,
+		"max-inflight-bytes": int(c.MaxInflightBytes), "max-inflight-per-store": c.MaxInflightPerStore,
+		"max-scans": c.MaxScans, "scan-window-bytes": c.ScanWindowBytes,
 		"max-watches": c.MaxWatches,
 	} {
 		if n < 1 {

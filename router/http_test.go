@@ -45,10 +45,12 @@ func TestHTTPAndGRPCSeeTheSameData(t *testing.T) {
 func TestHTTPTimeouts(t *testing.T) {
 	h := livetest.Open(t, 4, router.Config{})
 	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
-	if status, body := h.HTTP(t, "GET", "/v1/kv/k?timeout=100ms", ""); status != http.StatusGatewayTimeout || !strings.Contains(body, `"refused","reason":"DEADLINE"`) {
+	if status, body := h.HTTP(t, "GET", "/v1/kv/k?timeout=100ms", ""); status != http.StatusGatewayTimeout ||
+		!strings.Contains(body, `"refused","reason":"DEADLINE"`) {
 		t.Errorf("%d %s", status, body)
 	}
-	if status, body := h.HTTP(t, "PUT", "/v1/kv/k?timeout=100ms", "v"); status != http.StatusGatewayTimeout || !strings.Contains(body, `"unknown","reason":"DEADLINE_PASSED"`) {
+	if status, body := h.HTTP(t, "PUT", "/v1/kv/k?timeout=100ms", "v"); status != http.StatusGatewayTimeout ||
+		!strings.Contains(body, `"unknown","reason":"DEADLINE_PASSED"`) {
 		t.Errorf("%d %s", status, body)
 	}
 }

@@ -204,7 +204,9 @@ func TestNoRouteCrossesTheBorderOfANamespace(t *testing.T) {
 
 func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
 	h, tenant, admin := openTenants(t)
-	for key, token := range map[string]string{ownKey: tenant, "{__ns:shop__}0:a": admin, "{__ns:shop__}other": admin, "{__ns:wiki__}0:secret": admin, "secret": admin} {
+	for key, token := range map[string]string{
+		ownKey: tenant, "{__ns:shop__}0:a": admin, "{__ns:shop__}other": admin, "{__ns:wiki__}0:secret": admin, "secret": admin,
+	} {
 		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(key), Value: []byte("12345")}); err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,9 @@ type tenancy struct {
 
 func openTenancy(t *testing.T) *tenancy {
 	s := &tenancy{Fixture: &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}, t: t}
-	s.ChangingPolicy = livetest.ChangingPolicy{FixedPolicy: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: s.Fixture.Cluster}, Policy: &pdpb.AccessPolicy{}}, Next: make(chan *pdpb.AccessPolicy)}
+	s.ChangingPolicy = livetest.ChangingPolicy{FixedPolicy: livetest.FixedPolicy{
+		Placement: routertest.Placement{Cluster: s.Fixture.Cluster}, Policy: &pdpb.AccessPolicy{},
+	}, Next: make(chan *pdpb.AccessPolicy)}
 	t.Cleanup(func() { close(s.Next) })
 	s.Serve(t, router.Config{Placement: s})
 	waittest.Until(t, "the router is ready", func() bool { return s.Router.Ready() == nil && s.state.Load() != nil })

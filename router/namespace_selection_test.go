@@ -226,7 +226,8 @@ func TestACompleteScanOfTheRootHasNoPageToken(t *testing.T) {
 }
 
 func TestAWatchOfTheRootReadsNoKeyOfANamespace(t *testing.T) {
-	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
+	h := livetest.OpenWithPolicy(t,
+		&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
 	large := strings.Repeat("v", 100_000) // a watch reads such a value with a get
 	h.Put(t, ownKey, large)
 	h.Put(t, "a", "v")
@@ -256,7 +257,9 @@ func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {
 	})
 	keys := []string{"A", "B", "__e", "a", "b", "~"} // on all sides of the reserved prefixes
 	var clients []*client.Client
-	for _, o := range []client.Options{{PlainKeys: true}, {Database: 1}, {Database: 10}, {Namespace: "one"}, {Namespace: "one", Database: 1}, {Namespace: "many"}} {
+	for _, o := range []client.Options{
+		{PlainKeys: true}, {Database: 1}, {Database: 10}, {Namespace: "one"}, {Namespace: "one", Database: 1}, {Namespace: "many"},
+	} {
 		c := h.Client(t, o)
 		clients = append(clients, c)
 		for _, key := range keys {

@@ -147,7 +147,9 @@ func TestTheRedisFrontendSpeaksTLS(t *testing.T) {
 }
 
 func TestTheRedisFrontendCanBeClosed(t *testing.T) {
-	r, err := router.New(router.Config{Addr: "127.0.0.1:0", RedisAddr: router.Off, HTTPAddr: "127.0.0.1:0", MetricsAddr: "127.0.0.1:0", Placement: routertest.Unreachable{}})
+	r, err := router.New(router.Config{
+		Addr: "127.0.0.1:0", RedisAddr: router.Off, HTTPAddr: "127.0.0.1:0", MetricsAddr: "127.0.0.1:0", Placement: routertest.Unreachable{},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

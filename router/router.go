@@ -286,7 +286,8 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 		}
 	}
 	var err error
-	r.telemetry, err = telemetry.Listen(r.config.MetricsAddr, telemetry.Options{Registry: registry, Ready: r.Ready, Log: r.config.Log, Reach: r.config.MetricsReach, TLS: r.config.TLS})
+	r.telemetry, err = telemetry.Listen(r.config.MetricsAddr,
+		telemetry.Options{Registry: registry, Ready: r.Ready, Log: r.config.Log, Reach: r.config.MetricsReach, TLS: r.config.TLS})
 	return err
 }
 

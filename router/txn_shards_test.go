@@ -271,7 +271,9 @@ func TestRightsAreCheckedForAllKeysBeforeTheFirstStep(t *testing.T) {
 	token, secret := access.NewToken("ci")
 	ann := &pdpb.User{Name: "ann", Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("key"), Read: true, Write: true}}}
 	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 3)}
-	h.Serve(t, router.Config{Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{ann}}}})
+	h.Serve(t, router.Config{Placement: livetest.FixedPolicy{
+		Placement: routertest.Placement{Cluster: h.Cluster}, Policy: &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{ann}},
+	}})
 	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
 	ctx, keys := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token), livetest.KeysOfStores(h, 2)
 

@@ -51,7 +51,8 @@ func (c *Client) DeleteRange(ctx context.Context, r Range, progress func(deleted
 }
 
 func emptyBound() error {
-	return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "the prefix or a bound of the deletion is empty: DeleteFrom needs no end, and the lowest start is []byte{0}")
+	return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT,
+		"the prefix or a bound of the deletion is empty: DeleteFrom needs no end, and the lowest start is []byte{0}")
 }
 
 func (c *Client) deleteRange(ctx context.Context, request *kvpb.DeleteRangeRequest, progress func(uint64)) (uint64, error) {

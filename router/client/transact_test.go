@@ -30,10 +30,19 @@ func TestTransactNamesItsConflictsWhenTimeRunsOutInACall(t *testing.T) {
 		conflicts    int
 		names, lacks string
 	}{
-		"in a read":     {func(r *kvpb.Request) bool { return r.GetGet() != nil }, kvpb.Reason_REASON_DEADLINE, client.ErrRefused, 2, "in 2 of 3 attempts", "nothing was"},
-		"in the commit": {func(r *kvpb.Request) bool { return r.GetTxn() != nil }, kvpb.Reason_REASON_DEADLINE_PASSED, client.ErrUnknown, 1, "in 1 of 2 attempts", "nothing was"},
-		"at once":       {func(r *kvpb.Request) bool { return r.GetTxn() != nil }, kvpb.Reason_REASON_DEADLINE_PASSED, client.ErrUnknown, 0, "planted", "other writers"},
-		"no permission": {func(r *kvpb.Request) bool { return r.GetTxn() != nil }, kvpb.Reason_REASON_PERMISSION_DENIED, client.ErrRefused, 1, "planted", "other writers"},
+		"in a read": {
+			func(r *kvpb.Request) bool { return r.GetGet() != nil }, kvpb.Reason_REASON_DEADLINE, client.ErrRefused, 2, "in 2 of 3 attempts", "nothing was",
+		},
+		"in the commit": {
+			func(r *kvpb.Request) bool { return r.GetTxn() != nil }, kvpb.Reason_REASON_DEADLINE_PASSED, client.ErrUnknown, 1,
+			"in 1 of 2 attempts", "nothing was",
+		},
+		"at once": {
+			func(r *kvpb.Request) bool { return r.GetTxn() != nil }, kvpb.Reason_REASON_DEADLINE_PASSED, client.ErrUnknown, 0, "planted", "other writers",
+		},
+		"no permission": {
+			func(r *kvpb.Request) bool { return r.GetTxn() != nil }, kvpb.Reason_REASON_PERMISSION_DENIED, client.ErrRefused, 1, "planted", "other writers",
+		},
 	} {
 		f := start(t, newData())
 		kv := open(t, client.Options{}, f)

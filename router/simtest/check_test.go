@@ -224,13 +224,15 @@ func TestTheCheckerFindsEachAnomaly(t *testing.T) {
 		r, r2 []string
 		want  string
 	}{
-		"lost":      {[]*call{at(1, 2, "A", succeeded, both...)}, nil, nil, "0 times"},
-		"twice":     {[]*call{at(1, 2, "A", unknown, both[0])}, []string{"A", "A"}, nil, "2 times"},
-		"half":      {[]*call{at(1, 2, "A", unknown, both...)}, []string{"A"}, nil, "0 times"},
-		"refused":   {[]*call{at(1, 2, "A", refused, both[0])}, []string{"A"}, nil, "want 0"},
-		"dirty":     {[]*call{at(1, 2, "B", succeeded, read("r", "A"))}, nil, nil, "never was"},
-		"stale":     {[]*call{at(1, 2, "A", succeeded, both[0]), at(3, 4, "B", succeeded, read("r", ""))}, []string{"A"}, nil, "no serial order"},
-		"fractured": {[]*call{at(1, 4, "A", unknown, both...), at(2, 3, "B", succeeded, read("r", "A"), read("2r", ""))}, []string{"A"}, []string{"A"}, "no serial order"},
+		"lost":    {[]*call{at(1, 2, "A", succeeded, both...)}, nil, nil, "0 times"},
+		"twice":   {[]*call{at(1, 2, "A", unknown, both[0])}, []string{"A", "A"}, nil, "2 times"},
+		"half":    {[]*call{at(1, 2, "A", unknown, both...)}, []string{"A"}, nil, "0 times"},
+		"refused": {[]*call{at(1, 2, "A", refused, both[0])}, []string{"A"}, nil, "want 0"},
+		"dirty":   {[]*call{at(1, 2, "B", succeeded, read("r", "A"))}, nil, nil, "never was"},
+		"stale":   {[]*call{at(1, 2, "A", succeeded, both[0]), at(3, 4, "B", succeeded, read("r", ""))}, []string{"A"}, nil, "no serial order"},
+		"fractured": {
+			[]*call{at(1, 4, "A", unknown, both...), at(2, 3, "B", succeeded, read("r", "A"), read("2r", ""))}, []string{"A"}, []string{"A"}, "no serial order",
+		},
 		"write skew": {
 			[]*call{at(1, 4, "A", succeeded, read("2r", ""), write("r", "A")), at(2, 3, "B", succeeded, read("r", ""), write("2r", "B"))},
 			[]string{"A"},

@@ -28,7 +28,8 @@ type scene struct {
 func newScene(t *testing.T, r *kvpb.Request, term uint64) *scene {
 	route := &pdpb.Route{Shard: 1, Range: &metapb.HashRange{Last: 1<<32 - 1}, Epoch: &metapb.Epoch{Generation: 1, Version: 1}, Term: term}
 	for store := range uint64(3) {
-		route.Peers = append(route.Peers, &metapb.Peer{Id: uint64(ident.NewPeerID(ident.StoreID(store+1), 1, 1)), Store: store + 1, Role: metapb.PeerRole_PEER_ROLE_VOTER})
+		route.Peers = append(route.Peers,
+			&metapb.Peer{Id: uint64(ident.NewPeerID(ident.StoreID(store+1), 1, 1)), Store: store + 1, Role: metapb.PeerRole_PEER_ROLE_VOTER})
 	}
 	if term > 0 {
 		route.Leader = route.Peers[0].Id

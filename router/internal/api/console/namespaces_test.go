@@ -17,7 +17,9 @@ func withTenant(t *testing.T) *pdpb.AccessPolicy {
 		t.Fatal(err)
 	}
 	p.Keyspaces, p.Namespaces = pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, twoNamespaces()
-	p.Users = append(p.Users, &pdpb.User{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin, access.RoleMonitor}, Passwords: []*pdpb.Secret{secret}})
+	p.Users = append(p.Users, &pdpb.User{
+		Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin, access.RoleMonitor}, Passwords: []*pdpb.Secret{secret},
+	})
 	return p
 }
 

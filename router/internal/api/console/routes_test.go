@@ -199,7 +199,8 @@ func TestEveryResponseForbidsFramesAndForeignContent(t *testing.T) {
 func TestThePageLoadsBeforeTheRouterKnowsItsUsers(t *testing.T) {
 	f := open(t, nil, Options{Actions: true})
 	page := f.do("GET", "/console/", "")
-	if again := f.do("GET", "/console/", "", header("If-None-Match", page.Header().Get("Etag"))); page.Code != http.StatusOK || again.Code != http.StatusNotModified {
+	if again := f.do("GET", "/console/", "", header("If-None-Match", page.Header().Get("Etag"))); page.Code != http.StatusOK ||
+		again.Code != http.StatusNotModified {
 		t.Errorf("the page has status %d, and then %d", page.Code, again.Code)
 	}
 	for _, e := range examples() {

@@ -29,7 +29,8 @@ func TestALoginIsAuditedAndAFirstVisitIsNot(t *testing.T) {
 	if lines := f.audited(); len(lines) != 1 || lines[0]["user"] != "monitor" || lines[0]["outcome"] != access.Done {
 		t.Errorf("a login: audited %v", lines)
 	}
-	if view := get[sessionView](f, "session", session); view.NeedsLogin || view.User != "monitor" || !view.MayView || !strings.Contains(view.NoActions, "role admin") {
+	if view := get[sessionView](f, "session", session); view.NeedsLogin || view.User != "monitor" || !view.MayView ||
+		!strings.Contains(view.NoActions, "role admin") {
 		t.Errorf("after the login: %+v", view)
 	}
 }

@@ -11,7 +11,9 @@ import (
 
 func TestArbitraryBytesRoundTrip(t *testing.T) {
 	h := open(t, Config{})
-	for _, key := range []string{"plain", "a/b", "/", "a//b", "..", "./x", "100%", "a b+c", "\x00\xff", "ключ", "?q=1&r#f", "trailing/", strings.Repeat("\xfe", 4096)} {
+	for _, key := range []string{
+		"plain", "a/b", "/", "a//b", "..", "./x", "100%", "a b+c", "\x00\xff", "ключ", "?q=1&r#f", "trailing/", strings.Repeat("\xfe", 4096),
+	} {
 		value := "value of " + key + "\x00\r\n\xff"
 		path := "/v1/kv/" + strings.ReplaceAll(url.PathEscape(key), ".", "%2E")
 		h.do("PUT", path, value).want(t, http.StatusOK)

@@ -147,7 +147,8 @@ func TestUnreadValuesAreBounded(t *testing.T) {
 	}
 	h.do("GET", "/read/large", "").want(t, http.StatusTooManyRequests)
 	h.do("GET", "/v1/kv/small", "").want(t, http.StatusOK)
-	if got := h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"k","value":"v"},{"op":"get","key":"large"}]}`).want(t, http.StatusOK); !strings.Contains(got.body, "BUSY") || !h.data.Get("k").Found {
+	got := h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"k","value":"v"},{"op":"get","key":"large"}]}`).want(t, http.StatusOK)
+	if !strings.Contains(got.body, "BUSY") || !h.data.Get("k").Found {
 		t.Errorf("%.300s", got.body)
 	}
 	h.do("PUT", "/v1/kv/large", "v", "If-None-Match: *").want(t, http.StatusPreconditionFailed).says(t,

@@ -24,7 +24,10 @@ func TestScan(t *testing.T) {
 	]}`)
 	h.do("GET", "/v1/scan?prefix=veg&keys_only", "").want(t, http.StatusOK).says(t, `{"records":[{"key":"veg/leek","version":"281474976710659"}]}`)
 	h.do("GET", "/v1/scan?start=a&end=%FF&limit=7&reverse=true&keys_only=false&stale=1s", "").want(t, http.StatusOK)
-	want := &kvpb.ScanRequest{Start: []byte("a"), End: []byte("\xff"), Limit: 7, Reverse: true, WithTypes: true, Prefix: []byte{}, PageToken: []byte{}, Stale: &kvpb.Stale{MaxAgeMs: 1000}}
+	want := &kvpb.ScanRequest{
+		Start: []byte("a"), End: []byte("\xff"), Limit: 7, Reverse: true, WithTypes: true,
+		Prefix: []byte{}, PageToken: []byte{}, Stale: &kvpb.Stale{MaxAgeMs: 1000},
+	}
 	if !proto.Equal(h.scan, want) {
 		t.Errorf("asked for %v", h.scan)
 	}

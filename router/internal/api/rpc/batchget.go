@@ -99,7 +99,8 @@ func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	}
 	if b.bytes.Add(int64(r.SizeVT())) > dispatch.MaxResponseBytes {
 		b.enough()
-		r = kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the values of this batch exceed %d bytes: ask for fewer keys at once", dispatch.MaxResponseBytes))
+		r = kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+			"the values of this batch exceed %d bytes: ask for fewer keys at once", dispatch.MaxResponseBytes))
 	}
 	r = b.held.Admit(r, calls.ResponseCost(r))
 	if d := r.GetError(); d != nil {

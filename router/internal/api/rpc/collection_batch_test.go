@@ -84,7 +84,8 @@ func TestEachLoadOfABatchHasItsOwnOutcome(t *testing.T) {
 			client.LoadOp{Key: []byte(neighbour), Piece: livetest.HashPiece(0, 2, true), Options: options[:1]},
 			client.LoadOp{Key: []byte(key), Piece: livetest.HashPiece(0, 2, true)},
 		)
-		if _, pieces := dumpFields(t, c, key, client.Source{}); err != nil || got[0].Applied || got[0].Err != nil || len(pieces) != 1 || got[1].Version != pieces[0].Version {
+		if _, pieces := dumpFields(t, c, key, client.Source{}); err != nil || got[0].Applied || got[0].Err != nil || len(pieces) != 1 ||
+			got[1].Version != pieces[0].Version {
 			t.Errorf("%s: %+v, %v", key, got, err)
 		}
 	}

@@ -58,13 +58,15 @@ func largestRequests() map[string]proto.Message {
 		"BatchWrite":     batch,
 		"Txn":            &kvpb.TxnRequest{ThenOps: slices.Repeat([]*kvpb.TxnOp{{Is: &kvpb.TxnOp_Write{Write: put}}}, command.MaxBatch)},
 		"Dump":           &kvpb.DumpRequest{Key: key},
-		"Load":           &kvpb.LoadRequest{Key: key, Piece: &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_HASH, Elements: []*kvpb.Element{{Words: [][]byte{key, value}}}}},
-		"BatchLoad":      &kvpb.BatchLoadRequest{Loads: slices.Repeat([]*kvpb.LoadRequest{load}, command.MaxBatch)},
-		"SetMode":        &kvpb.SetModeRequest{Mode: &kvpb.Mode{Epoch: 1, Note: value[:command.MaxModeNote]}},
-		"StandbyWrite":   &kvpb.StandbyWriteRequest{Epoch: 1, Call: &kvpb.StandbyWriteRequest_BatchWrite{BatchWrite: batch}},
-		"Scan":           &kvpb.ScanRequest{Prefix: key},
-		"DeleteRange":    &kvpb.DeleteRangeRequest{Prefix: key},
-		"Stream":         &kvpb.Requests{Requests: slices.Repeat([]*kvpb.Request{{Id: 1, Call: &kvpb.Request_BatchWrite{BatchWrite: batch}}}, 2)},
+		"Load": &kvpb.LoadRequest{
+			Key: key, Piece: &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_HASH, Elements: []*kvpb.Element{{Words: [][]byte{key, value}}}},
+		},
+		"BatchLoad":    &kvpb.BatchLoadRequest{Loads: slices.Repeat([]*kvpb.LoadRequest{load}, command.MaxBatch)},
+		"SetMode":      &kvpb.SetModeRequest{Mode: &kvpb.Mode{Epoch: 1, Note: value[:command.MaxModeNote]}},
+		"StandbyWrite": &kvpb.StandbyWriteRequest{Epoch: 1, Call: &kvpb.StandbyWriteRequest_BatchWrite{BatchWrite: batch}},
+		"Scan":         &kvpb.ScanRequest{Prefix: key},
+		"DeleteRange":  &kvpb.DeleteRangeRequest{Prefix: key},
+		"Stream":       &kvpb.Requests{Requests: slices.Repeat([]*kvpb.Request{{Id: 1, Call: &kvpb.Request_BatchWrite{BatchWrite: batch}}}, 2)},
 	}
 }
 

@@ -16,7 +16,8 @@ type responseLimiter struct {
 }
 
 func (l *responseLimiter) busy() *kvpb.ErrorDetail {
-	return l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS, "clients have not read %d MiB of responses, this router's maximum%s: read pending responses first",
+	return l.dispatcher.Reject(dispatch.CauseUnreadResponses, dispatch.SlowRetryMS,
+		"clients have not read %d MiB of responses, this router's maximum%s: read pending responses first",
 		l.budget.Limit()>>20, l.budget.Explain())
 }
 

@@ -34,7 +34,8 @@ func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.
 		case err := <-taken:
 			return err
 		case <-time.After(s.config.ScanSendTimeout):
-			return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "scan canceled because the client read no records for %v: resume after the last record", s.config.ScanSendTimeout)
+			return kvpb.Errorf(kvpb.Reason_REASON_BUSY,
+				"scan canceled because the client read no records for %v: resume after the last record", s.config.ScanSendTimeout)
 		}
 	})
 }

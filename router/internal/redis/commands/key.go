@@ -29,7 +29,8 @@ func keyCommands() []Row {
 		{
 			Name: "touch", Arity: -2, Flags: "readonly fast", Keys: AllKeys, Categories: "keyspace",
 			Tips: "request_policy:multi_shard response_policy:agg_sum", Group: "generic", Since: "3.2.1",
-			Complexity: "O(N) where N is the number of keys", Summary: "Count how many of the keys exist (nothing is evicted)", Plan: planExists, Summarize: replyExisting,
+			Complexity: "O(N) where N is the number of keys", Summary: "Count how many of the keys exist (nothing is evicted)",
+			Plan: planExists, Summarize: replyExisting,
 		},
 		{
 			Name: "type", Arity: 2, Flags: "readonly fast", Keys: OneKey, Categories: "keyspace", Group: "generic", Since: "1.0.0",

@@ -39,7 +39,9 @@ func TestACollectionOfAnySizeMovesWithinItsHash(t *testing.T) {
 	resptest.Exchange(t, c, resptest.CallArgs+"rename {t}c {t}d; move {t}d 1; select 1; llen {t}d; expiretime {t}d", "+OK :1 +OK :10 :4102444800")
 	resptest.Exchange(t, c, "watch {t}d; rename {t}d {t}e; multi; llen {t}d; exec", "+OK +OK +OK +QUEUED *-1")
 	fillList(t, c, "plain")
-	for command, remedy := range map[string]string{"rename {t}e other": "one {tag}", "copy {t}e {t}f": "several commands", "move plain 2": "give the key a {tag}"} {
+	for command, remedy := range map[string]string{
+		"rename {t}e other": "one {tag}", "copy {t}e {t}f": "several commands", "move plain 2": "give the key a {tag}",
+	} {
 		if reply := c.Do(strings.Fields(command)...); !strings.Contains(reply, remedy) {
 			t.Errorf("%s: %s", command, reply)
 		}

@@ -43,7 +43,8 @@ func TestSetAlgebraReadsLittleOfALargeSet(t *testing.T) {
 			t.Errorf("%s has read %d bytes", command, n)
 		}
 	}
-	resptest.Exchange(t, c, "sunionstore all large small; sintercard 2 all large; sintercard 2 all large limit 3000; sdiff all large", ":20001 :20000 :3000 *1 other")
+	resptest.Exchange(t, c, "sunionstore all large small; sintercard 2 all large; sintercard 2 all large limit 3000; sdiff all large",
+		":20001 :20000 :3000 *1 other")
 }
 
 func TestSetResultsAboveTheLimitChangeNothing(t *testing.T) {

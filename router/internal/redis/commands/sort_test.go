@@ -29,7 +29,8 @@ func TestSortKeepsTheOrderOfItsInputWhereNothingElseDecides(t *testing.T) {
 	c := resptest.Dial(t, resptest.NewStore(), nil)
 	resptest.Exchange(t, c, "rpush l c a d b; mset wc y wa y wb x; sort l by w* alpha", ":4 +OK *4 d b c a")
 	resptest.Exchange(t, c, "zadd z 3 a 1 b 2 c; sort z by nosort; sort z by nosort desc limit 0 2", ":3 *3 b c a *2 a c")
-	resptest.Exchange(t, c, "rpush long "+resptest.Numbered("e", 5000)+"; sort long by nosort limit 4000 2; sort long alpha desc limit 0 1", ":5000 *2 e4000 e4001 *1 e999")
+	resptest.Exchange(t, c, "rpush long "+resptest.Numbered("e", 5000)+"; sort long by nosort limit 4000 2; sort long alpha desc limit 0 1",
+		":5000 *2 e4000 e4001 *1 e999")
 	resptest.Exchange(t, c, "command getkeys sort l get store store a store b", "*2 l b")
 }
 

@@ -21,22 +21,26 @@ const streamForms = `
 	xadd KEY limit NUMBER NEW f v | xadd KEY maxlen ~ 1000 limit NUMBER NEW f v | xadd KEY maxlen 9 nomkstream
 	xtrim KEY maxlen LENGTH | xtrim KEY minid ID | xtrim KEY maxlen 50 limit 1 | xtrim KEY limit NUMBER | xtrim KEY maxlen ~ | xtrim KEY nomkstream 1
 	xdel KEY ID | xdel KEY ID ID ID | xlen KEY
-	xsetid KEY NEXT | xsetid KEY NEXT entriesadded NUMBER | xsetid KEY 1 maxdeletedid 2 | xsetid KEY NEXT maxdeletedid ID entriesadded 99 | xsetid KEY 1 entriesadded
-	xrange KEY - + | xrange KEY BOUND BOUND | xrange KEY BOUND + count NUMBER | xrevrange KEY BOUND BOUND | xrevrange KEY + BOUND count NUMBER | xrange KEY - + count
+	xsetid KEY NEXT | xsetid KEY NEXT entriesadded NUMBER | xsetid KEY 1 maxdeletedid 2 | xsetid KEY NEXT maxdeletedid ID entriesadded 99
+	xsetid KEY 1 entriesadded
+	xrange KEY - + | xrange KEY BOUND BOUND | xrange KEY BOUND + count NUMBER | xrevrange KEY BOUND BOUND | xrevrange KEY + BOUND count NUMBER
+	xrange KEY - + count
 	xread streams KEY ID | xread count NUMBER streams KEY KEY ID FROM | xread streams KEY FROM | xread streams KEY KEY 0 | xread noack streams KEY 0
 	xread group g c streams KEY 0 | xread count 1 count 2
 	xreadgroup group GROUP NAME count NUMBER streams KEY > | xreadgroup group GROUP NAME count 2 streams KEY > | xreadgroup group GROUP NAME count 1 streams KEY >
 	xreadgroup group GROUP NAME noack count 1 streams KEY > | xreadgroup group GROUP NAME count NUMBER streams KEY 0 | xreadgroup group GROUP NAME streams KEY FROM
 	xreadgroup count 2 group GROUP NAME streams KEY KEY > FROM | xreadgroup count 1 noack streams KEY KEY > >
 	xgroup create KEY GROUP 0 mkstream | xgroup create KEY GROUP 0 mkstream | xgroup create KEY GROUP $ mkstream | xgroup create KEY GROUP FROM
-	xgroup create KEY GROUP ID entriesread NUMBER mkstream | xgroup create KEY GROUP 0 other | xgroup setid KEY GROUP FROM | xgroup setid KEY GROUP - entriesread NUMBER
+	xgroup create KEY GROUP ID entriesread NUMBER mkstream | xgroup create KEY GROUP 0 other | xgroup setid KEY GROUP FROM
+	xgroup setid KEY GROUP - entriesread NUMBER
 	xgroup setid KEY GROUP 0 mkstream | xgroup destroy KEY h | xgroup createconsumer KEY GROUP carol | xgroup delconsumer KEY GROUP NAME
 	xack KEY GROUP ID | xack KEY GROUP ID ID ID
 	xpending KEY GROUP | xpending KEY GROUP - + 99 | xpending KEY GROUP BOUND BOUND NUMBER | xpending KEY GROUP - + NUMBER NAME
 	xpending KEY GROUP idle IDLE - + 9 | xpending KEY GROUP idle IDLE BOUND + 9 NAME | xpending KEY GROUP idle 1 - + | xpending KEY GROUP - +
 	xclaim KEY GROUP NAME IDLE ID ID ID | xclaim KEY GROUP NAME 0 ID ID ID force justid | xclaim KEY GROUP NAME 0 ID ID force idle 7200000
 	xclaim KEY GROUP NAME 0 ID ID time NUMBER retrycount NUMBER | xclaim KEY GROUP NAME 0 ID lastid ID | xclaim KEY GROUP NAME 0 ID idle
-	xautoclaim KEY GROUP NAME IDLE BOUND | xautoclaim KEY GROUP NAME 0 - count NUMBER | xautoclaim KEY GROUP NAME IDLE 0 justid count 2 | xautoclaim KEY GROUP NAME 0 0 count
+	xautoclaim KEY GROUP NAME IDLE BOUND | xautoclaim KEY GROUP NAME 0 - count NUMBER | xautoclaim KEY GROUP NAME IDLE 0 justid count 2
+	xautoclaim KEY GROUP NAME 0 0 count
 	xinfo stream KEY | xinfo stream KEY full | xinfo stream KEY full count NUMBER | xinfo stream KEY full count | xinfo groups KEY | xinfo groups KEY
 	xinfo consumers KEY GROUP`
 

@@ -38,7 +38,8 @@ func (m *Mesh) authenticate(ctx context.Context, r *relaypb.ForwardRequest) (*pe
 		return nil, m.refuse(ctx, codes.PermissionDenied, "this call needs a node certificate: issue one with miructl certs issue node")
 	}
 	if r.Receiver != m.id {
-		return nil, m.refuse(ctx, codes.FailedPrecondition, "another router answers at this address: unless one has just restarted, give each its own --advertise-peer-addr")
+		return nil, m.refuse(ctx, codes.FailedPrecondition,
+			"another router answers at this address: unless one has just restarted, give each its own --advertise-peer-addr")
 	}
 	// A sender starts with a probe, and may have received the list of routers first. Other
 	// requests do not wait: those of strangers would hold memory.

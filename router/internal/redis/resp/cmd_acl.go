@@ -20,7 +20,9 @@ import (
 func aclCommand() command {
 	const plain, admin = "noscript loading stale", "admin noscript loading stale"
 	sub := func(name string, arity int, flags, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
-		c := command{Row: commands.Row{Name: "acl|" + name, Arity: arity, Flags: flags, Group: "server", Since: "6.0.0", Complexity: "O(1)", Summary: summary}, alone: run}
+		c := command{Row: commands.Row{
+			Name: "acl|" + name, Arity: arity, Flags: flags, Group: "server", Since: "6.0.0", Complexity: "O(1)", Summary: summary,
+		}, alone: run}
 		if flags == admin {
 			c.Categories = "admin dangerous"
 			c.Complexity = "O(N) where N is the number of users"

@@ -128,7 +128,8 @@ func latencyCommand() command {
 			local: run, ownOnly: true,
 		}
 	}
-	latest := sub("latest", 2, "nondeterministic_output request_policy:all_nodes response_policy:special", "Get the latest and the longest slow command's time", runLatencyLatest)
+	latest := sub("latest", 2, "nondeterministic_output request_policy:all_nodes response_policy:special",
+		"Get the latest and the longest slow command's time", runLatencyLatest)
 	latest.anyUser = true // exporters read it, and it holds no secret
 	usage := sub("help", 2, "", "List the subcommands", help("LATENCY",
 		"LATEST", "Get when the latest slow command ended, its time and the longest time, in milliseconds.", "RESET [<event> ...]", "Forget them."))

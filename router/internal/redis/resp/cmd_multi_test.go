@@ -16,7 +16,8 @@ import (
 
 func TestATransactionIsOneRequest(t *testing.T) {
 	m := resptest.NewStore()
-	resptest.Exchange(t, resptest.Dial(t, m, nil), "multi; set {t}a x; incr {t}a; incr {t}b; get {t}a; exec", "+OK +QUEUED +QUEUED +QUEUED +QUEUED *4 +OK -ERR :1 x")
+	resptest.Exchange(t, resptest.Dial(t, m, nil), "multi; set {t}a x; incr {t}a; incr {t}b; get {t}a; exec",
+		"+OK +QUEUED +QUEUED +QUEUED +QUEUED *4 +OK -ERR :1 x")
 	if m.Count() != 1 {
 		t.Errorf("%d requests", m.Count())
 	}

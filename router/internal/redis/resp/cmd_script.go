@@ -136,7 +136,9 @@ func functionCommand() command {
 		sub.Complexity = "O(1)"
 	}
 	subs[0].Categories = "write scripting"
-	return command{Row: commands.Row{Name: "function", Arity: -2, Group: "scripting", Since: "7.0.0", Complexity: "O(1)", Summary: "Report that there are no functions"}, subs: subs}
+	return command{Row: commands.Row{
+		Name: "function", Arity: -2, Group: "scripting", Since: "7.0.0", Complexity: "O(1)", Summary: "Report that there are no functions",
+	}, subs: subs}
 }
 
 func runScriptLoad(c *conn, w *wire.Writer, args [][]byte) {

@@ -55,7 +55,9 @@ func slowLogCommand() command {
 	usage.Categories = ""
 	usage.Tips = ""
 	return command{
-		Row: commands.Row{Name: "slowlog", Arity: -2, Group: "server", Since: "2.2.12", Complexity: "Depends on subcommand.", Summary: "Commands about slow commands"},
+		Row: commands.Row{
+			Name: "slowlog", Arity: -2, Group: "server", Since: "2.2.12", Complexity: "Depends on subcommand.", Summary: "Commands about slow commands",
+		},
 		subs: []command{
 			sub("get", -2, "nondeterministic_output", "Get this router's slow commands", runSlowLogGet),
 			sub("len", 2, "response_policy:agg_sum nondeterministic_output", "Count the entries", runSlowLogLen),

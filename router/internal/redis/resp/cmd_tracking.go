@@ -24,7 +24,10 @@ var (
 func trackingCommands() []command {
 	rows := []command{
 		{Row: commands.Row{Name: "tracking", Arity: -3, Since: "6.0.0", Summary: "Turn invalidations for a client-side cache on or off"}, alone: runClientTracking},
-		{Row: commands.Row{Name: "caching", Arity: 3, Since: "6.0.0", Summary: "Choose whether the keys of the next command are tracked"}, configure: configureCaching},
+		{
+			Row:       commands.Row{Name: "caching", Arity: 3, Since: "6.0.0", Summary: "Choose whether the keys of the next command are tracked"},
+			configure: configureCaching,
+		},
 		{Row: commands.Row{Name: "getredir", Arity: 2, Since: "6.0.0", Summary: "Get the connection that receives the invalidations"}, local: runClientGetRedir},
 		{Row: commands.Row{Name: "trackinginfo", Arity: 2, Since: "6.2.0", Summary: "Describe the tracking of this connection"}, alone: runClientTrackingInfo},
 	}

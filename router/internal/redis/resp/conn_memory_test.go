@@ -38,7 +38,8 @@ func TestCommandsInPartsMatchRedis(t *testing.T) {
 }
 
 func TestABadKeyInTheLastPartRefusesTheWholeCommand(t *testing.T) {
-	got := converse(t, resptest.NewStore(), strings.NewReader(resptest.Commands("mset "+resptest.Numbered("k", 34_000)+" "+strings.Repeat("k", 5000)+" v; exists k0")))
+	got := converse(t, resptest.NewStore(),
+		strings.NewReader(resptest.Commands("mset "+resptest.Numbered("k", 34_000)+" "+strings.Repeat("k", 5000)+" v; exists k0")))
 	if got != "-ERR the key has more than 4096 bytes, the maximum\r\n:0\r\n" {
 		t.Errorf("%q", got)
 	}
@@ -118,7 +119,8 @@ func TestClientInfoHasTheFieldsOfRedis(t *testing.T) {
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
 	ours := c.Do("client", "info")
-	const ofRedis7 = "addr laddr fd name age idle flags db sub psub ssub multi qbuf qbuf-free argv-mem multi-mem rbs rbp obl oll omem tot-mem events cmd user redir resp"
+	const ofRedis7 = "addr laddr fd name age idle flags db sub psub ssub multi qbuf qbuf-free argv-mem multi-mem rbs " +
+		"rbp obl oll omem tot-mem events cmd user redir resp"
 	for field := range strings.FieldsSeq(ofRedis7) {
 		if !strings.Contains(ours, " "+field+"=") {
 			t.Errorf("%s is missing in %q", field, ours)

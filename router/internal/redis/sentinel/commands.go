@@ -262,7 +262,8 @@ func runInfo(c *conn, args [][]byte) {
 	if wants("server") {
 		self := c.server.config.Self.SentinelAddr
 		_, port, _ := net.SplitHostPort(self)
-		sections = append(sections, fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:sentinel\r\nrun_id:%s\r\ntcp_port:%s\r\n", redisVersion, runID(self), port))
+		sections = append(sections, fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:sentinel\r\nrun_id:%s\r\ntcp_port:%s\r\n",
+			redisVersion, runID(self), port))
 	}
 	if wants("sentinel") {
 		var text strings.Builder

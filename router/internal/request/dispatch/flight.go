@@ -248,7 +248,8 @@ func (f *flight) handleUnsent(cause error) {
 		f.expire()
 	case errors.Is(cause, callstream.ErrSlow):
 		// Waiting here would add to the delay, so let the client decide.
-		d := f.dispatcher.admission.reject(causeQueueDelay, SlowRetryMS, "requests to store %d are queued too long in this router: send less at once", f.attempts.Store)
+		d := f.dispatcher.admission.reject(causeQueueDelay, SlowRetryMS,
+			"requests to store %d are queued too long in this router: send less at once", f.attempts.Store)
 		d.Store = uint64(f.attempts.Store)
 		if f.attempts.Doubt != nil {
 			f.retryUnsent(d) // a retry may reveal the earlier attempt's outcome

@@ -86,7 +86,9 @@ func (a *admission) register(r prometheus.Registerer) {
 	a.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_turned_away_total", Help: "Requests answered BUSY by this router itself, by cause.",
 	}, []string{"cause"})
-	for _, cause := range []Cause{causeRequests, causeBytes, causeQueueDelay, causeWaiting, causeKeyWaits, CauseUnreadResponses, CauseConnections, CauseReceiving, CauseWatches} {
+	for _, cause := range []Cause{
+		causeRequests, causeBytes, causeQueueDelay, causeWaiting, causeKeyWaits, CauseUnreadResponses, CauseConnections, CauseReceiving, CauseWatches,
+	} {
 		a.rejected.WithLabelValues(string(cause)) // start at zero, so rate() sees the first rejection
 	}
 	requests := prometheus.NewGaugeFunc(prometheus.GaugeOpts{

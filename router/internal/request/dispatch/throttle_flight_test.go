@@ -123,7 +123,8 @@ func TestTheCostlyCommitOfAJobWaitsLikeAWriteOfItsUser(t *testing.T) {
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{write.ToTxn(search("list"))}}}}
 	responses := make(chan *kvpb.Response, 3)
 	commit := func(costlyFor string) {
-		h.kv.dispatcher.StartTxn(ctx, request, transact.Options{CostlyFor: costlyFor}, time.Now().Add(20*time.Second), func(r transact.Result) { responses <- r.Response })
+		h.kv.dispatcher.StartTxn(ctx, request, transact.Options{CostlyFor: costlyFor},
+			time.Now().Add(20*time.Second), func(r transact.Result) { responses <- r.Response })
 	}
 	commit("ann")
 	if r := <-responses; r.GetError() != nil {

@@ -64,7 +64,8 @@ func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() err
 	}
 	owner := guard.From(ctx).Owner()
 	if !s.scans.TryAcquire(owner, 1) {
-		return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "%d scans are in flight, this router's maximum%s: try again later", s.scans.Used(), s.scans.Explain(owner, "scans"))
+		return kvpb.Errorf(kvpb.Reason_REASON_BUSY,
+			"%d scans are in flight, this router's maximum%s: try again later", s.scans.Used(), s.scans.Explain(owner, "scans"))
 	}
 	defer s.scans.Release(owner, 1)
 	return run()

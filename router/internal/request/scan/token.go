@@ -37,7 +37,8 @@ func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
 	case token[0] == splitTokenFormat:
 		return nil, foreignToken() // a range deletion's
 	case token[0] != tokenFormat:
-		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has format %d, this router knows %d: restart without a token", token[0], tokenFormat)
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT,
+			"the page token has format %d, this router knows %d: restart without a token", token[0], tokenFormat)
 	case binary.BigEndian.Uint32(token[1:]) != checksum:
 		return nil, foreignToken()
 	}

@@ -25,7 +25,8 @@ func newMetrics(r prometheus.Registerer, h *Hub) metrics {
 		changes:    f.NewCounter(prometheus.CounterOpts(named("watch_changes_total", "Changes sent to watchers, records of the state included."))),
 		overflows:  f.NewCounter(prometheus.CounterOpts(named("watch_overflows_total", "Times that a watch fell behind because its queue was full."))),
 		olderPages: f.NewCounter(prometheus.CounterOpts(named("watch_older_pages_total", "Pages read from stores for watches behind the ring."))),
-		ended:      f.NewCounterVec(prometheus.CounterOpts(named("watches_ended_total", "Ended watches by outcome: closed, or the reason of the failure.")), []string{"outcome"}),
+		ended: f.NewCounterVec(prometheus.CounterOpts(named("watches_ended_total",
+			"Ended watches by outcome: closed, or the reason of the failure.")), []string{"outcome"}),
 	}
 	m.ended.WithLabelValues("closed")
 	m.ended.WithLabelValues("history_gone") // starts at zero, so that rate() sees the first

@@ -71,7 +71,8 @@ func parseToken(token []byte, by *issuer, s *selection) ([]mark, *kvpb.ErrorDeta
 	case len(body) < tokenHeadBytes || crc32.ChecksumIEEE(body) != binary.BigEndian.Uint32(token[len(body):]):
 		return nil, malformed
 	case body[0] != tokenFormat:
-		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token has format %d, and this router knows %d: upgrade the router", body[0], tokenFormat)
+		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT,
+			"the resume token has format %d, and this router knows %d: upgrade the router", body[0], tokenFormat)
 	case binary.BigEndian.Uint32(body[9:]) != s.checksum():
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token belongs to a watch of other keys: give the same key, prefix or range")
 	}

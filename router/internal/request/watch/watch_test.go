@@ -159,7 +159,9 @@ func TestAWatchEndsWhenItsRightIsRevoked(t *testing.T) {
 		}}
 	}
 	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
-	pd := livetest.ChangingPolicy{FixedPolicy: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: reading(1, "a")}, Next: make(chan *pdpb.AccessPolicy)}
+	pd := livetest.ChangingPolicy{
+		FixedPolicy: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: reading(1, "a")}, Next: make(chan *pdpb.AccessPolicy),
+	}
 	defer close(pd.Next)
 	h.Serve(t, router.Config{Placement: pd})
 	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })

@@ -138,7 +138,8 @@ func TestChannelsHaveTheirOwnGrants(t *testing.T) {
 	if c.AuthorizeChannel("subscribe", access.Read, news, false) != nil || !c.MayReceive(news) {
 		t.Error("the granted channel is refused")
 	}
-	if c.AuthorizeChannel("publish", access.Write, news, false) == nil || c.AuthorizeChannel("psubscribe", access.Read, news, true) == nil || c.MayReceive([]byte("a")) {
+	if c.AuthorizeChannel("publish", access.Write, news, false) == nil || c.AuthorizeChannel("psubscribe", access.Read, news, true) == nil ||
+		c.MayReceive([]byte("a")) {
 		t.Error("more than the grant is allowed")
 	}
 }

@@ -73,7 +73,8 @@ func (s *selection) find(v *view) (*pdpb.Namespace, error) {
 	case s.Namespace != "" && namespace == nil:
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, "namespace %s does not exist, or was removed: see miructl namespace ls", s.Namespace)
 	case s.Namespace != "" && namespace.Name != s.Namespace:
-		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, "these credentials belong to namespace %s, and cannot use namespace %s", namespace.Name, s.Namespace)
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED,
+			"these credentials belong to namespace %s, and cannot use namespace %s", namespace.Name, s.Namespace)
 	case s.Database != 0 && !policy.HasKeyspaces():
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 			"this cluster has only database 0: the others need feature level %d, and miructl namespace ls names any further obstacle", level.Namespaces)

@@ -204,7 +204,8 @@ func TestClientsAreListedAndKilledOnAllRouters(t *testing.T) {
 
 	ann := &loadpb.ClientFilter{User: "ann"}
 	r := list(ann, 1)
-	if c := r.Clients[0]; r.Total != 4 || len(r.Clients) != 1 || c.Name != "importer" || c.Router != two.B.Router.Addr() || c.ReceivedBytes < 50_000 || c.LastCommand != "set" {
+	if c := r.Clients[0]; r.Total != 4 || len(r.Clients) != 1 || c.Name != "importer" || c.Router != two.B.Router.Addr() || c.ReceivedBytes < 50_000 ||
+		c.LastCommand != "set" {
 		t.Errorf("%v", r)
 	}
 	for f, want := range map[*loadpb.ClientFilter]uint32{
@@ -238,7 +239,9 @@ func TestClientsAreListedAndKilledOnAllRouters(t *testing.T) {
 	if livetest.ReasonOf(t, errKill) != kvpb.Reason_REASON_PERMISSION_DENIED || livetest.ReasonOf(t, errList) != kvpb.Reason_REASON_PERMISSION_DENIED {
 		t.Errorf("%v, %v", errKill, errList)
 	}
-	for _, want := range []string{`"kill_clients","target":"user \"ann\": 4 connections","outcome":"done"`, `"kill_clients","target":"the cluster","outcome":"refused"`} {
+	for _, want := range []string{
+		`"kill_clients","target":"user \"ann\": 4 connections","outcome":"done"`, `"kill_clients","target":"the cluster","outcome":"refused"`,
+	} {
 		if !strings.Contains(two.Audited(), want) {
 			t.Errorf("no %s in\n%s", want, two.Audited())
 		}
@@ -264,7 +267,8 @@ func TestWithoutUsersOnlyRoutersWithAdminActionsCloseConnections(t *testing.T) {
 	exposed, protected := connect(allowing), connect(plain)
 
 	_, err := kill(plain)
-	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || !strings.Contains(err.Error(), "--admin-actions") || exposed.Do("ping") != "+PONG\r\n" {
+	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || !strings.Contains(err.Error(), "--admin-actions") ||
+		exposed.Do("ping") != "+PONG\r\n" {
 		t.Errorf("at the plain router: %v", err)
 	}
 	if want := `"kill_clients","target":"the cluster","outcome":"refused"`; !strings.Contains(two.Audited(), want) {
