@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -36,7 +38,7 @@ func (c Config) validate() error {
 // Sender carries jobs over streams, a few at a time.
 type Sender struct {
 	config  Config
-	limiter rateLimiter
+	limiter *rate.Limiter // of the bytes of all jobs together
 	ctx     context.Context
 	stop    context.CancelFunc
 
@@ -52,7 +54,8 @@ func NewSender(c Config) (*Sender, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	s := &Sender{config: c, limiter: rateLimiter{rate: c.BytesPerSecond}}
+	burstBytes := int(float64(c.BytesPerSecond) * maxBurst.Seconds())
+	s := &Sender{config: c, limiter: rate.NewLimiter(rate.Limit(c.BytesPerSecond), burstBytes)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -135,7 +138,7 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 		if err != nil {
 			return err
 		}
-		if err := s.limiter.wait(ctx, len(chunk.Pairs)); err != nil {
+		if err := s.pace(ctx, len(chunk.Pairs)); err != nil {
 			return err
 		}
 		if err := stream.Send(chunk); errors.Is(err, io.EOF) {
@@ -153,35 +156,13 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 	return err
 }
 
-// rateLimiter limits the combined rate of all jobs.
-type rateLimiter struct {
-	rate int64 // bytes a second
-
-	mu   sync.Mutex
-	next time.Time // when the next bytes may leave
-}
-
-func (p *rateLimiter) wait(ctx context.Context, bytes int) error {
-	pause := p.reserve(time.Now(), bytes)
-	if pause <= 0 {
-		return ctx.Err()
+// pace waits until the rate limit allows so many bytes. It asks for them in parts, because a chunk can be
+// larger than the limiter's burst.
+func (s *Sender) pace(ctx context.Context, bytes int) error {
+	for burst := s.limiter.Burst(); bytes > 0; bytes -= burst {
+		if err := s.limiter.WaitN(ctx, min(bytes, burst)); err != nil {
+			return err
+		}
 	}
-	select {
-	case <-time.After(pause):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// reserve returns how long to wait before the bytes may leave.
-func (p *rateLimiter) reserve(now time.Time, bytes int) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if earliest := now.Add(-maxBurst); p.next.Before(earliest) {
-		p.next = earliest
-	}
-	pause := p.next.Sub(now)
-	p.next = p.next.Add(time.Duration(int64(bytes) * int64(time.Second) / p.rate))
-	return pause
+	return ctx.Err()
 }

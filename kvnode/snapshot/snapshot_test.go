@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -192,16 +194,27 @@ func TestDamagedStreamCreatesNoSpace(t *testing.T) {
 }
 
 func TestTheSnapshotRateIsLimited(t *testing.T) {
-	p := rateLimiter{rate: 1 << 20}
-	now, waited := time.Now(), time.Duration(0)
-	for range 64 {
-		pause := p.reserve(now, 64<<10)
-		waited += max(pause, 0)
-		now = now.Add(max(pause, 0))
-	}
-	if waited < 3500*time.Millisecond || waited > 4100*time.Millisecond {
-		t.Errorf("4 MiB took %v at 1 MiB a second", waited)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		s, err := NewSender(Config{
+			BytesPerSecond: 1 << 20,
+			Open:           func(context.Context, ident.StoreID, *peerpb.SnapshotHeader) (Stream, error) { return nil, io.EOF },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		for _, chunk := range []int{1 << 10, ChunkBytes, 4 << 20} {
+			began := time.Now()
+			for range 4 << 20 / chunk {
+				if err := s.pace(t.Context(), chunk); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if took := time.Since(began); (took - 4*time.Second).Abs() > 2*maxBurst {
+				t.Errorf("4 MiB in chunks of %d bytes took %v at 1 MiB a second", chunk, took)
+			}
+		}
+	})
 }
 
 // The results of one entry, previous values included, are stored as one pair. Many small
