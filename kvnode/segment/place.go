@@ -1,13 +1,13 @@
 package segment
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
@@ -126,30 +126,24 @@ func (d *Dir) bytes() (int64, error) {
 
 // mountOf describes the file system of a path, for error messages.
 func mountOf(path string) string {
-	const unknown = "its file system"
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return unknown
-	}
-	f, err := os.Open("/proc/self/mountinfo")
-	if err != nil {
-		return unknown
-	}
-	defer f.Close()
+	path, _ = filepath.Abs(path) // after an error here or below, no mount matches
+	mounts, _ := procfs.GetMounts()
+	return describeMount(mounts, path)
+}
+
+// mountEscapes undoes the kernel's escapes in a mount point, which procfs leaves in place.
+var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+// describeMount names the innermost mount that holds an absolute path. A later mount hides an earlier one.
+func describeMount(mounts []*procfs.MountInfo, path string) string {
 	best, kind := "", ""
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		// id parent major:minor root MOUNT options ... - KIND source options
-		mount, after, ok := strings.Cut(lines.Text(), " - ")
-		fields, kinds := strings.Fields(mount), strings.Fields(after)
-		if !ok || len(fields) < 5 || len(kinds) == 0 {
-			continue
-		}
-		if at := fields[4]; len(at) >= len(best) && under(path, at) {
-			best, kind = at, kinds[0]
+	for _, m := range mounts {
+		if at := mountEscapes.Replace(m.MountPoint); len(at) >= len(best) && under(path, at) {
+			best, kind = at, m.FSType
 		}
 	}
 	if best == "" {
-		return unknown
+		return "its file system"
 	}
 	return fmt.Sprintf("the %s at %s", kind, best)
 }

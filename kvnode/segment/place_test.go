@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -313,6 +314,19 @@ func TestTheDefaultsFitAMachineOfManyCores(t *testing.T) {
 		o := Options{Path: "x", Boot: 1, Workers: workers}.withDefaults()
 		if err := o.validate(); err != nil {
 			t.Errorf("%d workers: %v", workers, err)
+		}
+	}
+}
+
+func TestTheInnermostMountOfAPathIsNamed(t *testing.T) {
+	mounts := []*procfs.MountInfo{{MountPoint: `/raft\040log`, FSType: "tmpfs"}, {MountPoint: "/", FSType: "ext4"}}
+	for path, want := range map[string]string{
+		"/raft log/1": "the tmpfs at /raft log",
+		"/raft logs":  "the ext4 at /",
+		"":            "its file system",
+	} {
+		if got := describeMount(mounts, path); got != want {
+			t.Errorf("%q lies on %q, want %q", path, got, want)
 		}
 	}
 }
