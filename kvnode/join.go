@@ -104,7 +104,7 @@ func (n *Node) openSegments() error {
 	id := n.local.Identity
 	cluster, self := ident.ClusterID(id.Cluster), ident.StoreID(id.Store)
 	plan := n.local.DurabilityPlan()
-	n.log = logPlaces{config: &n.config, cluster: cluster, store: self, changed: plan.Revision > 0}.choose(plan, n.local.LogWasOnDisk())
+	n.log = logPlaces{config: &n.config, cluster: cluster, store: self, mayHaveMoved: plan.Revision > 0}.choose(plan, n.local.LogWasOnDisk())
 	if n.log.disk {
 		if err := segment.CheckDisk(n.log.dir); err != nil {
 			return err

@@ -14,8 +14,11 @@ type logPlaces struct {
 	config  *Config
 	cluster ident.ClusterID
 	store   ident.StoreID
-	// changed says that the cluster's durability has changed since its creation.
-	changed bool
+	// mayHaveMoved says that raft.log may have changed since the cluster was created. Any revision of the durability
+	// plan counts, also one for wal.sync or reads.lease: the plan keeps no history, so a store cannot rule out that
+	// raft.log changed before it joined, or changed and changed back. If the log has never moved, the store only
+	// looks for leftover files in vain, and reports a --raft-log-dir on a tmpfs instead of refusing to start.
+	mayHaveMoved bool
 }
 
 // dir returns the directory for one kind of log.
@@ -32,7 +35,7 @@ func (p logPlaces) dir(disk bool) string {
 // ignoresFlag reports whether --raft-log-dir names a tmpfs that a change to raft.log=disk has outdated.
 // The store then starts with the same command all the same.
 func (p logPlaces) ignoresFlag(disk bool) bool {
-	return disk && p.changed && p.config.RaftLogDir != "" && errors.Is(segment.CheckDisk(p.config.RaftLogDir), segment.ErrInMemory)
+	return disk && p.mayHaveMoved && p.config.RaftLogDir != "" && errors.Is(segment.CheckDisk(p.config.RaftLogDir), segment.ErrInMemory)
 }
 
 // check returns why a directory cannot take a new log.
@@ -68,7 +71,7 @@ func (p logPlaces) choose(plan *metapb.DurabilityPlan, wasOnDisk bool) logPlace 
 		}
 	}
 	place.dir = p.dir(place.disk)
-	if other := p.dir(!place.disk); p.changed && other != place.dir {
+	if other := p.dir(!place.disk); p.mayHaveMoved && other != place.dir {
 		place.unusedDir = other
 	}
 	if p.ignoresFlag(place.disk) {

@@ -29,7 +29,7 @@ func TestALogMovesToTheDiskUnlessThereIsNone(t *testing.T) {
 		"the data is in memory":  {memory, memory, false, logPlace{dir: memory, unusedDir: filepath.Join(memory, "raft"), obstacle: "some"}},
 	} {
 		config := &Config{DataDir: c.dataDir, RaftLogDir: c.flag, RetainBytes: 8 << 20}
-		got := logPlaces{config: config, changed: true}.choose(plan, c.wasOnDisk)
+		got := logPlaces{config: config, mayHaveMoved: true}.choose(plan, c.wasOnDisk)
 		if got.obstacle != "" {
 			got.obstacle = "some"
 		}

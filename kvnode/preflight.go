@@ -46,7 +46,7 @@ func (n *Node) checkLogPlace(ctx context.Context) error {
 	if err != nil {
 		return nil // openSegments checks again
 	}
-	places := logPlaces{config: &n.config, cluster: ident.ClusterID(status.Cluster), changed: status.Durability != nil}
+	places := logPlaces{config: &n.config, cluster: ident.ClusterID(status.Cluster), mayHaveMoved: status.Durability != nil}
 	return places.check(cmp.Or(status.Durability.GetAssigned(), status.GetSettings().GetDurability()).LogOnDisk())
 }
 
