@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -38,7 +39,7 @@ func TestAnOlderRouterCannotIgnoreAQuotaOfStorageUnnoticed(t *testing.T) {
 	}
 	reported := func() (found bool) {
 		p.leading().withView(func(v *cluster.View) {
-			found = slices.ContainsFunc(v.Issues(time.Now()), func(i cluster.Issue) bool { return i.Kind == pdpb.FindingQuotaIgnored })
+			found = slices.ContainsFunc(health.Issues(v.Inspect(time.Now())), func(i health.Issue) bool { return i.Kind == pdpb.FindingQuotaIgnored })
 		})
 		return found
 	}

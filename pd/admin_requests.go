@@ -8,7 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/pd/schedule"
@@ -87,7 +87,7 @@ func (c *coordinator) dropRequests(ctx context.Context, shard uint64) error {
 }
 
 // requestIssues reports requests that have no operation.
-func (c *coordinator) requestIssues(now time.Time) []cluster.Issue {
+func (c *coordinator) requestIssues(now time.Time) []health.Issue {
 	var idle []*pdpb.AdminRequest
 	for _, r := range c.placing.config.GetWishes() {
 		if now.Sub(time.UnixMilli(r.SinceMs)) > requestStuckAfter && c.placing.controller.On(ident.ShardID(r.Shard)) == nil {
@@ -97,7 +97,7 @@ func (c *coordinator) requestIssues(now time.Time) []cluster.Issue {
 	if len(idle) == 0 {
 		return nil
 	}
-	return []cluster.Issue{{
+	return []health.Issue{{
 		What: fmt.Sprintf("%s; the first is for shard %d: %v",
 			plural.Choose(len(idle), "requested change waits", "requested changes wait"), idle[0].Shard, requestOf(idle[0])),
 		Todo: fmt.Sprintf("`miructl scheduler why shard %d` says why; `miructl op cancel --shard %d` cancels it", idle[0].Shard, idle[0].Shard),

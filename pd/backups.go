@@ -12,7 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -141,16 +141,16 @@ func addBackups(status *pdpb.ClusterStatusResponse, all []meta.Backup, now time.
 		s.Late = isLate(b, age)
 		status.Backups = append(status.Backups, s)
 		if b.Standby {
-			cluster.AddIssues(status, []cluster.Issue{standbyIssue(b, age)})
+			health.AddIssues(status, []health.Issue{standbyIssue(b, age)})
 			continue
 		}
-		cluster.AddIssues(status, backupIssues(b, age, now))
+		health.AddIssues(status, backupIssues(b, age, now))
 	}
 }
 
 func isLate(b meta.Backup, age time.Duration) bool { return age > 3*b.Interval+backupGrace }
 
-func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []cluster.Issue) {
+func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []health.Issue) {
 	name := "the backup to " + b.Location
 	switch {
 	case isLate(b, age):
@@ -159,20 +159,20 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []clu
 			what += " (" + b.Error + ")"
 		}
 		todo := "start miructl backup follow or read its log; if it was stopped for good, run miructl backup forget with this location"
-		issues = append(issues, cluster.Issue{Kind: pdpb.FindingBackupLate, What: what, Todo: todo})
+		issues = append(issues, health.Issue{Kind: pdpb.FindingBackupLate, What: what, Todo: todo})
 	case b.LacksBase && b.Error != "":
-		issues = append(issues, cluster.Issue{
+		issues = append(issues, health.Issue{
 			Kind: pdpb.FindingBackupLacksBase, What: fmt.Sprintf("%s cannot be restored to the present (%s)", name, b.Error),
 			Todo: "read the log of miructl backup follow",
 		})
 	case b.LacksBase:
-		issues = append(issues, cluster.Issue{Kind: pdpb.FindingBackupLacksBase, Notice: true, What: name + " is writing the first base of its chain"})
+		issues = append(issues, health.Issue{Kind: pdpb.FindingBackupLacksBase, Notice: true, What: name + " is writing the first base of its chain"})
 	case b.Error != "":
-		issues = append(issues, cluster.Issue{Kind: pdpb.NoticeBackupFailed, Notice: true, What: name + " will try again: " + b.Error})
+		issues = append(issues, health.Issue{Kind: pdpb.NoticeBackupFailed, Notice: true, What: name + " will try again: " + b.Error})
 	}
 	if now.Sub(b.Broken) < brokenChainNotice {
 		what := fmt.Sprintf("%s cannot restore some times before %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy)
-		issues = append(issues, cluster.Issue{Kind: pdpb.NoticeBackupBroken, Notice: true, What: what})
+		issues = append(issues, health.Issue{Kind: pdpb.NoticeBackupBroken, Notice: true, What: what})
 	}
 	return issues
 }

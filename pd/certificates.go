@@ -14,7 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/pd/client"
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -27,7 +27,7 @@ type certificateReports struct {
 
 type certificateReport struct {
 	at     time.Time
-	issues []cluster.Issue
+	issues []health.Issue
 }
 
 func (r certificateReport) expired() bool { return time.Since(r.at) > certificateReportShown }
@@ -55,7 +55,7 @@ func (s *Server) noteCertificates(ctx context.Context, issues []*pdpb.Finding) {
 }
 
 // findCertificates returns the issues of this driver and of the processes that report to it.
-func (s *Server) findCertificates() []cluster.Issue {
+func (s *Server) findCertificates() []health.Issue {
 	all := certificateIssues(s.memberName(), client.CertificateIssues(s.config.TLS))
 	s.certificates.mu.Lock()
 	defer s.certificates.mu.Unlock()
@@ -64,13 +64,13 @@ func (s *Server) findCertificates() []cluster.Issue {
 			all = append(all, r.issues...)
 		}
 	}
-	slices.SortFunc(all, func(a, b cluster.Issue) int { return strings.Compare(a.What, b.What) })
+	slices.SortFunc(all, func(a, b health.Issue) int { return strings.Compare(a.What, b.What) })
 	return all
 }
 
-func certificateIssues(member string, issues []*pdpb.Finding) (all []cluster.Issue) {
+func certificateIssues(member string, issues []*pdpb.Finding) (all []health.Issue) {
 	for _, i := range issues[:min(len(issues), maxIssuesPerReport)] {
-		all = append(all, cluster.Issue{What: fmt.Sprintf("%.300s: %.600s", member, i.What), Todo: fmt.Sprintf("%.300s", i.Todo)})
+		all = append(all, health.Issue{What: fmt.Sprintf("%.300s: %.600s", member, i.What), Todo: fmt.Sprintf("%.300s", i.Todo)})
 	}
 	return all
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -55,7 +55,7 @@ func (c Config) durability() (d *metapb.Durability, errs []error) {
 }
 
 // findIgnoredFlags compares the flags of all running placement drivers with the cluster's settings.
-func (s *Server) findIgnoredFlags(t *term) (issues []cluster.Issue) {
+func (s *Server) findIgnoredFlags(t *term) (issues []health.Issue) {
 	if e := s.election.Load(); e != nil {
 		for _, driver := range e.All {
 			issues = append(issues, ignoredFlags(driver, t.cluster.Settings, t.durabilityPlan())...)
@@ -65,10 +65,10 @@ func (s *Server) findIgnoredFlags(t *term) (issues []cluster.Issue) {
 }
 
 // ignoredFlags asks for action only where a flag promises more durability than the cluster has.
-func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *metapb.DurabilityPlan) (issues []cluster.Issue) {
+func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *metapb.DurabilityPlan) (issues []health.Issue) {
 	target := plan.Target
-	ignored := func(flag, actual string) cluster.Issue {
-		return cluster.Issue{
+	ignored := func(flag, actual string) health.Issue {
+		return health.Issue{
 			Kind: pdpb.FindingFlagIgnored, Notice: true,
 			What: fmt.Sprintf("placement driver %s ignores --%s=%s, which applies only to a new cluster; this one has %s",
 				plainText(driver.Name), flag, plainText(driver.Flags[flag]), actual),

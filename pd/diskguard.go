@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )
 
@@ -33,18 +33,18 @@ func (s *Server) watchDisk(ctx context.Context) error {
 }
 
 // findLowDisk reports a data directory of this placement driver that is almost full or gone.
-func (s *Server) findLowDisk() []cluster.Issue {
+func (s *Server) findLowDisk() []health.Issue {
 	if s.member.Load() == nil {
 		return nil
 	}
 	switch space, err := diskspace.Of(s.config.DataDir); {
 	case err != nil:
-		return []cluster.Issue{{
+		return []health.Issue{{
 			What: fmt.Sprintf("the data directory of placement driver %s is gone or unreadable: %v", s.config.Name, err),
 			Todo: "put it back, or add another placement driver (miruvor-pd --join) before this one stops",
 		}}
 	case space.Below(diskLowBytes):
-		return []cluster.Issue{{
+		return []health.Issue{{
 			What: fmt.Sprintf("the disk of placement driver %s is almost full: %s has %d MiB free, and it stops below %d MiB",
 				s.config.Name, s.config.DataDir, space.FreeBytes>>20, diskFullBytes>>20),
 			Todo: "make room on that file system",

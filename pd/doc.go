@@ -31,11 +31,12 @@
 //	the delay before it rises                          placement/rules.go (RaiseAfter)
 //	how the durability and reads.lease change          cluster/durability.go, cluster/leases.go
 //	when a shard is recovered                          cluster/outage.go (reforming.go writes it)
-//	when and how a shard is split                      cluster/split*.go (split.go writes it, split_admin.go)
+//	when and where a shard is split                    schedule/split*.go
+//	the steps of a split                               cluster/split*.go (split.go writes it, split_admin.go)
 //	which replicas move; where to; the steps           schedule/; placement/filters.go; operation/plan.go
 //	disk threshold, replicas per store, moves at once  placement/rules.go
 //	how often schedulers run; a step's timeout         limits.go; operation/limits.go
-//	an issue of cluster health                         cluster/issues.go, schedule/issues.go; health.go collects all
+//	an issue of cluster health                         health/, schedule/issues.go; health.go collects all
 //	when the driver's own disk is low                  diskguard.go
 //	`miructl pd recover`; `pd remove`                  rebuild*.go, rebuild/; drivers_remove.go
 //	the tests of the drivers' connections              drivers_links.go

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -55,11 +55,11 @@ func (c *coordinator) drained() []*pdpb.Drain {
 	return all
 }
 
-func (c *coordinator) drainIssues() []cluster.Issue {
-	var issues []cluster.Issue
+func (c *coordinator) drainIssues() []health.Issue {
+	var issues []health.Issue
 	for _, d := range c.drained() {
 		if d.Empty {
-			issues = append(issues, cluster.Issue{
+			issues = append(issues, health.Issue{
 				What: fmt.Sprintf("store %d is drained and empty", d.Store),
 				Todo: fmt.Sprintf("switch it off, then `miructl store remove %d`", d.Store),
 			})

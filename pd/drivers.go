@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -91,7 +91,7 @@ func (a *admin) AcceptDrivers(ctx context.Context, req *pdpb.AcceptDriversReques
 
 // findDrivers finds placement drivers that do not run or are no members any more: the loss of another
 // one may leave the rest without a quorum.
-func (s *Server) findDrivers() (issues []cluster.Issue) {
+func (s *Server) findDrivers() (issues []health.Issue) {
 	e := s.election.Load()
 	if s.member.Load() == nil || e == nil {
 		return nil
@@ -99,7 +99,7 @@ func (s *Server) findDrivers() (issues []cluster.Issue) {
 	all := s.member.Load().Members()
 	for _, name := range all {
 		if !e.Has(name) {
-			issues = append(issues, cluster.Issue{
+			issues = append(issues, health.Issue{
 				What: fmt.Sprintf("placement driver %s does not run; %d of %d do", cmp.Or(name, "(not started yet)"), len(e.All), len(all)),
 				Todo: "start it again, or one of that name with an empty directory (docs/operations/placement-driver.md)",
 			})
@@ -109,7 +109,7 @@ func (s *Server) findDrivers() (issues []cluster.Issue) {
 }
 
 // driverCountIssues compares the number of members with the expected one, which is zero if unknown.
-func driverCountIssues(members, expected int) []cluster.Issue {
+func driverCountIssues(members, expected int) []health.Issue {
 	var what string
 	switch {
 	case expected == 0 || members == expected:
@@ -121,7 +121,7 @@ func driverCountIssues(members, expected int) []cluster.Issue {
 	default:
 		return nil
 	}
-	return []cluster.Issue{{
+	return []health.Issue{{
 		What: what,
 		Todo: fmt.Sprintf("start a new one (docs/operations/placement-driver.md), or if this is intended, `miructl cluster accept-drivers %d`", members),
 	}}

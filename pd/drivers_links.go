@@ -17,7 +17,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/net/dial"
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -166,20 +166,20 @@ func (d *driverLinks) publish(links []link, members int, now time.Time) {
 }
 
 // issues returns one issue for each address that a running driver cannot reach.
-func (d *driverLinks) issues(status *pdpb.ClusterStatusResponse) (issues []cluster.Issue) {
+func (d *driverLinks) issues(status *pdpb.ClusterStatusResponse) (issues []health.Issue) {
 	for _, p := range status.Processes {
 		if !slices.Contains(status.Pds, strings.TrimPrefix(p.Report.Name, driverPrefix)) {
 			continue
 		}
 		for _, f := range p.Report.DriverLinks.GetFailed() {
-			issues = append(issues, cluster.Issue{
+			issues = append(issues, health.Issue{
 				What: fmt.Sprintf("the %s cannot connect to %s at %s, so the drivers may not survive a failure: %s", p.Report.Name, f.Name, f.Addr, f.Cause),
 				Todo: fmt.Sprintf("check the firewall and the certificates; if %s has a new address, put that into its --initial-cluster and restart it", f.Name),
 			})
 		}
 	}
 	for _, name := range *cmp.Or(d.silent.Load(), new([]string)) {
-		issues = append(issues, cluster.Issue{
+		issues = append(issues, health.Issue{
 			What: fmt.Sprintf("placement driver %s runs, but its reports do not reach the leading one at %s", name, status.PdLeader),
 			Todo: "check the firewall, the certificates and the leader's --advertise-addr",
 		})

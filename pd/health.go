@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -20,17 +21,21 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 		return nil
 	})
 	var status *pdpb.ClusterStatusResponse
-	t.withView(func(v *cluster.View) { status = v.Status(time.Now()) })
+	t.withView(func(v *cluster.View) {
+		now := time.Now()
+		status = v.Summary(now)
+		health.AddIssues(status, health.Issues(v.Inspect(now)))
+	})
 	if issues := t.placementIssues.Load(); issues != nil {
-		cluster.AddIssues(status, *issues)
+		health.AddIssues(status, *issues)
 	}
-	cluster.AddIssues(status, append(s.findDrivers(), s.findLowDisk()...))
-	cluster.AddIssues(status, s.findCertificates())
-	cluster.AddIssues(status, s.findIgnoredFlags(t))
+	health.AddIssues(status, append(s.findDrivers(), s.findLowDisk()...))
+	health.AddIssues(status, s.findCertificates())
+	health.AddIssues(status, s.findIgnoredFlags(t))
 	if t.copies.outdated {
-		cluster.AddIssues(status, []cluster.Issue{outdatedIssue})
+		health.AddIssues(status, []health.Issue{outdatedIssue})
 	}
-	cluster.AddIssues(status, t.findDifferences(principalOf(ctx)))
+	health.AddIssues(status, t.findDifferences(principalOf(ctx)))
 	addBackups(status, *t.backups.all.Load(), time.Now())
 	t.backups.processes.addTo(status, time.Now())
 	addMode(status, t.modeName())
@@ -38,7 +43,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	status.Warnings = s.securityWarnings(t.policy.Load())
 	status.Authentication = authenticationOf(t.policy.Load())
 	status.Processes = s.processes.list(s.ownReport(), time.Now())
-	cluster.AddIssues(status, s.links.issues(status))
+	health.AddIssues(status, s.links.issues(status))
 	return status
 }
 

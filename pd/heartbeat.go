@@ -146,7 +146,7 @@ func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
 		resp.Term = v.RouteVersion().Revision
 		resp.Orders = append(v.Instructions(h.session), h.verifier.Instructions(h.session, time.Now())...)
 		resp.Level = uint32(v.Level())
-		resp.Readiness = cluster.StoreReadiness(v, h.session, time.Now())
+		resp.Readiness = v.StoreReadiness(h.session, time.Now())
 		resp.TxnSyncOff = v.TxnSyncOff()
 		resp.Durability = v.Durability().Stored()
 		if v.StoresVersion() > known {

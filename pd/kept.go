@@ -54,7 +54,7 @@ func (a *admin) callStore(ctx context.Context, store uint64, message *pdpb.KeptC
 	if err != nil {
 		return nil, err
 	}
-	t.withView(func(v *cluster.View) { err = cluster.KeptIn(v).CheckReachable(ident.StoreID(store), time.Now()) })
+	t.withView(func(v *cluster.View) { err = v.CheckReachable(ident.StoreID(store), time.Now()) })
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}

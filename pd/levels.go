@@ -14,7 +14,7 @@ import (
 // RaiseLevel implements pdpb.PlacementServer.
 func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdpb.RaiseLevelResponse, error) {
 	return &pdpb.RaiseLevelResponse{}, a.do(ctx, func(c *coordinator) error {
-		var blockers []cluster.Issue
+		var blockers []*pdpb.Finding
 		err := c.raiseLevel(ctx, func(v *cluster.View, now time.Time) (supported level.Level) {
 			supported, blockers = v.SupportedLevel(now)
 			return supported
@@ -24,7 +24,7 @@ func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdp
 		}
 		var reasons []string
 		for _, b := range blockers {
-			reasons = append(reasons, b.String())
+			reasons = append(reasons, b.What+": "+b.Todo)
 		}
 		return meta.Refuse("the feature level cannot be raised: %s", strings.Join(reasons, "; "))
 	})

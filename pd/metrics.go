@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -118,9 +119,10 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	var storeLinks, routerLinks, lost, kept int
 	t.withView(func(v *cluster.View) {
 		now := time.Now()
-		stores, lost = v.StoreStatuses(now), v.CountLostRouters(now)
-		storeLinks, routerLinks = v.CountBrokenLinks(now)
-		kept = cluster.KeptIn(v).Count()
+		in := v.Inspect(now)
+		stores, lost = v.StoreStatuses(now), health.CountLostRouters(in)
+		storeLinks, routerLinks = health.CountBrokenLinks(in)
+		kept = v.CountKeptCopies()
 	})
 	ch <- gauge(m.leader, 1)
 	ch <- gauge(m.shards, int(status.ShardsTotal), "all")

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -70,11 +70,11 @@ func addMode(status *pdpb.ClusterStatusResponse, mode string) {
 	status.Mode = mode
 	switch {
 	case mode == pdpb.ModeReadOnly:
-		cluster.AddIssues(status, []cluster.Issue{{
+		health.AddIssues(status, []health.Issue{{
 			Kind: pdpb.FindingReadOnly, What: "the cluster is read-only",
 			Todo: "finish the switch to the standby; if no standby was promoted, `miructl cluster mode read-write` allows writes again",
 		}})
 	case mode == pdpb.ModeStandby && !slices.ContainsFunc(status.Backups, (*pdpb.BackupStatus).GetStandby):
-		cluster.AddIssues(status, []cluster.Issue{{Kind: pdpb.NoticeStandby, Notice: true, What: "this cluster is a read-only standby, and its lag is unknown"}})
+		health.AddIssues(status, []health.Issue{{Kind: pdpb.NoticeStandby, Notice: true, What: "this cluster is a read-only standby, and its lag is unknown"}})
 	}
 }

@@ -23,7 +23,7 @@ func (t *term) checkRegistration(caller *pdpb.RegisterRequest) (err error) {
 	if record := t.recordOf(caller); t.relocation.Doubts(record) {
 		return t.checkRelocation(caller, record)
 	}
-	t.withView(func(v *cluster.View) { err = cluster.WitnessIn(v).CheckMove(caller, time.Now()) })
+	t.withView(func(v *cluster.View) { err = v.CheckMove(caller, time.Now()) })
 	return err
 }
 
@@ -42,7 +42,7 @@ func (t *term) checkHeartbeat(caller *pdpb.RegisterRequest) error {
 }
 
 func (t *term) recordOf(caller *pdpb.RegisterRequest) (record *metapb.Store) {
-	t.withView(func(v *cluster.View) { record = cluster.WitnessIn(v).RecordOf(caller) })
+	t.withView(func(v *cluster.View) { record = v.RecordOf(caller) })
 	return record
 }
 
@@ -53,7 +53,7 @@ func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 	isOwn := record.GetState() != metapb.StoreState_STORE_STATE_REMOVED && (record.GetAddr() == caller.Addr || t.relocation.Doubts(record))
 	serving := vouched != nil && time.Since(*vouched) >= servingAfter
 	if serving || !isOwn {
-		t.withView(func(v *cluster.View) { err = cluster.WitnessIn(v).RefuseUnknownRecords(caller, time.Now()) })
+		t.withView(func(v *cluster.View) { err = v.RefuseUnknownRecords(caller, time.Now()) })
 		return err
 	}
 	// The write fails if this driver is merely deposed. The next term begins with the mark.
@@ -73,7 +73,7 @@ func (c *coordinator) loadSynced(ctx context.Context) (err error) {
 	c.synced.all, err = c.metaTerm.ReadSynced(ctx)
 	c.withView(func(v *cluster.View) {
 		for _, s := range c.synced.all {
-			cluster.WitnessIn(v).Restore(cluster.Synced(s))
+			v.RestoreSynced(cluster.Synced(s))
 		}
 	})
 	return err
@@ -86,7 +86,7 @@ func (c *coordinator) storeSynced(ctx context.Context, now time.Time) error {
 	}
 	var all []meta.Synced
 	c.withView(func(v *cluster.View) {
-		for _, s := range cluster.WitnessIn(v).Synced() {
+		for _, s := range v.Synced() {
 			all = append(all, meta.Synced(s))
 		}
 	})

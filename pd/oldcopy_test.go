@@ -47,7 +47,7 @@ func TestOnlyStoresWithReplicasAndCopiesVouch(t *testing.T) {
 		{map[uint64]bool{1: false, 2: false, 3: false}, true, true},
 	} {
 		p.leading().withView(func(v *cluster.View) {
-			if w := cluster.WitnessIn(v); w.Vouched(c.reported, false) != c.protected || w.Vouched(c.reported, true) != c.open {
+			if v.Vouched(c.reported, false) != c.protected || v.Vouched(c.reported, true) != c.open {
 				t.Errorf("want %+v", c)
 			}
 		})

@@ -11,11 +11,12 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-var outdatedIssue = cluster.Issue{
+var outdatedIssue = health.Issue{
 	What: "the placement drivers have older records than the stores, so they give no instructions and no routes",
 	Todo: "`miructl pd recover` takes the records from the stores (docs/operations/placement-driver.md)",
 }
@@ -135,7 +136,7 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 		if !checked { // up to release 0.4, no store has a copy
 			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || v.Level() <= level.Namespaces
 		}
-		if c.vouched.Load() == nil && cluster.WitnessIn(v).Vouched(c.checked, !t.policy.Load().Enabled()) {
+		if c.vouched.Load() == nil && v.Vouched(c.checked, !t.policy.Load().Enabled()) {
 			c.vouched.Store(new(time.Now()))
 			t.routes.notify()
 		}

@@ -22,7 +22,7 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 		var current level.Level
 		c.withView(func(v *cluster.View) {
 			current = v.Level()
-			replacements := cluster.ReplacementsIn(v)
+			replacements := v.Replacements()
 			if refusal = replacements.CheckCaller(req); refusal == nil {
 				obstacle = replacements.Obstacle(req, time.Now())
 			}
@@ -44,7 +44,7 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 
 // approveReplacement lifts the pause between two replacements for one store (R67).
 func (c *coordinator) approveReplacement(id ident.StoreID, dryRun bool) (statement []string, err error) {
-	c.withView(func(v *cluster.View) { err = cluster.ReplacementsIn(v).Approve(id, dryRun) })
+	c.withView(func(v *cluster.View) { err = v.Replacements().Approve(id, dryRun) })
 	if err != nil {
 		return nil, meta.Refuse("%v", err)
 	}
@@ -62,7 +62,7 @@ func (s *service) CheckRebuilt(ctx context.Context, req *pdpb.CheckRebuiltReques
 	resp := &pdpb.CheckRebuiltResponse{}
 	return resp, (&admin{service: s}).do(ctx, func(c *coordinator) error {
 		c.withView(func(v *cluster.View) {
-			resp.DeleteReason, resp.KeepReason = cluster.ReplacementsIn(v).JudgeFiles(req, c.placing.rules.DiskStop, time.Now())
+			resp.DeleteReason, resp.KeepReason = v.Replacements().JudgeFiles(req, c.placing.rules.DiskStop, time.Now())
 		})
 		return nil
 	})

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/health"
+	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
@@ -21,6 +21,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/diagpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -53,7 +54,7 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 	pdpb.RegisterPlacementServer(bounded, &admin{service: svc})
 	pdpb.RegisterAccessServer(bounded, &accessService{service: svc})
 	diagpb.RegisterDiagnosticsServer(bounded, s.telemetry.Pages())
-	healthpb.RegisterHealthServer(bounded, health.NewServer())
+	healthpb.RegisterHealthServer(bounded, grpchealth.NewServer())
 	reflection.Register(g)
 	return g
 }
@@ -149,7 +150,11 @@ func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*p
 		ids = append(ids, ident.ShardID(id))
 	}
 	resp := &pdpb.ListShardsResponse{}
-	t.withView(func(v *cluster.View) { resp.Shards = v.ShardStatuses(ids, time.Now()) })
+	t.withView(func(v *cluster.View) {
+		now := time.Now()
+		resp.Shards = v.ShardStatuses(ids, now)
+		health.ExplainOutages(v.Inspect(now), resp.Shards)
+	})
 	return resp, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/pd/schedule"
@@ -197,11 +198,11 @@ func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 }
 
 // settingIssues reports stored settings that are ignored, unsafe or out of reach.
-func (c *coordinator) settingIssues() []cluster.Issue {
-	var issues []cluster.Issue
+func (c *coordinator) settingIssues() []health.Issue {
+	var issues []health.Issue
 	stored, ignored := c.placing.config.GetSettings(), c.placing.ignored
 	for _, name := range slices.Sorted(maps.Keys(ignored)) {
-		issues = append(issues, cluster.Issue{
+		issues = append(issues, health.Issue{
 			What: fmt.Sprintf("the setting %s=%s is ignored (%v)", name, stored[name], ignored[name]),
 			Todo: fmt.Sprintf("upgrade this placement driver if a newer one stored it, or remove it: `miructl config set %s ''`", name),
 		})
@@ -211,13 +212,13 @@ func (c *coordinator) settingIssues() []cluster.Issue {
 	}
 	n := c.placing.rules.Replicas
 	if n%2 == 0 {
-		issues = append(issues, cluster.Issue{
+		issues = append(issues, health.Issue{
 			What: fmt.Sprintf("placement.replicas is %d: %s", n, placement.EvenReplicas(n)),
 			Todo: fmt.Sprintf("set an odd number, such as `miructl config set placement.replicas %d`", n+1),
 		})
 	}
 	if hosts := c.placing.snapshot.Hosts(); hosts < n {
-		issues = append(issues, cluster.Issue{
+		issues = append(issues, health.Issue{
 			What: fmt.Sprintf("placement.replicas is %d, and only %s can hold a replica", n, plural.Of(hosts, "store")),
 			Todo: "add a store, or lower it (miructl config set placement.replicas)",
 		})
@@ -227,20 +228,20 @@ func (c *coordinator) settingIssues() []cluster.Issue {
 
 // findShrunk reports that too few stores are left for the replicas with which the cluster was
 // created, as after a forced recovery that has banned some.
-func findShrunk(snap *cluster.Snapshot, replicas int) []cluster.Issue {
+func findShrunk(snap *cluster.Snapshot, replicas int) []health.Issue {
 	short := func(sh cluster.ShardInfo) bool { return sh.Leader != 0 && len(sh.Peers) < replicas }
 	if snap.Hosts() >= replicas || !slices.ContainsFunc(snap.Shards, short) {
 		return nil
 	}
-	return []cluster.Issue{{
+	return []health.Issue{{
 		What: fmt.Sprintf("shards should have %d replicas, and only %s can hold one", replicas, plural.Of(snap.Hosts(), "store")),
 		Todo: "add a store, or lower the number (miructl config set placement.replicas)",
 	}}
 }
 
 // pauseIssues reports paused schedulers.
-func (c *coordinator) pauseIssues(now time.Time) []cluster.Issue {
-	var issues []cluster.Issue
+func (c *coordinator) pauseIssues(now time.Time) []health.Issue {
+	var issues []health.Issue
 	pauses := c.placing.config.GetPaused()
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
 		if !c.paused(name) {
@@ -253,7 +254,7 @@ func (c *coordinator) pauseIssues(now time.Time) []cluster.Issue {
 		if until := pauses[name]; until > 0 {
 			what += " for another " + time.UnixMilli(until).Sub(now).Round(time.Second).String()
 		}
-		issues = append(issues, cluster.Issue{What: what, Todo: "resume scheduling with `" + remedy + "`"})
+		issues = append(issues, health.Issue{What: what, Todo: "resume scheduling with `" + remedy + "`"})
 	}
 	return issues
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/adminview"
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -16,7 +16,7 @@ import (
 // reports: they know by themselves that they are a standby.
 
 // standbyIssue always returns one, so that health and the console say what the cluster is.
-func standbyIssue(b meta.Backup, lag time.Duration) cluster.Issue {
+func standbyIssue(b meta.Backup, lag time.Duration) health.Issue {
 	name, cause := "this cluster is a read-only standby of "+b.Location, ""
 	if b.Error != "" {
 		cause = " (" + b.Error + ")"
@@ -24,25 +24,25 @@ func standbyIssue(b meta.Backup, lag time.Duration) cluster.Issue {
 	behind := fmt.Sprintf("%s, %v behind%s", name, lag.Round(time.Second), cause)
 	switch {
 	case b.BrokenBy != "":
-		return cluster.Issue{
+		return health.Issue{
 			Kind: pdpb.FindingStandbyStopped, What: name + ", and has stopped: " + b.BrokenBy,
 			Todo: "while the primary serves, do not promote: save what you need with miructl backup create, " +
 				"then run miructl standby reload and start miructl standby follow",
 		}
 	case b.LacksBase && !b.Newest.IsZero():
-		return cluster.Issue{
+		return health.Issue{
 			Kind: pdpb.FindingStandbyLate, What: name + ", and is half loaded: a reload from a newer base is not complete" + cause,
 			Todo: "wait while miructl standby follow or reload runs, and otherwise start it again; a promotion first completes the load",
 		}
 	case b.LacksBase:
-		return cluster.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: name + ", and is loading its first state" + cause}
+		return health.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: name + ", and is loading its first state" + cause}
 	case isLate(b, lag):
-		return cluster.Issue{
+		return health.Issue{
 			Kind: pdpb.FindingStandbyLate, What: behind,
 			Todo: "check miructl standby follow here and miructl backup follow at the primary; only if the primary is lost, run miructl standby promote",
 		}
 	}
-	return cluster.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: behind}
+	return health.Issue{Kind: pdpb.NoticeStandby, Notice: true, What: behind}
 }
 
 type standbyMetrics struct{ lag, state *prometheus.Desc }

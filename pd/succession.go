@@ -13,7 +13,7 @@ import (
 // count as replaced, so a directory that returns later is set aside, and its process joins again (R48).
 func (c *coordinator) completeSuccessions(ctx context.Context) error {
 	var completed []ident.StoreID
-	c.withView(func(v *cluster.View) { completed = cluster.SuccessionsIn(v).Completed(time.Now()) })
+	c.withView(func(v *cluster.View) { completed = v.CompletedSuccessions(time.Now()) })
 	for _, id := range completed {
 		c.log.Info("removing a store whose successor has taken its place", "store", id)
 		err := c.changeStore(ctx, id, func(record *metapb.Store) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
@@ -40,7 +41,7 @@ type term struct {
 	calls chan func(*coordinator)
 	// placementIssues are what placement cannot repair by itself, as of the last
 	// pass.
-	placementIssues atomic.Pointer[[]cluster.Issue]
+	placementIssues atomic.Pointer[[]health.Issue]
 	backups         backupReports
 	mode            reportedMode
 	keptCalls       keptCalls

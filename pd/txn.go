@@ -7,17 +7,26 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // ListTransactions implements pdpb.PlacementServer.
-func (a *admin) ListTransactions(context.Context, *pdpb.ListTransactionsRequest) (list *pdpb.ListTransactionsResponse, _ error) {
+func (a *admin) ListTransactions(context.Context, *pdpb.ListTransactionsRequest) (*pdpb.ListTransactionsResponse, error) {
 	t, err := a.service.leading()
 	if err != nil {
 		return nil, err
 	}
-	t.withView(func(v *cluster.View) { list = v.Transactions(time.Now()) })
-	return list, nil
+	return t.transactions(), nil
+}
+
+func (t *term) transactions() (list *pdpb.ListTransactionsResponse) {
+	t.withView(func(v *cluster.View) {
+		now := time.Now()
+		list = v.Transactions(now)
+		health.ExplainStuck(v.Inspect(now), list.Shards)
+	})
+	return list
 }
 
 // txnMetrics describes the gauges of open transactions in the whole cluster.
@@ -38,8 +47,7 @@ func (m txnMetrics) describe(ch chan<- *prometheus.Desc) {
 }
 
 func (m txnMetrics) collect(ch chan<- prometheus.Metric, t *term) {
-	var list *pdpb.ListTransactionsResponse
-	t.withView(func(v *cluster.View) { list = v.Transactions(time.Now()) })
+	list := t.transactions()
 	var open, stuck int
 	var oldestMs uint64
 	for _, sh := range list.Shards {

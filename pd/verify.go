@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -86,9 +87,9 @@ func (t *term) advanceVerification(ctx context.Context) error {
 }
 
 // findDifferences names keys only to a caller that could also call VerifyShards.
-func (t *term) findDifferences(p principal) (issues []cluster.Issue) {
+func (t *term) findDifferences(p principal) (issues []health.Issue) {
 	withKeys := !t.policy.Load().Enabled() || p.owner || p.user != nil && p.user.Administers()
-	t.withVerifier(func(x *cluster.Verifier) { issues = x.Issues(withKeys) })
+	t.withVerifier(func(x *cluster.Verifier) { issues = health.DifferenceIssues(x.Differences(), withKeys) })
 	return issues
 }
 

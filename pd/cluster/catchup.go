@@ -1,14 +1,10 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -78,25 +74,14 @@ func (c *catchUp) timeLeft(now time.Time) time.Duration {
 	return time.Duration(float64(now.Sub(c.started)) * float64(c.left) / float64(c.leftAtStart-c.left))
 }
 
-func (c *catchUp) describe(now time.Time) string {
-	text := fmt.Sprintf("lacks %s entries", humanize.Comma(int64(c.left)))
-	if c.sentBytes > 0 {
-		text = fmt.Sprintf("has %s of a snapshot of about %s", humanize.IBytes(c.sentBytes), humanize.IBytes(c.totalBytes))
-	}
-	if left := c.timeLeft(now); left > 0 {
-		text += ", with about " + inWords(max(left, time.Second)) + " left"
-	}
-	return text
-}
-
 // noteLaggingVoters takes a report of a leader. Learners do not count, or a store would get no
 // leaders for as long as replicas move to it.
-func noteLaggingVoters(stores map[ident.StoreID]*store, r *pdpb.ReplicaReport, now time.Time) {
+func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	for _, p := range r.Peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(r.NeedsSnapshot, p.Id) {
 			continue
 		}
-		if s := stores[ident.StoreID(p.Store)]; s != nil {
+		if s := v.stores[ident.StoreID(p.Store)]; s != nil {
 			s.laggedAt = now
 		}
 	}
@@ -104,9 +89,9 @@ func noteLaggingVoters(stores map[ident.StoreID]*store, r *pdpb.ReplicaReport, n
 
 // noteMissedEntries takes two consecutive reports of a leader, and finds the voters that still lack much of what the
 // first had committed. A store that is away has such voters, so it gets no leaders right after its return (R84).
-func noteMissedEntries(stores map[ident.StoreID]*store, was, r *pdpb.ReplicaReport, now time.Time) {
+func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	for _, f := range r.Followers {
-		s := stores[ident.PeerID(f.Peer).Store()]
+		s := v.stores[ident.PeerID(f.Peer).Store()]
 		votes := func(p *metapb.Peer) bool { return p.Id == f.Peer && p.Role == metapb.PeerRole_PEER_ROLE_VOTER }
 		if s == nil || !slices.ContainsFunc(r.Peers, votes) {
 			continue
@@ -131,56 +116,3 @@ func (s *store) noteApplyBacklog(report *pdpb.StoreReport, now time.Time) {
 }
 
 func (s *store) catchingUp(now time.Time) bool { return now.Sub(s.laggedAt) < catchUpSettles }
-
-// findCatchUps reports, for each connected store, the replicas that are catching up.
-func (v *View) findCatchUps(now time.Time) []Issue {
-	lagging := map[ident.StoreID][]laggingReplica{}
-	for _, sh := range v.sortedShards() {
-		for _, c := range sh.catchUps {
-			if now.Sub(c.since) >= catchUpReportedAfter && v.led(sh, now) {
-				lagging[c.peer.Store()] = append(lagging[c.peer.Store()], laggingReplica{sh.id(), c})
-			}
-		}
-	}
-	var all []Issue
-	for _, s := range v.sortedStores() {
-		if replicas := lagging[s.id()]; len(replicas) > 0 && v.connected(s, now) {
-			all = append(all, catchUpIssues(s.id(), replicas, now)...)
-		}
-	}
-	return all
-}
-
-type laggingReplica struct {
-	shard ident.ShardID
-	*catchUp
-}
-
-func catchUpIssues(store ident.StoreID, replicas []laggingReplica, now time.Time) []Issue {
-	var repeated, slowed []ident.ShardID
-	slowest := replicas[0]
-	for _, r := range replicas {
-		if r.timeLeft(now) > slowest.timeLeft(now) {
-			slowest = r
-		}
-		if r.snapshots > 1 {
-			repeated = append(repeated, r.shard)
-		}
-		if r.slowsWrites {
-			slowed = append(slowed, r.shard)
-		}
-	}
-	// The count of fully replicated shards decides whether this is unhealthy: a move is not.
-	progress := issuef("store %v is catching up on %s: its replica of shard %v %s", store, plural.Of(len(replicas), "shard"), slowest.shard, slowest.describe(now))
-	progress.Notice = true
-	all := []Issue{progress}
-	if len(repeated) > 0 {
-		all = append(all, issuef("%s on store %v needed more than one snapshot without catching up", replicasInWords(repeated), store).
-			do("the log of the shard's leader says why; check the free disk space of both stores, and the link between them"))
-	}
-	if len(slowed) > 0 {
-		all = append(all, issuef("writes are slowed so that %s on store %v can catch up", replicasInWords(slowed), store).
-			do("if this lasts, check that store's disk and network, or raise --snapshot-bytes-per-second on the others"))
-	}
-	return all
-}

@@ -1,7 +1,10 @@
 // Package cluster holds the placement driver's soft state: live stores, their replicas and the
 // leader of each shard. A View combines store reports with the records in etcd. From them it
-// derives routes, instructions to stores, recovery decisions and health issues. A shard's first
-// generation is formed like a recovered one, from base 0 (R20).
+// derives routes, instructions to stores, and the steps of recoveries and splits. A shard's first
+// generation is formed like a recovered one, from an empty state (R20).
+//
+// Two packages build on it. pd/schedule gets a Snapshot, and chooses which replicas move, and when and at
+// which hash a shard splits. pd/health gets an Inspector, and finds and words the issues of cluster health.
 //
 // It is pure: no goroutine, clock, lock or I/O. Time is an argument, and the owner serialises
 // all calls. A View lasts one leadership term and starts with the records only, so all it
@@ -22,16 +25,17 @@
 //	when a recovery starts, and its timeouts        outage.go
 //	the state it starts from; a forced recovery     reforming.go; recovery.go
 //	when a split is refused; its steps              split_begin.go; split.go, split_instructions.go
-//	its progress and issues; recovery during it     split_progress.go; split_recovery.go
+//	its progress; a recovery during it              split_progress.go; split_recovery.go
 //	when the feature level rises; the delay         levels.go; pd/placement/rules.go (RaiseAfter)
 //	when replicas are compared; the verdicts        verify.go; verify_round.go, verify_pass.go
 //	whether a store may stop                        stopping.go, stopping_grant.go
 //	whether a store's /readyz passes                stopping_probe.go
 //	a new store at the address of a silent one      succession.go; pd/meta/succession.go
-//	for how long lost writes are reported           issues_loss.go
+//	for how long lost writes are reported           loss.go
 //	broken links; members of other clusters         links.go; foreign.go
 //	when a store; a router finds a link broken      kvnode/links.go; router/internal/request/backend/links.go
-//	an issue of cluster health; status and lists    issues.go, issues_store.go; status.go
+//	the counts of cluster status; the lists         status.go
+//	an issue of cluster health; the facts for it    pd/health; inspect*.go
 //	the disk threshold for new replicas             pd/placement/rules.go
 //	what the schedulers see                         snapshot.go, snapshot_build.go, locality.go
 //	the lag at which a follower is caught up        readiness.go

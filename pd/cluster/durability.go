@@ -3,7 +3,6 @@ package cluster
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -153,62 +152,10 @@ func (d Durability) unmoved() (ids []ident.StoreID) {
 	return ids
 }
 
-// issues says what a change waits for, and names the stores' flags that a change has outdated.
-func (d Durability) issues(now time.Time) (all []Issue) {
-	all = d.Leases().issues(now)
-	if ahead := slices.DeleteFunc(d.ahead(), d.differsOnlyInLeases); len(ahead) > 0 {
-		all = append(all, issuef("%s a durability that etcd does not record, and only %s is certain: etcd was restored from an old copy",
-			have(ahead), d.Certain().Describe()).do("set wal.sync again with `miructl config set`, even to the same value"))
-	} else if d.Plan().IsChanging() {
-		all = append(all, d.progress(now))
-	}
-	for _, id := range d.view.StoreIDs() {
-		report := d.reportOf(id)
-		if report.GetObstacle() != "" && report.Running.GetRaftLog() != d.Plan().Target.RaftLog {
-			all = append(all, Issue{
-				Kind: pdpb.FindingDurabilityChanging, Store: id,
-				What: fmt.Sprintf("store %v could not move its Raft log when it started: %s", id, printable(report.Obstacle)),
-				Todo: "remove that cause, and restart the store",
-			})
-		}
-		if dir := report.GetIgnoredLogDir(); dir != "" {
-			all = append(all, Issue{
-				Kind: pdpb.FindingFlagIgnored, Store: id, Notice: true,
-				What: fmt.Sprintf("store %v ignores --raft-log-dir=%s, which is in memory, and keeps its Raft log in its data directory", id, printable(dir)),
-			})
-		}
-	}
-	return all
-}
-
 func (d Durability) differsOnlyInLeases(id ident.StoreID) bool {
 	return d.Leases().differs(id) && d.runsWithTarget(id)
 }
 
 func (d Durability) runsWithTarget(id ident.StoreID) bool {
 	return proto.Equal(d.reportOf(id).GetRunning(), d.Plan().Target)
-}
-
-// progress says what a change of wal.sync or raft.log waits for.
-func (d Durability) progress(now time.Time) Issue {
-	issue := issuef("the durability is changing to %s, and only %s is certain", d.Plan().Target.Describe(), d.Certain().Describe())
-	issue.Kind = pdpb.FindingDurabilityChanging
-	if unmoved := d.unmoved(); len(unmoved) > 0 && len(d.unconfirmed()) == 0 && proto.Equal(d.Plan().Assigned, d.Plan().Target) {
-		return issue.do("restart %s, one at a time, to move the Raft log; `miructl store ok-to-stop` says when a store may stop", storesInWords(unmoved))
-	}
-	return d.withUnconfirmed(issue, now)
-}
-
-// withUnconfirmed adds the stores that a change waits for. The issue needs no action while all of them are connected.
-func (d Durability) withUnconfirmed(issue Issue, now time.Time) Issue {
-	unconfirmed := d.unconfirmed()
-	if len(unconfirmed) > 0 {
-		issue.What += fmt.Sprintf(": %s not confirmed the change", have(unconfirmed))
-	}
-	for _, id := range unconfirmed {
-		if s := d.view.stores[id]; !d.view.unheard(s, now) && !d.view.connected(s, now) {
-			return issue.do("start store %v, or remove it", id)
-		}
-	}
-	return issue
 }

@@ -1,9 +1,7 @@
 package cluster
 
 import (
-	"fmt"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -33,9 +31,7 @@ func (w *world) confirm(log metapb.RaftLog, stores ...int) {
 	}
 }
 
-func (w *world) shownDurability() string { return w.Status(w.now).Settings.Durability.Describe() }
-
-func (w *world) durabilityIssues() string { return fmt.Sprint(w.Durability().issues(w.now)) }
+func (w *world) shownDurability() string { return w.Summary(w.now).Settings.Durability.Describe() }
 
 const (
 	inMemory = metapb.RaftLog_RAFT_LOG_MEMORY
@@ -47,14 +43,10 @@ func TestStatusShowsTheWeakerDurabilityUntilAllStoresHaveConfirmed(t *testing.T)
 	w.wants(w.setDurability("wal.sync", "always"), nil)
 	w.confirm(inMemory, 1, 2)
 	w.wants(w.shownDurability(), "raft.log=memory, wal.sync=interval (200 ms)")
-	w.wantsPart(w.durabilityIssues(), "store 3 has not confirmed the change]")
-	w.pass(time.Minute)
-	w.wantsPart(w.durabilityIssues(), "start store 3, or remove it")
 	w.wantsPart(w.setDurability("raft.log", "disk"), "one at a time")
 
 	w.confirm(inMemory, 3)
 	w.wants(w.shownDurability(), "raft.log=memory, wal.sync=always")
-	w.wants(w.durabilityIssues(), "[]")
 
 	w.wants(w.setDurability("wal.sync", "never"), nil)
 	w.wants(w.shownDurability(), "raft.log=memory, wal.sync=never")
@@ -77,7 +69,6 @@ func TestLogsLeaveTheDisksOnlyWhenNoStoreReliesOnThem(t *testing.T) {
 	w.confirm(inMemory, 1, 2, 3)
 	w.confirm(onDisk, 1)
 	w.wantsPart(w.shownDurability(), "raft.log=memory")
-	w.wantsPart(w.durabilityIssues(), "restart stores 2 and 3, one at a time")
 	w.confirm(onDisk, 2, 3)
 	w.wantsPart(w.shownDurability(), "raft.log=disk")
 
@@ -97,7 +88,6 @@ func TestAChangeOvertakesAStoreThatIsAheadOfARestoredEtcd(t *testing.T) {
 	w.confirm(inMemory, 1, 2, 3)
 	w.Durability().Apply(nil)
 	w.wantsPart(w.shownDurability(), "wal.sync=never")
-	w.wantsPart(w.durabilityIssues(), "etcd was restored from an old copy")
 
 	w.wants(w.setDurability("wal.sync", "interval"), nil) // the value that etcd has
 	w.wants(w.Durability().Plan().Revision, uint64(2))

@@ -3,11 +3,10 @@ package cluster
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
-	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // Leases leads the stores through a change of reads.lease (R80).
@@ -33,7 +32,7 @@ func (l Leases) Change(on bool) (*metapb.DurabilityPlan, error) {
 	}
 	if lost := slices.DeleteFunc(d.ahead(), d.runsWithTarget); len(lost) > 0 {
 		return nil, fmt.Errorf("%s a durability that etcd does not record, and this change would replace it; "+
-			"first set wal.sync again with `miructl config set`", have(lost))
+			"first set wal.sync again with `miructl config set`", phrase.StoresHave(lost))
 	}
 	next := d.successor()
 	next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING
@@ -63,20 +62,4 @@ func (l Leases) differs(id ident.StoreID) bool {
 // lost lists the stores whose stage comes from a plan that etcd has lost.
 func (l Leases) lost() []ident.StoreID {
 	return slices.DeleteFunc(l.durability.ahead(), func(id ident.StoreID) bool { return !l.differs(id) })
-}
-
-// issues says which stores a change waits for.
-func (l Leases) issues(now time.Time) []Issue {
-	var issue Issue
-	switch lost := l.lost(); {
-	case len(lost) > 0:
-		issue = issuef("%s a value of reads.lease that etcd does not record: etcd was restored from an old copy", have(lost)).
-			do("set reads.lease again with `miructl config set`, to true or false")
-	case l.stage().IsChanging():
-		issue = l.durability.withUnconfirmed(issuef("reads.lease is changing to %t", l.Target()), now)
-	default:
-		return nil
-	}
-	issue.Kind = pdpb.FindingLeasesChanging
-	return []Issue{issue}
 }

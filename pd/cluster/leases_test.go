@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -18,7 +17,7 @@ func (w *world) setLeases(on bool) error {
 func (w *world) wantsLeases(stage metapb.LeaseStage, shown bool) {
 	w.Helper()
 	w.wants(w.Durability().Leases().stage(), stage)
-	w.wants(w.Status(w.now).Settings.Reads.Lease, shown)
+	w.wants(w.Summary(w.now).Settings.Reads.Lease, shown)
 }
 
 func TestAChangeOfLeasesWaitsForEveryStoreAlsoWhenItIsReversed(t *testing.T) {
@@ -26,16 +25,12 @@ func TestAChangeOfLeasesWaitsForEveryStoreAlsoWhenItIsReversed(t *testing.T) {
 	w.wants(w.setLeases(true), nil)
 	w.confirm(inMemory, 1, 2)
 	w.wantsLeases(metapb.LeaseStage_LEASE_STAGE_STARTING, true)
-	w.wants(w.durabilityIssues(), "[reads.lease is changing to true: store 3 has not confirmed the change]")
-	w.pass(time.Minute)
-	w.wantsPart(w.durabilityIssues(), "start store 3, or remove it")
 
 	w.wants(w.setLeases(false), nil)
 	w.confirm(inMemory, 3)
 	w.wantsLeases(metapb.LeaseStage_LEASE_STAGE_ENDING, true)
 	w.confirm(inMemory, 1, 2)
 	w.wantsLeases(metapb.LeaseStage_LEASE_STAGE_OFF, false)
-	w.wants(w.durabilityIssues(), "[]")
 }
 
 func TestLeasesChangeWhileTheLogsWaitForRestarts(t *testing.T) {
@@ -46,7 +41,6 @@ func TestLeasesChangeWhileTheLogsWaitForRestarts(t *testing.T) {
 	w.wantsLeases(metapb.LeaseStage_LEASE_STAGE_ON, true)
 	w.wantsPart(w.shownDurability(), "raft.log=memory")
 	w.confirm(onDisk, 1, 2, 3)
-	w.wants(w.durabilityIssues(), "[]")
 }
 
 func TestStatusShowsLeasesThatARestoredEtcdDoesNotRecord(t *testing.T) {
@@ -59,8 +53,9 @@ func TestStatusShowsLeasesThatARestoredEtcdDoesNotRecord(t *testing.T) {
 		w.confirm(inMemory, 1, 2, 3)
 		w.Durability().Apply(restored)
 		w.wantsLeases(metapb.LeaseStage_LEASE_STAGE_OFF, true)
-		w.wantsPart(w.durabilityIssues(), "set reads.lease again")
-		w.wants(len(w.Durability().issues(w.now)), 1)
+		facts := w.Inspect(w.now).Durability()
+		w.wants(facts.UnrecordedLeases, "[1 2 3]")
+		w.wants(facts.Unrecorded, "[]")
 
 		w.wants(w.setLeases(false), nil) // the value that etcd has
 		w.wants(w.Durability().Plan().Revision, uint64(3))

@@ -76,9 +76,9 @@ func (v *View) raiseIn(now time.Time) time.Duration {
 	return max(0, l.raiseAfter-now.Sub(l.lastStart))
 }
 
-// SupportedLevel returns the highest level that all processes support, and a
-// issue for each process that keeps the cluster at its present level.
-func (v *View) SupportedLevel(now time.Time) (supported level.Level, blockers []Issue) {
+// SupportedLevel returns the highest level that all processes support, and the cause and
+// remedy for each process that keeps the cluster at its present level.
+func (v *View) SupportedLevel(now time.Time) (supported level.Level, blockers []*pdpb.Finding) {
 	supported = level.Newest
 	if v.Level() == supported {
 		return supported, nil
@@ -86,9 +86,9 @@ func (v *View) SupportedLevel(now time.Time) (supported level.Level, blockers []
 	for _, p := range v.processes(now) {
 		switch {
 		case p.Newest == 0:
-			blockers = append(blockers, issuef("%s is not connected, so its release is unknown", p.Name).do("start it, or remove it"))
+			blockers = append(blockers, &pdpb.Finding{What: fmt.Sprintf("%s is not connected, so its release is unknown", p.Name), Todo: "start it, or remove it"})
 		case p.Newest <= v.Level():
-			blockers = append(blockers, issuef("%s supports only level %d", p.Name, p.Newest).do("upgrade it"))
+			blockers = append(blockers, &pdpb.Finding{What: fmt.Sprintf("%s supports only level %d", p.Name, p.Newest), Todo: "upgrade it"})
 		}
 		supported = min(supported, p.Newest)
 	}
@@ -134,9 +134,7 @@ func (v *View) startEmpty(f *metapb.Formation, now time.Time) {
 func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {
 	status := &pdpb.LevelStatus{Level: uint32(v.Level()), NewestLevel: uint32(level.Newest)}
 	supported, blockers := v.SupportedLevel(now)
-	for _, b := range blockers {
-		status.Blockers = append(status.Blockers, &pdpb.Finding{What: b.What, Todo: b.Todo})
-	}
+	status.Blockers = blockers
 	if supported > v.Level() && v.bootstrapped {
 		status.RaiseInMs = uint64(v.raiseIn(now).Milliseconds())
 	}

@@ -44,7 +44,7 @@ func TestAnyOldProcessBlocksTheLevelRaiseAndIsListed(t *testing.T) {
 			t.Fatalf("level %d is due after the upgrade", due)
 		}
 		block(w)
-		blockers := w.Status(w.now).Level.Blockers
+		blockers := w.Summary(w.now).Level.Blockers
 		if due := w.DueLevel(w.now); due != level.First || len(blockers) != 1 || !strings.Contains(blockers[0].What, want) {
 			t.Errorf("%s: level %d is due, blocked by %v", want, due, blockers)
 		}

@@ -10,8 +10,6 @@ const (
 	// maxContacts and maxContactText bound what callers can make the view hold.
 	maxContacts    = 256
 	maxContactText = 300
-	// maxMembersNamed bounds the stores and routers that one issue lists.
-	maxMembersNamed = 5
 )
 
 // For forming.go.
@@ -20,24 +18,12 @@ const (
 	maxInstructions = 256
 )
 
-// For issues.go.
+// For loss.go.
 const (
-	// reportAfter is how long a condition must last to be reported: longer than an election and a
-	// heartbeat take.
-	reportAfter = 5 * time.Second
-	// maxIssues bounds the length of the list.
-	maxIssues = 50
-	// lossShown is how long a formation that may have lost writes is an issue.
-	lossShown = 24 * time.Hour
+	// LossShown is how long a recovery that may have lost writes is reported, and kept in the shard's record.
+	LossShown = 24 * time.Hour
 	// maxEarlierLosses bounds a shard's record, which every instruction carries.
 	maxEarlierLosses = 8
-)
-
-// For links.go.
-const (
-	// linkGrace is how long a link may be down between running processes before it requires action.
-	// It exceeds the longest pause between two attempts to connect, 3 s. Decisions do not wait for it.
-	linkGrace = 4 * time.Second
 )
 
 // For readiness.go.
@@ -56,6 +42,8 @@ const (
 
 // For routers.go.
 const (
+	// routerSilentAfter is how long after its last report an attached router still counts as present.
+	routerSilentAfter = 5 * time.Second
 	// lostRouterShown is how long a silent router stays on the roster.
 	lostRouterShown = 24 * time.Hour
 	// maxRoster keeps the record far below etcd's limit.
@@ -80,19 +68,13 @@ const (
 	splitStallTime = 10 * time.Minute
 )
 
-// For split_begin.go.
+// For split_begin.go and split_range.go.
 const (
 	// MinShardHashes is the narrowest range of a shard. Page tokens rely on it, and it bounds a cluster
 	// to 4,096 shards.
 	MinShardHashes = 1 << 20
 	// SplitReplicas is what a split adds to a store's replicas: two children and the track.
 	SplitReplicas = 3
-)
-
-// For split_progress.go.
-const (
-	// keptParentShown is how long an ended parent may be kept before that is an issue.
-	keptParentShown = 10 * time.Minute
 )
 
 // For stopping_grant.go.
@@ -119,12 +101,6 @@ const (
 	slowAfter = 10 * time.Second
 )
 
-// For txn.go.
-const (
-	// stuckAfter is longer than a transaction's time limit, an election and a heartbeat together.
-	stuckAfter = 10 * time.Second
-)
-
 // For view.go.
 const (
 	// Defaults of the settings that both the view and placement.Rules use. Rules explains them.
@@ -135,8 +111,6 @@ const (
 
 // For catchup.go.
 const (
-	// catchUpReportedAfter keeps short transfers out of health. It also gives the estimate some reports.
-	catchUpReportedAfter = 3 * time.Second
 	// A replica has a backlog if a committed entry is not applied after maxApplyDelay. Followers usually take 100 ms.
 	maxApplyDelay = 500 * time.Millisecond
 	// maxMissedEntries allows for those in flight, because two reports can follow each other closely.

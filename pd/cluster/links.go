@@ -1,17 +1,12 @@
 package cluster
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 	"time"
-	"unicode"
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -100,56 +95,7 @@ func (s *store) sendsHeartbeats(to ident.StoreID) bool {
 }
 
 func faultOf(l *pdpb.BrokenLink, reportedAt time.Time) LinkFault {
-	return LinkFault{reportedAt.Add(-time.Duration(l.ForMs) * time.Millisecond), printable(l.Cause)}
-}
-
-// printable bounds the text of another process and keeps it from controlling a terminal.
-func printable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return '?'
-	}, fmt.Sprintf("%.300s", text))
-}
-
-// findStoreLinks reports broken links between running stores. findStores reports the others.
-func (v *View) findStoreLinks(now time.Time) []Issue {
-	links := v.brokenLinks(now)
-	byTarget := func(a, b Link) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.From, b.From)) }
-	var all []Issue
-	pending := 0
-	for _, l := range slices.SortedFunc(maps.Keys(links), byTarget) {
-		from := v.stores[l.From]
-		to := v.stores[l.To]
-		fault := links[l]
-		switch {
-		case !v.present(from, now) || !v.present(to, now):
-		case !from.ranDuring(fault) || !to.ranDuring(fault):
-			pending++
-		default:
-			issue := linkIssue("store "+l.From.String(), to, fault, now)
-			issue.Kind, issue.FromStore = pdpb.FindingStoreLink, l.From
-			all = append(all, issue)
-		}
-	}
-	if pending > 0 {
-		all = append(all, Issue{Kind: pdpb.FindingLinksPending, What: plural.Choose(pending, "link between stores is", "links between stores are") + " connecting"})
-	}
-	return all
-}
-
-// ranDuring reports whether the store has been reporting for linkGrace of a fault. Otherwise its
-// own start, stop or pause may be the cause.
-func (s *store) ranDuring(fault LinkFault) bool {
-	return min(s.lastReport.Sub(fault.Since), s.lastReport.Sub(s.storeHealth.lastArrival())) >= linkGrace
-}
-
-func linkIssue(from string, to *store, fault LinkFault, now time.Time) Issue {
-	issue := issuef("%s cannot reach store %v at %s for %s: %s", from, to.id(), to.record.Addr, inWords(now.Sub(fault.Since)), fault.Cause).
-		do("check the firewalls, routes and TLS settings between them, and the --advertise-addr of store %v", to.id())
-	issue.Store = to.id()
-	return issue
+	return LinkFault{reportedAt.Add(-time.Duration(l.ForMs) * time.Millisecond), phrase.Printable(l.Cause)}
 }
 
 // among returns a broken link between the stores of some peers.
@@ -162,15 +108,4 @@ func (b BrokenLinks) among(peers []*metapb.Peer) (Link, bool) {
 		}
 	}
 	return Link{}, false
-}
-
-// CountBrokenLinks counts the links from stores and from routers that require action. Unlike the
-// list of issues, the counts are not cut off.
-func (v *View) CountBrokenLinks(now time.Time) (fromStores, fromRouters int) {
-	for _, issue := range v.findStoreLinks(now) {
-		if issue.Kind == pdpb.FindingStoreLink {
-			fromStores++
-		}
-	}
-	return fromStores, len(v.findRouterLinks(now))
 }

@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -34,55 +32,17 @@ func (w *world) passHealthy(seconds int) {
 	w.passWithLinks(seconds, reportedLinks{1: nil, 2: nil, 3: nil})
 }
 
-func (w *world) wantsKinds(want ...string) {
-	w.Helper()
-	var got []string
-	for _, issue := range w.Status(w.now).Details {
-		got = append(got, issue.Kind)
-	}
-	w.wants(got, want)
-}
-
-func (w *world) wantsText(got any, part string) {
-	w.Helper()
-	if !strings.Contains(fmt.Sprint(got), part) {
-		w.Errorf("got %v, want %q in it", got, part)
-	}
-}
-
 func formed(t *testing.T) *world {
 	w := newWorld(t)
 	w.form()
 	return w
 }
 
-func TestABrokenLinkIsNamedUntilItIsRepaired(t *testing.T) {
-	silence := func() []*pdpb.BrokenLink { return []*pdpb.BrokenLink{{Store: 1, Inbound: true, Cause: "silent\x1b"}} }
-	for _, c := range []struct {
-		cause string
-		links reportedLinks
-	}{
-		{"refused", reportedLinks{1: refusedBy(3), 2: nil, 3: nil}},
-		{"refused", reportedLinks{1: refusedBy(3), 2: nil, 3: silence()}},
-		{"silent?", reportedLinks{1: nil, 2: nil, 3: silence()}},
-	} {
-		w := formed(t)
-		w.passWithLinks(3, c.links)
-		w.wantsIssues("1 link between stores is connecting")
-		w.passWithLinks(1, c.links)
-		w.wantsKinds(pdpb.FindingStoreLink)
-		w.wantsText(w.Issues(w.now), "store 1 cannot reach store 3 at 10.0.0.3:7600 for 4 s: "+c.cause+": check the firewalls")
-		w.wants(fmt.Sprint(w.CountBrokenLinks(w.now)), "1 0")
-		w.passHealthy(1)
-		w.wantsIssues()
-	}
-}
-
 func TestAReplicaThatIsCutOffFromItsLeaderDoesNotCount(t *testing.T) {
 	for _, links := range []reportedLinks{{1: refusedBy(3)}, {3: refusedBy(1)}} {
 		w := formed(t) // store 1 leads shard 1, and store 2 shard 2
 		w.passWithLinks(1, links)
-		w.wants(w.Status(w.now).ShardsFullyReplicated, 1)
+		w.wants(w.Summary(w.now).ShardsFullyReplicated, 1)
 		w.wants(w.Snapshot(w.now).Shard(1).LiveVoters(), "[1 2]")
 		w.wants(w.Snapshot(w.now).Shard(2).LiveVoters(), "[1 2 3]")
 	}
@@ -91,29 +51,13 @@ func TestAReplicaThatIsCutOffFromItsLeaderDoesNotCount(t *testing.T) {
 func TestAStopNeedsLinksBetweenTheStoresThatStay(t *testing.T) {
 	w := formed(t)
 	w.passWithLinks(1, reportedLinks{2: refusedBy(1), 3: refusedBy(1)})
-	w.wantsText(w.SafeToStop(2, w.now), "store 3 cannot reach store 1")
-	w.wantsText(w.SafeToStop(3, w.now), "store 2 cannot reach store 1")
+	w.wantsPart(w.SafeToStop(2, w.now), "store 3 cannot reach store 1")
+	w.wantsPart(w.SafeToStop(3, w.now), "store 2 cannot reach store 1")
 	w.wants(w.SafeToStop(1, w.now), nil)
 
 	// The leader of shard 1 reaches both followers, which could not elect another.
 	w.passWithLinks(1, reportedLinks{2: refusedBy(3), 3: nil})
-	w.wantsText(w.SafeToStop(1, w.now), "shard 1 that would stay cannot form a majority: store 2 cannot reach store 3")
-}
-
-func TestAStoreThatPausesOrRestartsBreaksNoLink(t *testing.T) {
-	w := formed(t)
-	w.passHealthy(10)
-	links := reportedLinks{1: refusedBy(3), 2: refusedBy(3)}
-	w.passWithLinks(5, links)
-	w.wantsKinds(pdpb.FindingLinksPending)
-	w.Hangup(w.sessions[3])
-	w.passWithLinks(60, links)
-	w.wantsKinds(pdpb.FindingStoreMissing)
-
-	w.restart(3, 2)
-	links[3] = nil
-	w.passWithLinks(3, links)
-	w.wantsKinds(pdpb.FindingLinksPending)
+	w.wantsPart(w.SafeToStop(1, w.now), "shard 1 that would stay cannot form a majority: store 2 cannot reach store 3")
 }
 
 func (w *world) restart(store int, boot uint64) {
@@ -134,15 +78,4 @@ func TestSilenceCountsOnlyWhereHeartbeatsAreDue(t *testing.T) {
 			t.Errorf("%s: %v", name, links)
 		}
 	}
-}
-
-func TestAFlappingStoreIsANoticeAndNoIssue(t *testing.T) {
-	w := formed(t)
-	w.restart(3, 2)
-	w.restart(3, 3)
-	w.passHealthy(10)
-	w.wantsKinds()
-	w.wantsText(w.Status(w.now).Notices, "store 3 gets no leaders or new replicas for another 50 s")
-	w.passHealthy(50)
-	w.wants(len(w.Status(w.now).Notices), 0)
 }

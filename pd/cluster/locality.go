@@ -25,7 +25,7 @@ type RouterInfo struct {
 }
 
 // originsOf shares the routers' reports, which the view replaces and never changes.
-func originsOf(v *View, now time.Time) Origins {
+func (v *View) originsOf(now time.Time) Origins {
 	var o Origins
 	silent := v.routersWithoutState()
 	for _, id := range v.Roster() {

@@ -248,7 +248,7 @@ func TestSafeToStopKeepsAMajorityOfEveryConfiguration(t *testing.T) {
 				replicas: map[ident.ShardID]*pdpb.ReplicaReport{1: reports[id]},
 			}
 		}
-		if readinessAt(v, now).checkStop(&shard{record: &metapb.Shard{Id: 1, Generation: 1}}, v.stores[stops], reports) != nil {
+		if v.readinessAt(now).checkStop(&shard{record: &metapb.Shard{Id: 1, Generation: 1}}, v.stores[stops], reports) != nil {
 			return
 		}
 		for _, holder := range reports {

@@ -41,12 +41,6 @@ func namespacesIn(byHash []NamespaceInfo, r partition.Range) (found []NamespaceI
 	return found
 }
 
-// Separable reports whether a split of the shard can put two of its namespaces into different children.
-func (s *SplitInfo) Separable(a, b NamespaceInfo) bool {
-	_, found := cutSeparating(s.Range, a.Hash, b.Hash)
-	return found
-}
-
 // markIsolated finds the namespaces that splits have left alone in a shard which cannot split again (S30).
 func markIsolated(all []*pdpb.NamespaceStatus, recordOf func(shard uint64) *metapb.Shard) {
 	residents := map[uint64][]*pdpb.NamespaceStatus{}

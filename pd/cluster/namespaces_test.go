@@ -22,7 +22,4 @@ func TestTheUsageOfANamespaceIsTheTrafficOfAllRoutersAndTheLatestCount(t *testin
 	if in := w.Snapshot(w.now).Shard(ident.ShardID(n.Shard)).Split.Namespaces; len(in) != 1 || in[0].Bytes != 100 {
 		t.Errorf("its shard has %+v", in)
 	}
-	if notices := w.noticeNamespaces(w.now); len(notices) != 1 || notices[0].Kind != pdpb.NoticeNamespaceFull {
-		t.Errorf("the notices are %v", notices)
-	}
 }

@@ -124,7 +124,7 @@ func (v *View) outage(sh *shard, now time.Time) bool {
 	if v.led(sh, now) || now.Sub(sh.lastLed) < v.timing.Leaderless {
 		return false
 	}
-	needed := sh.neededStores(v.stores)
+	needed := v.neededStores(sh)
 	responding := 0
 	for _, id := range needed {
 		if s := v.stores[id]; v.connected(s, now) && s.hasFullReport {

@@ -3,7 +3,7 @@ package cluster
 import (
 	"slices"
 
-	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/pd/phrase"
 )
 
 // SetStorageQuotas records whether the access policy has a quota of storage.
@@ -19,23 +19,9 @@ func (v *View) TooOldForStorageQuotas() (names []string) {
 	}
 	for _, r := range v.routers {
 		if !r.GetKnowsStorageQuotas() {
-			names = append(names, "router "+printable(r.GetGrpcAddr()))
+			names = append(names, "router "+phrase.Printable(r.GetGrpcAddr()))
 		}
 	}
 	slices.Sort(names)
 	return names
-}
-
-// findIgnoredQuotas reports the old processes that have started since a quota of storage was set.
-func (v *View) findIgnoredQuotas() (all []Issue) {
-	if !v.hasStorageQuotas {
-		return nil
-	}
-	for _, name := range v.TooOldForStorageQuotas() {
-		issue := issuef("%s is too old for the cluster's quotas of storage: such a router ignores them, and such a placement driver cannot lead", name).
-			do("upgrade it, or remove those quotas with `miructl quota set --storage 0`")
-		issue.Kind = pdpb.FindingQuotaIgnored
-		all = append(all, issue)
-	}
-	return all
 }

@@ -1,13 +1,11 @@
 package cluster
 
 import (
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -24,7 +22,7 @@ type readiness struct {
 // noObstacle is the obstacle of a ready replica.
 const noObstacle fitness.Conditions = 0
 
-func readinessAt(v *View, now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
+func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
 
 // obstacleOf judges a member of a shard. The store that stops, if any, need not be reachable.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
@@ -67,46 +65,9 @@ func (c readiness) lacksEntries(sh *shard, p *metapb.Peer) bool {
 
 // fullyReplicated reports whether the shard has a leader and the target number of voters, all ready.
 func (c readiness) fullyReplicated(sh *shard, target int) bool {
-	voters := votersAmong(sh.leaderView.peers)
+	voters := votersOf(sh.leaderView.peers)
 	unready := func(p *metapb.Peer) bool { return c.obstacleOf(sh, p, 0) != noObstacle }
 	return c.view.led(sh, c.now) && len(voters) >= target && !slices.ContainsFunc(voters, unready)
-}
-
-func votersAmong(peers []*metapb.Peer) []*metapb.Peer {
-	return slices.DeleteFunc(slices.Clone(peers), func(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_PEER_ROLE_VOTER })
-}
-
-// issues reports what no other issue shows: shards that have a leader but depend on a hung disk, and
-// replicas that apply late.
-func (c readiness) issues() []Issue {
-	var all []Issue
-	blocked, late := 0, map[ident.StoreID][]ident.ShardID{}
-	for _, sh := range c.view.sortedShards() {
-		if !c.view.led(sh, c.now) {
-			continue
-		}
-		voters, failed, hung := votersAmong(sh.leaderView.peers), 0, false
-		for _, p := range voters {
-			why, store := c.obstacleOf(sh, p, 0), ident.StoreID(p.Store)
-			hung = hung || why == fitness.DiskHung
-			if why.Blocks(fitness.Commit) {
-				failed++
-			}
-			if why == fitness.AppliesLate {
-				late[store] = append(late[store], sh.id())
-			}
-		}
-		if hung && 2*failed >= len(voters) {
-			blocked++
-		}
-	}
-	if blocked > 0 {
-		all = append(all, Issue{What: plural.Choose(blocked, "shard has", "shards have") + " no majority without a disk that hangs", Outage: true})
-	}
-	for _, id := range slices.Sorted(maps.Keys(late)) {
-		all = append(all, issuef("store %v %s, in %s", id, fitness.AppliesLate, replicasInWords(late[id])))
-	}
-	return all
 }
 
 // commitMarks remembers what a shard had committed a few seconds ago. A count of entries cannot tell

@@ -48,14 +48,14 @@ func TestHealthAndStopsAgreeOnWhichReplicasAreReady(t *testing.T) {
 		t.Run(why.String(), func(t *testing.T) {
 			w := formed(t)
 			harm(w)
-			w.wants(w.Status(w.now).ShardsFullyReplicated < 2, true)
+			w.wants(w.Summary(w.now).ShardsFullyReplicated < 2, true)
 			_, err := w.GrantStop(1, w.now)
-			w.wantsText(err, "would stay; store 3 "+why.String())
+			w.wantsPart(err, "would stay; store 3 "+why.String())
 			w.wants(w.SafeToStop(3, w.now), nil)
 
 			w.commitAt(2, 1, 2, 3)
 			w.passHealthy(1)
-			w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
+			w.wants(w.Summary(w.now).ShardsFullyReplicated, 2)
 			w.wants(w.SafeToStop(1, w.now), nil)
 		})
 	}
@@ -67,28 +67,8 @@ func TestAFollowerThatIsOneReportBehindIsReady(t *testing.T) {
 		w.commitAt(1000*second, 2, 3)
 		w.pass(time.Second)
 		w.commitAt(1000*(second+1), 1)
-		w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
+		w.wants(w.Summary(w.now).ShardsFullyReplicated, 2)
 	}
-}
-
-// A store of an earlier release does not say that its disk hangs.
-func TestALeaderThatAppliesNothingIsNamed(t *testing.T) {
-	w := formed(t)
-	stuck := running(1, 1, 1, 1)
-	stuck.Commit = 2
-	w.report(1, false, stuck)
-	w.commitAt(2, 2, 3)
-	w.passHealthy(7)
-	w.wantsIssues("store 1 has not applied what was committed seconds ago, in 1 replica (of shard 1)")
-}
-
-func TestAMajorityThatNeedsAHungDiskIsAnOutage(t *testing.T) {
-	w := formed(t)
-	w.reportStats(3, withProblem(pdpb.ProblemDiskHung))
-	w.wants(w.Status(w.now).Details[0].Outage, false)
-	w.wants(w.Snapshot(w.now).Store(3).Conditions, fitness.DiskHung)
-	w.reportStats(2, withProblem(pdpb.ProblemDiskHung))
-	w.wants(w.Status(w.now).Details[0].Outage, true)
 }
 
 func TestAStoreOfAFullClusterMayStop(t *testing.T) {
@@ -97,4 +77,25 @@ func TestAStoreOfAFullClusterMayStop(t *testing.T) {
 		w.reportStats(store, &pdpb.StoreStats{DiskLow: true})
 	}
 	w.wants(w.SafeToStop(1, w.now), nil)
+}
+
+func (w *world) reportProblems(store int, problems ...*pdpb.StoreProblem) {
+	w.Helper()
+	if err := w.ApplyReport(w.sessions[store], &pdpb.StoreReport{Stats: &pdpb.StoreStats{Problems: problems}}, w.now); err != nil {
+		w.Fatal(err)
+	}
+}
+
+func TestAStoreThatCannotVoteMakesStoppingAnotherUnsafe(t *testing.T) {
+	for name, fault := range map[string]func(*world){
+		"full log":     func(w *world) { w.reportProblems(3, &pdpb.StoreProblem{Kind: pdpb.ProblemLogFull}) },
+		"disconnected": func(w *world) { w.Hangup(w.sessions[3]) },
+	} {
+		w := newWorld(t)
+		w.form()
+		fault(w)
+		if other, itself := w.SafeToStop(1, w.now), w.SafeToStop(3, w.now); other == nil || itself != nil {
+			t.Errorf("%s: stop store 1: %v; stop store 3: %v", name, other, itself)
+		}
+	}
 }

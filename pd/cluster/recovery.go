@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -32,7 +33,7 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 	if f != nil {
 		f.Loss = "an administrator forced the recovery although writes may be missing"
 		if len(missing) > 0 {
-			f.Loss += fmt.Sprintf(": what only %s had applied", storesInWords(missing))
+			f.Loss += fmt.Sprintf(": what only %s had applied", phrase.Stores(missing))
 		}
 		if v.hasTransactions() {
 			f.Loss += halfTransactions
@@ -48,7 +49,7 @@ func (v *View) whyNotForced(sh *shard, sealed []sealReport, missing, dead []iden
 	switch wait := v.timing.Grace - now.Sub(sh.lastSeal); {
 	case len(sealed) <= len(missing) && len(living) > 0:
 		return fmt.Sprintf("only %d of %d stores have stopped: the others may still act, unless they will never come back; then declare %s dead",
-			len(sealed), len(sealed)+len(missing), storesInWords(living))
+			len(sealed), len(sealed)+len(missing), phrase.Stores(living))
 	case !data:
 		return "no store that answers has any state of the shard"
 	case wait > 0:
@@ -61,7 +62,7 @@ func (v *View) whyNotForced(sh *shard, sealed []sealReport, missing, dead []iden
 func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *pdpb.RecoverShardResponse {
 	sh := v.shards[id]
 	if ended := v.dormant[id]; ended != nil && ended.record.Split.Ended() {
-		return &pdpb.RecoverShardResponse{Shard: uint64(id), Obstacle: "it has split: recover " + childrenInWords(ended.record.Split) + " instead"}
+		return &pdpb.RecoverShardResponse{Shard: uint64(id), Obstacle: "it has split: recover " + phrase.Children(ended.record.Split) + " instead"}
 	}
 	if sh == nil {
 		return &pdpb.RecoverShardResponse{Shard: uint64(id), Obstacle: fmt.Sprintf("there is no shard %v", id)}
@@ -74,10 +75,10 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		return r
 	}
 	r.Statement = append(r.Statement, fmt.Sprintf("shard %v has had no leader in generation %d for %s",
-		id, sh.record.Generation, inWords(now.Sub(sh.lastLed))))
+		id, sh.record.Generation, phrase.Duration(now.Sub(sh.lastLed))))
 	var base *pdpb.ReplicaReport
 	var absent []ident.StoreID
-	for _, store := range sh.neededStores(v.stores) {
+	for _, store := range v.neededStores(sh) {
 		s := v.stores[store]
 		reported := s != nil && s.hasFullReport && v.connected(s, now)
 		if !reported || slices.Contains(dead, store) || s.replicas[id].GetEpoch().GetGeneration() == 0 {
@@ -102,16 +103,16 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		return r
 	}
 	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY && len(dead) > 0 {
-		r.Loss = append(r.Loss, fmt.Sprintf("every write to %s, if the shard's split had ended on the dead stores", childrenInWords(sh.record.Split)))
+		r.Loss = append(r.Loss, fmt.Sprintf("every write to %s, if the shard's split had ended on the dead stores", phrase.Children(sh.record.Split)))
 	}
 	if len(absent) > 0 {
-		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied, and what was read of it", storesInWords(absent)))
+		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied, and what was read of it", phrase.Stores(absent)))
 	}
 	if len(r.Loss) > 0 && v.hasTransactions() {
 		r.Loss = append(r.Loss, "half of a transaction over several shards: this shard's writes, or those that other shards have yet to apply")
 	}
 	if len(dead) > 0 {
-		r.Loss = append(r.Loss, fmt.Sprintf("%s: banned from the cluster for ever, with everything of every shard on it", storesInWords(dead)))
+		r.Loss = append(r.Loss, fmt.Sprintf("%s: banned from the cluster for ever, with everything of every shard on it", phrase.Stores(dead)))
 	}
 	return r
 }
@@ -130,7 +131,7 @@ func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) 
 	case now.Sub(sh.lastLed) < v.timing.Leaderless:
 		return "it had a leader a moment ago: wait"
 	}
-	needed := sh.neededStores(v.stores)
+	needed := v.neededStores(sh)
 	responding := 0
 	for _, id := range needed {
 		if s := v.stores[id]; v.connected(s, now) && s.hasFullReport && !slices.Contains(dead, id) {
@@ -154,7 +155,7 @@ func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) 
 	}
 	if 2*responding <= len(needed) && len(silent) > 0 {
 		return fmt.Sprintf("only %d of %d stores answer, and the others may still act: start them, or, if they will never come back, declare %s dead",
-			responding, len(needed), storesInWords(silent))
+			responding, len(needed), phrase.Stores(silent))
 	}
 	if responding == 0 {
 		return "none of its stores answers"

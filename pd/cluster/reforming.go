@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -34,15 +35,15 @@ func (t sealReport) compare(other sealReport) int {
 
 // neededStores returns the stores of a shard that a recovery must consider. A replaced store is not
 // among them: it has stopped for good, and the others were confirmed to hold its writes (R68).
-func (sh *shard) neededStores(stores map[ident.StoreID]*store) []ident.StoreID {
-	return slices.DeleteFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool { return stores[id].wasReplaced() })
+func (v *View) neededStores(sh *shard) []ident.StoreID {
+	return slices.DeleteFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool { return v.stores[id].wasReplaced() })
 }
 
 // collect splits a shard's needed stores into those sealed by the current attempt and the rest.
 // A store that has gone silent since its report still counts: it stays sealed until the attempt
 // is retired.
 func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID) {
-	for _, id := range sh.neededStores(v.stores) {
+	for _, id := range v.neededStores(sh) {
 		s := v.stores[id]
 		if s != nil && s.hasFullReport && sh.isSealed(s.replicas[sh.id()]) {
 			sealed = append(sealed, sealReport{s.id(), s.replicas[sh.id()]})
@@ -75,7 +76,7 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	}
 	if len(missing) > 0 {
 		if why := v.uncovered(sh, base, sealed, now); why != "" {
-			return choice{why: fmt.Sprintf("%s not reported, and recovery must wait: %s", have(missing), why)}
+			return choice{why: fmt.Sprintf("%s not reported, and recovery must wait: %s", phrase.StoresHave(missing), why)}
 		}
 	}
 	f, why := v.formAt(sh, base, sealed, nil, now)
@@ -256,46 +257,5 @@ func powerLoss(sealed []sealReport) string {
 	if len(lost) == 0 {
 		return ""
 	}
-	return storesInWords(lost) + " lost power before everything was synced: what was acknowledged since the last sync may be missing"
-}
-
-// have makes "store 2 has" and "stores 2 and 3 have".
-func have(ids []ident.StoreID) string {
-	if len(ids) == 1 {
-		return storesInWords(ids) + " has"
-	}
-	return storesInWords(ids) + " have"
-}
-
-// whyDown says what a recovering shard waits for, and the remedy; "" if it is not recovering.
-func (v *View) whyDown(sh *shard, now time.Time) (why, todo string) {
-	if !sh.sealing() {
-		return "", ""
-	}
-	sealed, missing := v.collect(sh)
-	c := v.choose(sh, now)
-	next := c.why
-	if c.formation != nil {
-		next = fmt.Sprintf("generation %d is about to begin", c.formation.Generation)
-	}
-	why = fmt.Sprintf("most of its replicas have lost their logs; %d of %d stores have stopped and reported their state; %s",
-		len(sealed), len(sealed)+len(missing), next)
-	removed := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool { return !v.stores[id].wasRemoved() })
-	away := slices.DeleteFunc(slices.Clone(missing), func(id ident.StoreID) bool {
-		return v.connected(v.stores[id], now) || slices.Contains(removed, id)
-	})
-	slices.Sort(away)
-	switch {
-	case len(away) > 0:
-		todo = startOrForce(away, sh)
-	case c.formation == nil && len(missing) == len(removed):
-		todo = fmt.Sprintf("miructl shard recover %v shows the options", sh.id())
-	}
-	return why, todo
-}
-
-// startOrForce is the remedy for a shard that waits for stores which may never return.
-func startOrForce(away []ident.StoreID, sh *shard) string {
-	return fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose",
-		storesInWords(away), sh.id())
+	return phrase.Stores(lost) + " lost power before everything was synced: what was acknowledged since the last sync may be missing"
 }

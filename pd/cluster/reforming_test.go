@@ -264,9 +264,7 @@ func TestAPowerLossIsReported(t *testing.T) {
 	lost.Sealed.PowerLost = true
 	w := sealedWorld(t, told(1, 5, 5), lost, told(3, 6, 5))
 	w.resolveOnce()
-	if f := w.Issues(w.now); !strings.Contains(strings.Join(inOneLine(f), "\n"), "store 2 lost power before everything was synced") {
-		t.Errorf("issues: %v", f)
-	}
+	w.wantsPart(w.Inspect(w.now).Losses()[0].Losses[0].What, "store 2 lost power before everything was synced")
 }
 
 // The next leader reaches the same decision from the record and the reports alone.

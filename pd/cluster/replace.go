@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -22,8 +23,8 @@ import (
 // may have acknowledged. Logs can be lost, so that majority must also have applied and synced it.
 type Replacements struct{ view *View }
 
-// ReplacementsIn returns the replacements of a view.
-func ReplacementsIn(v *View) Replacements { return Replacements{v} }
+// Replacements returns the part of the view that decides about replacements.
+func (v *View) Replacements() Replacements { return Replacements{v} }
 
 // replaceRequest is the request of one process, which runs no replica.
 type replaceRequest struct {
@@ -85,7 +86,7 @@ func (r Replacements) checkRecent(s *store, now time.Time) error {
 	for _, other := range slices.Backward(r.view.sortedStores()) {
 		ago := now.Sub(time.UnixMilli(other.record.ReplacedAtMs))
 		if other.record.ReplacedAtMs != 0 && ago < replacementPause {
-			return fmt.Errorf("store %v was replaced %s ago, and %w", other.id(), inWords(max(0, ago)), errNeedsApproval)
+			return fmt.Errorf("store %v was replaced %s ago, and %w", other.id(), phrase.Duration(max(0, ago)), errNeedsApproval)
 		}
 	}
 	return nil
@@ -113,15 +114,6 @@ func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
 	}
 	record.State = metapb.StoreState_STORE_STATE_REMOVED
 	record.Replaced = true
-}
-
-// remedy says what an administrator does about the request's obstacle.
-func (q *replaceRequest) remedy(id ident.StoreID) string {
-	if errors.Is(q.obstacle, errNeedsApproval) && !q.approved {
-		return fmt.Sprintf("look for a common cause, such as wrong volumes, and start it on the right directory if there is one; "+
-			"otherwise `miructl store replace %v` (docs/operations/disasters.md)", id)
-	}
-	return "keep its files, and keep it and the other stores starting (docs/operations/disasters.md)"
 }
 
 // checkShards returns the first obstacle. It visits all shards, to fix their log ends at once.
@@ -217,15 +209,6 @@ func (r Replacements) countComplete(sh *shard, req *replaceRequest, leader *pdpb
 		}
 	}
 	return complete
-}
-
-// findRebuilding reports a replaced store for as long as shards count on it.
-func (s *store) findRebuilding() []Issue {
-	if len(s.hosts) == 0 {
-		return nil
-	}
-	return []Issue{issuef("store %v at %s had an unusable data directory, and is replaced by a new store there (replicas left to rebuild: %d)",
-		s.id(), s.record.Addr, len(s.hosts))}
 }
 
 // wasReplaced and wasRemoved are false for a store that the view does not know.

@@ -103,7 +103,7 @@ func TestTheFilesOfAReplacedStoreAreDeletedOnlyIfTheyAreCovered(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newFilesWorld(t)
 			c.change(s)
-			remove, keep := ReplacementsIn(s.View).JudgeFiles(s.req, 0.85, s.now)
+			remove, keep := s.View.Replacements().JudgeFiles(s.req, 0.85, s.now)
 			if got := "delete: " + remove + "; keep: " + keep + "."; !strings.Contains(got, c.want) {
 				t.Errorf("%s; want %s", got, c.want)
 			}

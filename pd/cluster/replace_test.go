@@ -29,7 +29,7 @@ func syncedUpTo(index uint64, shard, store int) *pdpb.ReplicaReport {
 
 func (w *world) wantsObstacle(req *pdpb.ReplaceStoreRequest, want string) {
 	w.Helper()
-	if got := fmt.Sprint(ReplacementsIn(w.View).Obstacle(req, w.now)); !strings.Contains(got, want) {
+	if got := fmt.Sprint(w.Replacements().Obstacle(req, w.now)); !strings.Contains(got, want) {
 		w.Errorf("obstacle: %s, want %s", got, want)
 	}
 }
@@ -108,7 +108,7 @@ func TestABusyShardDoesNotPostponeAReplacement(t *testing.T) {
 
 func TestOnlyTheStoreItselfAsksForItsReplacement(t *testing.T) {
 	w := newReplacingWorld(t)
-	r := ReplacementsIn(w.View)
+	r := w.Replacements()
 	elsewhere, foreign := replaceStore3(), replaceStore3()
 	elsewhere.Addr = "10.0.0.9:7600"
 	foreign.DirectoryId = "dir-9"
@@ -122,13 +122,13 @@ func TestAStoreThatMissedTheAgreementGetsItAgain(t *testing.T) {
 	w := newReplacingWorld(t)
 	w.removeStore(3, true)
 	w.wants(errors.As(w.CheckLineage(identity(3, 2)), new(*lineage.OldCopyError)), true)
-	w.wants(ReplacementsIn(w.View).CheckCaller(replaceStore3()), nil)
+	w.wants(w.Replacements().CheckCaller(replaceStore3()), nil)
 	w.wantsObstacle(replaceStore3(), "<nil>")
 }
 
 func TestASecondReplacementSoonAfterTheFirstNeedsAnApproval(t *testing.T) {
 	w := newReplacingWorld(t)
-	r := ReplacementsIn(w.View)
+	r := w.Replacements()
 	w.register(4, 1)
 	MarkReplaced(w.stores[4].record, level.Repair, w.now.Add(time.Minute-replacementPause))
 	confirm := func() {
@@ -139,7 +139,7 @@ func TestASecondReplacementSoonAfterTheFirstNeedsAnApproval(t *testing.T) {
 	confirm()
 	w.wants(r.Approve(3, true), nil)
 	w.wantsObstacle(replaceStore3(), "store 4 was replaced 5 h ago")
-	w.wants(strings.Contains(w.missing(w.stores[3], w.now).Todo, "`miructl store replace 3`"), true)
+	w.wants(w.Inspect(w.now).Store(3).Replacement.NeedsApproval, true)
 	w.wants(r.checkRecent(w.stores[3], w.now.Add(time.Minute)), nil)
 	w.wants(r.Approve(2, false) != nil, true)
 
@@ -170,13 +170,13 @@ func TestARecoveryDoesNotWaitForAReplacedStore(t *testing.T) {
 				r.Sealed.EpochLeader = reserved(1, c.lastLeader).Peer
 				w.report(s, false, r)
 			}
-			why, todo := w.whyDown(w.shards[1], w.now)
+			why := w.Inspect(w.now).Outage(1).Recovery.Obstacle
 			next := w.resolveOnce()
 			if c.waits == "" {
 				w.wants(next.GetStores(), []uint64{1, 2})
 				w.wants(next.GetFormation().GetLoss(), "")
-			} else if next != nil || !strings.Contains(why, c.waits) || !strings.HasPrefix(todo, "miructl shard recover 1") {
-				t.Errorf("%v: %s; to do: %s", next, why, todo)
+			} else if next != nil || !strings.Contains(why, c.waits) {
+				t.Errorf("%v: %s", next, why)
 			}
 		})
 	}

@@ -123,7 +123,7 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	default:
 		v.levels.reported = max(v.levels.reported, level.Of(r.Level))
 		sh.leaderView.observe(r)
-		noteMissedEntries(v.stores, was, r, now)
+		v.noteMissedEntries(was, r, now)
 	}
 	v.refreshRoute(sh)
 }
@@ -135,7 +135,7 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
 			sh.lastLed, sh.orphaned = now, false
 			sh.observeCatchUps(r, now)
-			noteLaggingVoters(v.stores, r, now)
+			v.noteLaggingVoters(r, now)
 			sh.commits.observe(r, now)
 			sh.traffic.observe(r, now)
 			sh.contention.observe(r, now)
@@ -154,4 +154,12 @@ func (sh *shard) ledBy(r *pdpb.ReplicaReport) bool {
 func (v *View) led(sh *shard, now time.Time) bool {
 	leader := v.stores[sh.leaderView.leader.Store()]
 	return v.connected(leader, now) && leader.replicas[sh.id()] != nil && sh.ledBy(leader.replicas[sh.id()])
+}
+
+// noteRebuild records the time of each step in the rebuild of a damaged replica (R46):
+// a suspension, a part of a snapshot, or a finished rebuild.
+func (s *store) noteRebuild(was, r *pdpb.ReplicaReport, now time.Time) {
+	if was.GetRebuilding() != r.Rebuilding || r.Rebuilding && r.Receiving != nil {
+		s.rebuildAdvancedAt = now
+	}
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dustin/go-humanize"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -66,7 +64,7 @@ func (m roomMaker) leader() *pdpb.ReplicaReport {
 	return m.view.stores[m.shard.leaderView.leader.Store()].reportOf(m.shard)
 }
 
-func (m roomMaker) majority() int { return len(votersAmong(m.shard.leaderView.peers))/2 + 1 }
+func (m roomMaker) majority() int { return len(votersOf(m.shard.leaderView.peers))/2 + 1 }
 
 // heldWithout returns how far a majority of verified voters on other stores has synced the shard.
 func (m roomMaker) heldWithout(s *store) (uint64, error) {
@@ -107,8 +105,8 @@ func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	case joint(sh.leaderView.peers) || m.leader().GetConfPending() || peerOn(sh.leaderView.peers, s.id()) == nil:
 		return nil, errors.New("the shard is changing its members")
 	}
-	ready := readinessAt(v, m.now)
-	for _, p := range votersAmong(sh.leaderView.peers) {
+	ready := v.readinessAt(m.now)
+	for _, p := range votersOf(sh.leaderView.peers) {
 		if id := ident.StoreID(p.Store); id != s.id() && ready.obstacleOf(sh, p, 0) == noObstacle {
 			others = append(others, id)
 		}
@@ -149,30 +147,4 @@ func (m roomMaker) firstShort() *store {
 		}
 	}
 	return nil
-}
-
-// findShortages reports the replicas that lack room for their snapshots.
-func findShortages(v *View, now time.Time) (all []Issue) {
-	for _, sh := range v.sortedShards() {
-		m := roomMaker{v, sh, now}
-		for _, id := range sh.record.Stores {
-			if s := v.stores[ident.StoreID(id)]; m.isShort(s) {
-				all = append(all, m.issue(s))
-			}
-		}
-	}
-	return all
-}
-
-func (m roomMaker) issue(s *store) Issue {
-	issue := issuef("store %v has no room for a second copy of shard %v", s.id(), m.shard.id())
-	issue.Kind, issue.Store, issue.Shard = pdpb.FindingRoomNeeded, s.id(), m.shard.id()
-	_, err := m.heldWithout(s)
-	if err == nil || errors.Is(err, errVerifying) {
-		issue.What += ", and drops its old one once the other copies are verified"
-		return issue
-	}
-	issue.What += fmt.Sprintf(", and keeps its old one because %v", err)
-	return issue.do("start the shard's other stores if they are down, or free %s on the disk of store %v",
-		humanize.IBytes(s.reportOf(m.shard).RoomNeeded), s.id())
 }

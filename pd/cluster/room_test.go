@@ -42,7 +42,7 @@ func TestACopyMakesRoomOnlyIfAVerifiedMajorityHasSyncedIt(t *testing.T) {
 			w.wants(makesRoom(), false)
 			w.shards[1].room.pass = pass
 			w.wants(makesRoom(), c.makesRoom)
-			w.wants(findShortages(w.View, w.now)[0].Todo != "", c.asks)
+			w.wants(w.Inspect(w.now).Shortages()[0].Obstacle != nil, c.asks)
 		})
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -41,7 +41,7 @@ func (v *View) RestoreRouter(id RouterID) { v.roster[id] = rosterEntry{} }
 // ApplyRouterState applies the state of an attached router, and reports whether it is new on the roster.
 func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now time.Time) bool {
 	attached := v.routers[from]
-	id := RouterID{printable(attached.GetGrpcAddr()), printable(state.GetInstance())}
+	id := RouterID{phrase.Printable(attached.GetGrpcAddr()), phrase.Printable(state.GetInstance())}
 	former, known := v.roster[id]
 	switch {
 	case attached == nil, state == nil, from < former.attachment, !known && len(v.roster) >= maxRoster:
@@ -98,7 +98,7 @@ func (v *View) routerSilence(r rosterEntry, now time.Time) time.Duration {
 }
 
 func (v *View) routerPresent(r rosterEntry, now time.Time) bool {
-	return v.routers[r.attachment] != nil && v.routerSilence(r, now) <= reportAfter
+	return v.routers[r.attachment] != nil && v.routerSilence(r, now) <= routerSilentAfter
 }
 
 // Unconfirmed lists the routers that may enforce an access policy older than revision. Expected
@@ -112,7 +112,7 @@ func (v *View) Unconfirmed(revision uint64, now time.Time) (all []*pdpb.Unconfir
 			expected = true
 			all = append(all, &pdpb.UnconfirmedRouter{Addr: id.Addr, Why: "it has not answered yet"})
 		default:
-			all = append(all, &pdpb.UnconfirmedRouter{Addr: id.Addr, Why: "it has not reported for " + inWords(v.routerSilence(r, now))})
+			all = append(all, &pdpb.UnconfirmedRouter{Addr: id.Addr, Why: "it has not reported for " + phrase.Duration(v.routerSilence(r, now))})
 		}
 	}
 	for _, addr := range v.routersWithoutState() {
@@ -129,57 +129,8 @@ func (v *View) routersWithoutState() []string {
 	}
 	var addrs []string
 	for _, r := range others {
-		addrs = append(addrs, printable(r.GrpcAddr))
+		addrs = append(addrs, phrase.Printable(r.GrpcAddr))
 	}
 	slices.Sort(addrs)
 	return addrs
-}
-
-// findLostRouters reports routers that fell silent without announcing a stop.
-func (v *View) findLostRouters(now time.Time) []Issue {
-	var all []Issue
-	rolledBack := v.routersWithoutState()
-	for _, id := range v.Roster() {
-		r := v.roster[id]
-		silence := v.routerSilence(r, now)
-		// After a failover its stream may still hang on the former driver.
-		if r.succeeded || silence <= reportAfter || r.lastReport.IsZero() && silence <= settleTime || slices.Contains(rolledBack, id.Addr) {
-			continue
-		}
-		issue := issuef("%v has not reported for %s and announced no stop: if it still runs, it serves with outdated users, quotas and routes", id, inWords(silence)).
-			do("start it, or let it reach the placement drivers; if it is gone for good, `miructl cluster forget-router %s`", id.Addr)
-		issue.Kind, issue.Router = pdpb.FindingRouterLost, id.Addr
-		all = append(all, issue)
-	}
-	return all
-}
-
-// CountLostRouters counts the routers that fell silent without announcing a stop.
-func (v *View) CountLostRouters(now time.Time) int { return len(v.findLostRouters(now)) }
-
-// findRouterLinks reports running stores that a router cannot reach.
-func (v *View) findRouterLinks(now time.Time) []Issue {
-	var all []Issue
-	for _, id := range v.Roster() {
-		r := v.roster[id]
-		if !v.routerPresent(r, now) {
-			continue
-		}
-		for _, l := range r.state.BrokenLinks {
-			to, fault := v.stores[ident.StoreID(l.Store)], faultOf(l, r.lastReport)
-			if !v.present(to, now) || !to.ranDuring(fault) {
-				continue
-			}
-			issue := linkIssue(id.String(), to, fault, now)
-			issue.Kind, issue.Router = pdpb.FindingRouterLink, id.Addr
-			if l.Relayed {
-				issue.What += "; another store relays its requests"
-			} else if v.leaderships(to) > 0 {
-				issue.What += "; it cannot serve the shards that this store leads"
-				issue.Outage = true
-			}
-			all = append(all, issue)
-		}
-	}
-	return all
 }

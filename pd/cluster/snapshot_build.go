@@ -17,7 +17,7 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 	snap := Snapshot{At: now, Revision: v.revision, Obstacle: v.unsettled(now), BrokenLinks: v.brokenLinks(now)}
 	snap.Settled = snap.Obstacle == ""
 	snap.SplitHazard = v.splitHazard()
-	snap.Origins = originsOf(v, now)
+	snap.Origins = v.originsOf(now)
 	for _, s := range v.sortedStores() {
 		snap.Stores = append(snap.Stores, v.storeInfo(s, now))
 	}

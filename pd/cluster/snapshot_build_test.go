@@ -206,21 +206,6 @@ func TestARepeatedlyUnresponsiveStoreIsUnsteady(t *testing.T) {
 	}
 }
 
-// An administrator can raise the timeout after which a store counts as disconnected.
-func TestASilentStoreIsNotReportedAsUp(t *testing.T) {
-	w := newWorld(t)
-	w.form()
-	timing := DefaultTiming
-	timing.Disconnected = time.Minute
-	w.SetTiming(timing)
-	w.pass(10 * time.Second)
-	w.report(1, false)
-	w.report(2, false)
-	w.wants(inOneLine(w.Issues(w.now)), []string{
-		"store 3 at 10.0.0.3:7600 is silent for 10 s: is it running, and can it reach this placement driver?",
-	})
-}
-
 func TestAStoreIsAbsentOnceItsStreamEnds(t *testing.T) {
 	w := newWorld(t)
 	old := w.sessions[2]

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -139,7 +140,7 @@ func (v *View) whyGivenUp(sh *shard, now time.Time) string {
 		case s == nil || v.gone(s, now):
 			return fmt.Sprintf("store %v %s", id, voidStoreGone)
 		case r.GetStage() == pdpb.SplitStage_SPLIT_STAGE_FAILED:
-			return fmt.Sprintf("store %v %s: %s", id, voidCopyLost, printable(r.Reason))
+			return fmt.Sprintf("store %v %s: %s", id, voidCopyLost, phrase.Printable(r.Reason))
 		case diskUse(s.stats, 0) > v.splitLimits.diskStop():
 			return fmt.Sprintf("the disk of store %v %s", id, voidDisk)
 		}
@@ -149,7 +150,7 @@ func (v *View) whyGivenUp(sh *shard, now time.Time) string {
 	}
 	if v.stalled(sh, now) {
 		_, waits := v.pendingStep(sh, now)
-		return fmt.Sprintf("%s %s: %s", voidStalled, inWords(splitStallTime), waits)
+		return fmt.Sprintf("%s %s: %s", voidStalled, phrase.Duration(splitStallTime), waits)
 	}
 	return ""
 }
@@ -307,14 +308,10 @@ func (v *View) CancelSplit(id ident.ShardID, why string, now time.Time) (*metapb
 	case sh.ahead():
 		return nil, fmt.Errorf("shard %v: %s", id, sh.whyBlocked())
 	case sh.record.Split.Ended() || sh.endProven():
-		return nil, fmt.Errorf("shard %v has been replaced by %s, and a split cannot be undone", id, childrenInWords(sh.record.Split))
+		return nil, fmt.Errorf("shard %v has been replaced by %s, and a split cannot be undone", id, phrase.Children(sh.record.Split))
 	default:
 		return cancelled(sh.record, why, now), nil
 	}
-}
-
-func childrenInWords(split *metapb.Split) string {
-	return fmt.Sprintf("shards %d and %d", split.Children[0].Shard, split.Children[1].Shard)
 }
 
 // anyShard returns a shard whether or not it serves, nil if etcd does not know it.

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -38,7 +39,7 @@ func (v *View) MaySplit(id ident.ShardID, now time.Time) error {
 	case sh == nil || sh.record.Parent != 0 && sh.record.Generation == 0:
 		return fmt.Errorf("there is no shard %v", id)
 	case sh.record.Split.Ended():
-		return fmt.Errorf("shard %v has already been split into %s", id, childrenInWords(sh.record.Split))
+		return fmt.Errorf("shard %v has already been split into %s", id, phrase.Children(sh.record.Split))
 	}
 	err := cmp.Or(v.checkSplitCluster(now), v.checkSplitShard(sh, now))
 	for _, store := range storeIDs(sh.record.Stores) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -80,7 +81,7 @@ func (v *View) WhyNoShard(id ident.ShardID) string {
 	case sh == nil:
 		return fmt.Sprintf("there is no shard %v; `miructl shard ls` lists them", id)
 	case sh.record.Split.Ended():
-		return fmt.Sprintf("shard %v has split into %s; `miructl shard ls` lists the shards that serve", id, childrenInWords(sh.record.Split))
+		return fmt.Sprintf("shard %v has split into %s; `miructl shard ls` lists the shards that serve", id, phrase.Children(sh.record.Split))
 	default:
 		return fmt.Sprintf("shard %v has never served: it belongs to a split of shard %d that is running or was given up", id, sh.record.Parent)
 	}

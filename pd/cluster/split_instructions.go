@@ -52,7 +52,7 @@ func (v *View) discards(s *store) (all []*pdpb.Order) {
 		}
 	}
 	for _, sh := range sortShards(leftOver) {
-		all = append(all, discardInstruction(sh, s.replicas[sh.id()].Peer, KeptIn(v).heldByChildren(sh)))
+		all = append(all, discardInstruction(sh, s.replicas[sh.id()].Peer, v.heldByChildren(sh)))
 	}
 	return all
 }

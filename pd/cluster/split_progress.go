@@ -138,31 +138,3 @@ func (v *View) SplitRecords() (all []*metapb.Shard) {
 	})
 	return all
 }
-
-// findSplits reports replicas that differ, parents that cannot be discarded, and shards that an old
-// copy of etcd lacks.
-func (v *View) findSplits(now time.Time) (all []Issue) {
-	for _, sh := range v.sortedShards() {
-		if split := sh.record.Split; split.GetDiverged() && now.Sub(time.UnixMilli(split.EndedMs)) <= lossShown {
-			all = append(all, issuef("the split of shard %v was given up, because %s", sh.id(), split.CancelReason).
-				do("one replica is damaged: take a backup, check the disks and logs of these stores, and move the shard off the damaged one"))
-		}
-	}
-	for _, sh := range v.splitting() {
-		if !sh.record.Split.Ended() || now.Sub(sh.updatedAt) <= keptParentShown {
-			continue
-		}
-		if why := v.whyParentKept(sh, now); why != "" {
-			issue := issuef("shard %v has split, and its replicas still take disk space: %s", sh.id(), why)
-			issue.Notice = true
-			all = append(all, issue)
-		}
-	}
-	for _, s := range v.sortedStores() {
-		if unknown := v.unknownShards(s); v.bootstrapped && len(unknown) > 0 && s.record.State != metapb.StoreState_STORE_STATE_REMOVED {
-			all = append(all, issuef("store %v has %s that etcd does not record: etcd was restored from a copy that is older than a split",
-				s.id(), replicasInWords(unknown)).do("restore the newest copy of etcd"))
-		}
-	}
-	return all
-}

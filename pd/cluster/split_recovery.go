@@ -104,18 +104,6 @@ func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (v
 	return voters
 }
 
-// whyStateless explains the outage of a child that has no state; "" if it has.
-func (v *View) whyStateless(sh *shard, now time.Time) (why, todo string) {
-	if !v.stateless(sh, now) || sh.record.GetSeal().GetRecovery() != nil {
-		return "", ""
-	}
-	why = fmt.Sprintf("it comes from a split of shard %d, and no store that answers has its state", sh.record.Parent)
-	if _, r := v.newestParent(sh, now); sh.record.FormedBySplit() && r.GetEnd().GetParent() == sh.record.Parent {
-		return why + "; it is being copied from that shard", ""
-	}
-	return why, fmt.Sprintf("start its other stores again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose", sh.id())
-}
-
 // describeRescue adds to a dry run how a child without state would be recovered. It reports whether
 // it can be.
 func (v *View) describeRescue(sh *shard, r *pdpb.RecoverShardResponse, now time.Time) bool {

@@ -120,7 +120,7 @@ func TestASplitGoesThroughItsStates(t *testing.T) {
 	w.reportStage(pdpb.SplitStage_SPLIT_STAGE_COPIED)
 	w.wants(len(w.advanceSplit().Children[1].Members), 3)
 	w.wants(w.instructions(1), "EndShard 1")
-	w.wants(w.Status(w.now).ShardsTotal, 2)
+	w.wants(w.Summary(w.now).ShardsTotal, 2)
 
 	before := w.RouteVersion()
 	w.report(1, false, begun(3, 1, 1), begun(4, 1, 2))
@@ -136,7 +136,7 @@ func TestASplitGoesThroughItsStates(t *testing.T) {
 	w.report(3, false, begun(3, 3, 1), begun(4, 3, 2))
 	w.wants(w.advanceSplit().State, metapb.SplitState_SPLIT_STATE_DONE)
 	w.wants(w.instructions(3), "Discard 1")
-	w.wants(w.Issues(w.now), "[]")
+	w.wants(len(w.Inspect(w.now).Replicas(3)), 3) // health does not see the parent
 	w.wants(len(w.ShardStatuses(nil, w.now)), 3)
 	w.wantsPart(w.MaySplit(1, w.now), "already been split into shards 3 and 4")
 }
@@ -191,7 +191,7 @@ func TestASplitIsGivenUp(t *testing.T) {
 		change(w)
 		w.wantsPart(w.advanceSplit().CancelReason, reason)
 		w.wants(w.instructions(3), "Discard 3, Discard 4")
-		w.wants(len(w.findSplits(w.now)) > 0, strings.Contains(reason, "different"))
+		w.wants(w.shards[1].record.Split.Diverged, strings.Contains(reason, "different"))
 	}
 }
 
@@ -236,7 +236,7 @@ func TestAnOldCopyOfEtcdDiscardsNoChild(t *testing.T) {
 	w.record(SplitStep{Parent: voided(w.shards[1].record, "", w.now)})
 	w.report(2, true, begun(3, 2, 2), building(4, 2), running(2, 2, 2, 1))
 	w.wants(w.instructions(2), "")
-	w.wantsPart(w.Issues(w.now), "shard 1 has split, but etcd does not record that")
+	w.wants(w.Inspect(w.now).Shard(1).SplitUnrecorded, true)
 	w.wants(w.Snapshot(w.now).Settled, false)
 }
 
@@ -257,7 +257,7 @@ func withoutState(t *testing.T) *world {
 func TestAChildWithoutStateIsCopiedFromItsEndedParent(t *testing.T) {
 	w := withoutState(t)
 	w.wants(w.instructions(2), "Form 3, Form 4")
-	w.wantsPart(w.Issues(w.now), "no store that answers has its state")
+	w.wants(w.Inspect(w.now).Outage(3).Stateless, true)
 	ended := parentAt(2, 0)
 	ended.End = begun(3, 2, 0).End
 	w.report(2, false, ended)

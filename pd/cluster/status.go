@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -21,8 +20,9 @@ const (
 	PhaseRunning    = "running"
 )
 
-// Status sums the cluster up. The caller adds who leads the placement drivers.
-func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
+// Summary returns the cluster's status without any issue. The caller adds those (pd/health), and the
+// leader of the placement drivers.
+func (v *View) Summary(now time.Time) *pdpb.ClusterStatusResponse {
 	status := &pdpb.ClusterStatusResponse{
 		Cluster:     uint64(v.cluster),
 		Settings:    proto.CloneOf(v.settings),
@@ -37,7 +37,6 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 	}
 	status.Settings.Durability = v.Durability().Certain()
 	status.Settings.Reads = &metapb.Reads{Lease: v.Durability().Leases().mayBeUsed()}
-	AddIssues(status, slices.Concat(v.Issues(now), v.noticeAvoided(now), v.noticeGrant(now), v.noticeNamespaces(now)))
 	reported, stores := v.reported()
 	status.StoresReported, status.StoresTotal = uint32(reported), uint32(stores)
 	for _, s := range v.stores {
@@ -45,7 +44,7 @@ func (v *View) Status(now time.Time) *pdpb.ClusterStatusResponse {
 			status.StoresUp++
 		}
 	}
-	ready := readinessAt(v, now)
+	ready := v.readinessAt(now)
 	for _, sh := range v.shards {
 		if v.led(sh, now) {
 			status.ShardsWithLeader++
@@ -82,6 +81,14 @@ func (v *View) takingOver(now time.Time) bool {
 // former driver.
 func (v *View) unheard(s *store, now time.Time) bool {
 	return s.lastReport.IsZero() && v.bootstrapped && now.Sub(v.began) <= settleTime
+}
+
+// awaitsReports reports whether a new placement driver may have yet to hear from a store of the shard.
+func (v *View) awaitsReports(sh *shard, now time.Time) bool {
+	return slices.ContainsFunc(sh.record.Stores, func(id uint64) bool {
+		s := v.stores[ident.StoreID(id)]
+		return s != nil && v.unheard(s, now)
+	})
 }
 
 // reported counts the stores that have reported in this term, and all.
@@ -160,16 +167,12 @@ func (v *View) leaderships(s *store) (n uint32) {
 }
 
 // ShardStatuses lists the given shards, all if none is given. Unknown ones are
-// left out.
+// left out. The caller adds the causes of outages (pd/health).
 func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardStatus {
 	var all []*pdpb.ShardStatus
-	reporting, links := v.reporting(ids), v.brokenLinks(now)
+	reporting := v.reporting(ids)
 	for _, sh := range v.listed(ids) {
 		status := &pdpb.ShardStatus{Shard: sh.record, Route: sh.route, Split: v.SplitProgress(sh.id(), now)}
-		if sh.record.Serves() && v.leaderless(sh, now) {
-			why, todo := v.whyLeaderless(sh, links, now)
-			status.Outage = strings.TrimSuffix(why+"; "+todo, "; ")
-		}
 		for _, s := range reporting[sh.id()] {
 			status.Replicas = append(status.Replicas, &pdpb.ReplicaStatus{
 				Store:     s.record.Id,

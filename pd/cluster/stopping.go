@@ -19,7 +19,7 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 	if stops == nil {
 		return fmt.Errorf("there is no store %v", id)
 	}
-	ready := readinessAt(v, now)
+	ready := v.readinessAt(now)
 	for _, sh := range v.shardsOf(stops) {
 		reports := make(map[ident.StoreID]*pdpb.ReplicaReport)
 		for _, s := range v.stores {
@@ -49,7 +49,7 @@ func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]
 		case r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED:
 			continue // it decides nothing any more
 		}
-		if err := c.checkMajority(sh, stops, votersAmong(r.Peers)); err != nil {
+		if err := c.checkMajority(sh, stops, votersOf(r.Peers)); err != nil {
 			return err
 		}
 	}

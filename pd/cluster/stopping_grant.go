@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
-	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // StopGrant allows one boot of one store to stop. Without it, two callers could each be told that
@@ -47,20 +47,12 @@ func (v *View) StopHolder(now time.Time) ident.StoreID {
 	if s == nil || s.record.Boot != g.Boot || s.record.State == metapb.StoreState_STORE_STATE_REMOVED || !now.Before(g.Until) {
 		return 0
 	}
-	if SuccessionsIn(v).successorOf(s, now) != nil {
+	if v.successorOf(s, now) != nil {
 		return 0 // its process is back, as another store
 	}
 	return g.Store
 }
 
 func (v *View) describeGrant(now time.Time) string {
-	return fmt.Sprintf("store %v holds the grant to stop, until it is back or for another %s", v.stopGrant.Store, inWords(v.stopGrant.Until.Sub(now)))
-}
-
-func (v *View) noticeGrant(now time.Time) []Issue {
-	holder := v.StopHolder(now)
-	if holder == 0 {
-		return nil
-	}
-	return []Issue{{Notice: true, Kind: pdpb.NoticeStopGranted, Store: holder, What: v.describeGrant(now)}}
+	return fmt.Sprintf("store %v holds the grant to stop, until it is back or for another %s", v.stopGrant.Store, phrase.Duration(v.stopGrant.Until.Sub(now)))
 }

@@ -20,24 +20,23 @@ func TestStopsAreGrantedOneAtATime(t *testing.T) {
 	w := formed(t)
 	w.wants(w.takeGrant(3), nil)
 	w.passHealthy(200)
-	w.wantsText(w.takeGrant(2), "store 3 holds the grant to stop, until it is back or for another 100 s")
+	w.wantsPart(w.takeGrant(2), "store 3 holds the grant to stop, until it is back or for another 100 s")
 	w.wants(w.takeGrant(3), nil)
-	w.wantsText(w.takeGrant(2), "another 5 min")
-	w.wantsKinds()
+	w.wantsPart(w.takeGrant(2), "another 5 min")
 
 	w.register(4, 1) // it has no replicas
 	w.wants(w.takeGrant(4), nil)
 	w.wants(w.StopHolder(w.now), 3)
 
 	w.Hangup(w.sessions[2])
-	w.wantsText(w.takeGrant(3), "only 1 of the 3 voters")
+	w.wantsPart(w.takeGrant(3), "only 1 of the 3 voters")
 }
 
 func TestTheNextStopWaitsUntilTheHolderIsBack(t *testing.T) {
 	w := formed(t)
 	w.wants(w.takeGrant(3), nil)
 	w.register(3, 2)
-	w.wantsText(w.takeGrant(2), "only 1 of the 3 voters")
+	w.wantsPart(w.takeGrant(2), "only 1 of the 3 voters")
 	w.restart(3, 2)
 	w.wants(w.takeGrant(2), nil)
 }

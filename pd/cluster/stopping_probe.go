@@ -13,12 +13,12 @@ import (
 // An orchestrator stops the next store as soon as all are ready, and may destroy its disk. A stop hook
 // can only delay that. So a store is ready only if its shards can count on it. It does not answer for
 // the other stores: each has its own probe, and a rolling update must be able to reach a broken one.
-func StoreReadiness(v *View, of Session, now time.Time) *pdpb.StoreReadiness {
+func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	s := v.stores[of.store]
 	if s.session != of.number || !s.hasFullReport || v.silence(s, now) > unresponsiveAfter {
 		return &pdpb.StoreReadiness{}
 	}
-	p := storeProbe{readinessAt(v, now), s}
+	p := storeProbe{v.readinessAt(now), s}
 	if why := p.whyFilling(); why != "" {
 		return &pdpb.StoreReadiness{Known: true, Filling: true, Obstacle: why}
 	}
@@ -46,7 +46,7 @@ func (p storeProbe) whyFilling() string {
 		if former == p.store || former.record.Addr != p.store.record.Addr || former.lastReport.After(p.store.fullReportAt) {
 			continue
 		}
-		if left := SuccessionsIn(p.view).leftToRebuild(former); left > 0 {
+		if left := p.view.leftToRebuild(former); left > 0 {
 			return fmt.Sprintf("it runs in place of store %v (replicas left to rebuild: %d)", former.id(), left)
 		}
 	}
@@ -76,7 +76,7 @@ func (p storeProbe) checkShard(sh *shard) (why string, sure bool) {
 // checkLeaderless holds a store back during an election or a recovery, which may need every disk. If
 // another store is missing, that one's probe fails already.
 func (p storeProbe) checkLeaderless(sh *shard) (why string, sure bool) {
-	if sh.awaitsReports(p.view, p.now) {
+	if p.view.awaitsReports(sh, p.now) {
 		return "", false
 	}
 	for _, id := range storeIDs(sh.record.Stores) {

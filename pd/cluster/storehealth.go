@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -48,31 +47,6 @@ func (h *storeHealth) recordLatency(took, median time.Duration, now time.Time) {
 }
 
 func (h *storeHealth) slow(time.Time) bool { return h.judged }
-
-// noticeAvoided explains why running stores get no leaders.
-func (v *View) noticeAvoided(now time.Time) []Issue {
-	var all []Issue
-	for _, s := range v.sortedStores() {
-		switch health := &s.storeHealth; {
-		case !v.present(s, now):
-		case health.slow(now):
-			all = append(all, Avoided(s.id(), "while its writes take far longer than those of other stores"))
-		case health.unsteady(now):
-			left := flapTime - now.Sub(health.lastArrival())
-			all = append(all, Avoided(s.id(), "for another "+inWords(left)+": it reconnected or was unresponsive several times within a minute"))
-		}
-	}
-	return all
-}
-
-// Avoided is the notice of a store that placement passes over for some time.
-func Avoided(id ident.StoreID, howLong string) Issue {
-	issue := issuef("store %v gets no leaders or new replicas %s", id, howLong)
-	issue.Notice = true
-	issue.Kind = pdpb.NoticeStoreAvoided
-	issue.Store = id
-	return issue
-}
 
 // updateHealth updates a store's health from its report.
 func (v *View) updateHealth(s *store, report *pdpb.StoreReport, now time.Time) {

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -52,7 +51,7 @@ func (w *world) settleOn(shard int, stores ...int) {
 }
 
 func (w *world) probe(store int) string {
-	switch r := StoreReadiness(w.View, w.sessions[store], w.now); {
+	switch r := w.StoreReadiness(w.sessions[store], w.now); {
 	case !r.Known:
 		return "unknown"
 	case r.Filling:
@@ -72,20 +71,15 @@ func TestASuccessorIsFilledAtOnceAndReadyAfterwards(t *testing.T) {
 	w.wants(w.Snapshot(w.now).Store(3).Gone(), true)
 	w.wants(w.StopHolder(w.now), 0)
 	w.wants(w.probe(1), "ready")
-	if issues := w.Issues(w.now); len(issues) != 1 || issues[0].Kind != pdpb.FindingStoreSucceeded || issues[0].Todo != "" {
-		t.Errorf("issues: %v", issues)
-	}
 
 	w.settleOn(1, 1, 2, 4)
 	for _, next := range [][]int{{1, 2}, {1, 2, 4}} {
 		w.wants(w.probe(4), "filling")
-		w.wants(len(SuccessionsIn(w.View).Completed(w.now)), 0)
+		w.wants(len(w.CompletedSuccessions(w.now)), 0)
 		w.settleOn(2, next...)
 	}
 	w.wants(w.probe(4), "ready")
-	w.wants(SuccessionsIn(w.View).Completed(w.now), []int{3})
-	w.removeStore(3, true)
-	w.wantsIssues()
+	w.wants(w.CompletedSuccessions(w.now), []int{3})
 }
 
 func TestADiskThatIsMountedAgainSucceedsItsSuccessor(t *testing.T) {
@@ -99,7 +93,7 @@ func TestADiskThatIsMountedAgainSucceedsItsSuccessor(t *testing.T) {
 	w.wants(w.probe(3), "filling")
 	w.settleOn(1, 1, 2, 3)
 	w.wants(w.probe(3), "ready")
-	w.wants(SuccessionsIn(w.View).Completed(w.now), []int{4})
+	w.wants(w.CompletedSuccessions(w.now), []int{4})
 }
 
 func TestAnAddressAloneMakesNoSuccessor(t *testing.T) {
@@ -111,7 +105,6 @@ func TestAnAddressAloneMakesNoSuccessor(t *testing.T) {
 	twins := formed(t) // store 4 advertises a wrong address
 	twins.startAtAddressOf3(3)
 	twins.hearOnly(1, 2, 3, 4)
-	twins.wantsPart(inOneLine(twins.Issues(twins.now)), "stores 3 and 4 share the address")
 	twins.hearOnly(1, 2, 4)
 	twins.wants(twins.Snapshot(twins.now).Store(3).Gone(), false)
 }
@@ -125,7 +118,7 @@ func TestARecoveryWaitsForASucceededStoreThatLedLast(t *testing.T) {
 	w.startAtAddressOf3(3)
 	w.hearOnly(1, 2, 4)
 	w.wants(len(w.Resolutions(w.now)), 0)
-	w.wants(len(SuccessionsIn(w.View).Completed(w.now)), 0)
+	w.wants(len(w.CompletedSuccessions(w.now)), 0)
 	w.wants(w.probe(4), "filling")
 }
 
@@ -151,31 +144,4 @@ func TestAStoreIsReadyIfItsShardsCanCountOnIt(t *testing.T) {
 	w.wants(w.probe(3), "ready") // an update must go on to the stores that are down
 
 	w.wants(dark(t).probe(3), "held")
-}
-
-func (w *world) hasOutage() bool {
-	return slices.ContainsFunc(w.Issues(w.now), func(issue Issue) bool { return issue.Outage })
-}
-
-func TestAShardWithoutAKnownLeaderIsAnOutage(t *testing.T) {
-	w := formed(t)
-	w.succeed()
-	w.connect(1, 1)
-	w.report(1, true, running(1, 1, 1, 2), running(2, 1, 1, 2))
-	w.wants(w.hasOutage(), true) // it may be quiesced, and alone
-	w.connect(2, 1)
-	w.report(2, true, running(1, 2, 1, 2), running(2, 2, 1, 2))
-	w.wants(w.hasOutage(), false)
-	for range 20 { // it steps down, because the other stores are dead
-		w.report(1, false, running(1, 1, 0, 2))
-		w.wants(w.hasOutage(), true)
-		w.pass(time.Second)
-	}
-
-	w.succeed()
-	for s := 1; s <= 3; s++ {
-		w.connect(s, 1)
-		w.report(s, true, renamed(s), running(2, s, 2, 3))
-	}
-	w.wants(w.hasOutage(), true)
 }

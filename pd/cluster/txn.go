@@ -1,16 +1,13 @@
 package cluster
 
 import (
-	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -44,7 +41,8 @@ func (v *View) unsyncedSteps() string {
 	return ""
 }
 
-// Transactions lists the shards that have open transactions or recent conflicts.
+// Transactions lists the shards that have open transactions or recent conflicts. The caller adds why a
+// transaction is stuck (pd/health).
 func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
 	list := &pdpb.ListTransactionsResponse{}
 	for _, sh := range v.sortedShards() {
@@ -63,9 +61,6 @@ func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
 		}
 		if home := v.homeOfOldest(r); home != nil {
 			row.OldestAgeMs, row.OldestHomeShard = r.OldestAgeMs, uint64(home.id())
-			if oldestAge(r) >= stuckAfter {
-				row.Stuck = v.whyStuck(home, now).String()
-			}
 		}
 		list.Shards = append(list.Shards, row)
 	}
@@ -95,67 +90,12 @@ func (v *View) homeOfOldest(r *pdpb.TxnReport) *shard {
 	return v.shardOfHash(r.OldestHome)
 }
 
-// findStuckTransactions reports the shards with locks that do not end, grouped by the home.
-func (v *View) findStuckTransactions(now time.Time) []Issue {
-	locked, longest := map[ident.ShardID][]ident.ShardID{}, map[ident.ShardID]time.Duration{}
-	for _, sh := range v.sortedShards() {
-		if !v.led(sh, now) {
-			continue // all its keys are unavailable, which is reported
-		}
-		r := v.leaderReport(sh).GetTxns()
-		if oldestAge(r) < stuckAfter {
-			continue
-		}
-		if home := v.homeOfOldest(r); home != nil {
-			locked[home.id()] = append(locked[home.id()], sh.id())
-			longest[home.id()] = max(longest[home.id()], oldestAge(r))
-		}
-	}
-	var all []Issue
-	for _, home := range slices.Sorted(maps.Keys(locked)) {
-		where := fmt.Sprintf("shard %v", locked[home][0])
-		if more := len(locked[home]) - 1; more > 0 {
-			where += " and " + plural.Of(more, "other shard")
-		}
-		issue := v.whyStuck(v.shards[home], now)
-		issue.What = fmt.Sprintf("a transaction has locked keys of %s for %s: %s", where, inWords(longest[home]), issue.What)
-		issue.Kind, issue.Shard, issue.Outage = pdpb.FindingTxnStuck, home, true
-		all = append(all, issue)
-	}
-	return all
-}
-
-// whyStuck returns the cause and the remedy for the transactions of one home.
-func (v *View) whyStuck(home *shard, now time.Time) Issue {
-	if !v.led(home, now) {
-		why, todo := v.whyLeaderless(home, v.brokenLinks(now), now)
-		if todo == "" {
-			todo = fmt.Sprintf("if no leader is elected, `miructl shard recover %v` shows the options", home.id())
-		}
-		return issuef("shard %v decides it, and has no leader: %s", home.id(), why).do("%s", todo)
-	}
-	leader := v.stores[home.leaderView.leader.Store()]
-	for _, p := range leader.stats.GetProblems() {
-		if slices.Contains([]string{pdpb.ProblemLogFull, pdpb.ProblemLogError, pdpb.ProblemWritesStalled, pdpb.ProblemFailed}, p.Kind) {
-			return issuef("shard %v decides it, and its leader, store %v, cannot write: %s", home.id(), leader.id(), p.What).do("%s", p.Todo)
-		}
-	}
-	switch {
-	case len(v.routers) == 0:
-		return issuef("only routers end transactions, and none is attached").do("start a router")
-	case len(v.routersBelow(level.Transactions)) == len(v.routers):
-		return issuef("only routers end transactions, and all are of a release without them").do("upgrade a router")
-	}
-	return issuef("shard %v decides it and has a leader, store %v, but no router has ended it", home.id(), leader.id()).
-		do("check that the routers reach the leaders of both shards, and look at the routers' logs")
-}
-
 // routersBelow lists the addresses of the attached routers that do not support a level.
 func (v *View) routersBelow(l level.Level) []string {
 	var addrs []string
 	for _, r := range v.routers {
 		if level.Of(r.GetNewestLevel()) < l {
-			addrs = append(addrs, printable(r.GetGrpcAddr()))
+			addrs = append(addrs, phrase.Printable(r.GetGrpcAddr()))
 		}
 	}
 	slices.Sort(addrs)

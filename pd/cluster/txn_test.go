@@ -11,9 +11,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// hashOfShard2 is the home of the transactions in these tests.
-const hashOfShard2 = 1 << 31
-
 func (w *world) reportTxns(r *pdpb.TxnReport) {
 	leader := running(1, 1, 1, 1)
 	leader.Txns = r
@@ -22,36 +19,6 @@ func (w *world) reportTxns(r *pdpb.TxnReport) {
 
 func (w *world) attachAt(l level.Level) Attachment {
 	return w.AttachRouter(&pdpb.RouterReport{GrpcAddr: fmt.Sprint("r:", l), NewestLevel: uint32(l)})
-}
-
-func TestAStuckTransactionIsAnIssueWithItsCause(t *testing.T) {
-	for want, arrange := range map[string]func(*world){
-		"shard 2 decides it, and has no leader: store 2 disconnected: start store 2 again": func(w *world) {
-			w.passWithLinks(6, reportedLinks{1: nil, 3: nil})
-		},
-		"its leader, store 2, cannot write: no room: make room": func(w *world) {
-			stats := &pdpb.StoreStats{Problems: []*pdpb.StoreProblem{{Kind: pdpb.ProblemLogFull, What: "no room", Todo: "make room"}}}
-			w.wants(w.ApplyReport(w.sessions[2], &pdpb.StoreReport{Stats: stats}, w.now), nil)
-		},
-		"none is attached: start a router": func(*world) {},
-		"upgrade a router":                 func(w *world) { w.attachAt(level.Watch) },
-		"but no router has ended it":       func(w *world) { w.attachAt(level.Watch); w.attachAt(level.Transactions) },
-	} {
-		w := formed(t)
-		arrange(w)
-		w.reportTxns(&pdpb.TxnReport{Open: 2, OldestAgeMs: 9_999, OldestHome: hashOfShard2})
-		w.wants(len(w.findStuckTransactions(w.now)), 0)
-		w.wants(w.Transactions(w.now).Shards[0].Stuck, "")
-
-		w.reportTxns(&pdpb.TxnReport{Open: 2, OldestAgeMs: 12_000, OldestHome: hashOfShard2})
-		w.wantsText(w.Status(w.now).Findings, "a transaction has locked keys of shard 1 for 12 s: ")
-		w.wantsText(w.findStuckTransactions(w.now), want)
-		w.wants(w.findStuckTransactions(w.now)[0].Shard, 2)
-		w.wantsText(w.Transactions(w.now).Shards[0].Stuck, want)
-
-		w.reportTxns(nil)
-		w.wants(len(w.findStuckTransactions(w.now)), 0)
-	}
 }
 
 func TestConflictsAreListedAsRatesUntilTheyEnd(t *testing.T) {
@@ -78,7 +45,7 @@ func TestALossNamesHalfTransactionsOnlyIfTheyArePossible(t *testing.T) {
 		w.SetLevel(level.Transactions)
 		w.SetTxnSync(sync)
 		w.resolveOnce()
-		w.wants(strings.Contains(fmt.Sprint(w.findLosses(w.now)), "only in part, because txn.sync was off"), !sync)
+		w.wants(strings.Contains(w.shards[1].record.Formation.Loss, "only in part, because txn.sync was off"), !sync)
 	}
 	for _, l := range []level.Level{level.Watch, level.Transactions} {
 		w := sealedWorld(t, told(2, 5, 5), told(3, 7, 5))
@@ -87,7 +54,7 @@ func TestALossNamesHalfTransactionsOnlyIfTheyArePossible(t *testing.T) {
 		w.wants(strings.Contains(fmt.Sprint(w.Recovery(1, nil, w.now).Loss), "half of a transaction"), l == level.Transactions)
 		w.ApplyShard(w.Recovered(1, nil, w.now), w.now)
 		w.resolveOnce()
-		w.wants(strings.Contains(fmt.Sprint(w.findLosses(w.now)), "only in part"), l == level.Transactions)
+		w.wants(strings.Contains(w.shards[1].record.Formation.Loss, "only in part"), l == level.Transactions)
 	}
 }
 
@@ -98,13 +65,13 @@ func TestTheLossOfLogsOnDiskInAPowerFailureNamesHalfTransactions(t *testing.T) {
 	w.settings.Durability = &metapb.Durability{RaftLog: metapb.RaftLog_RAFT_LOG_DISK}
 	w.SetLevel(level.Transactions)
 	w.resolveOnce()
-	w.wants(strings.Contains(fmt.Sprint(w.findLosses(w.now)), "only in part, because the logs on disk were lost too"), true)
+	w.wants(strings.Contains(w.shards[1].record.Formation.Loss, "only in part, because the logs on disk were lost too"), true)
 }
 
 func TestSplitsAreHarmlessOnceTheShardAndAllRoutersHaveTransactions(t *testing.T) {
 	w := formed(t)
 	w.attachAt(level.Transactions)
-	w.wantsText(w.Snapshot(w.now).SplitHazard, "the cluster is below feature level 6")
+	w.wantsPart(w.Snapshot(w.now).SplitHazard, "the cluster is below feature level 6")
 
 	w.SetLevel(level.Transactions)
 	raised := running(1, 1, 1, 1)
@@ -116,6 +83,6 @@ func TestSplitsAreHarmlessOnceTheShardAndAllRoutersHaveTransactions(t *testing.T
 	w.wants([]bool{w.SplitBreaksPrograms(1), w.SplitBreaksPrograms(2)}, []bool{false, true})
 
 	w.attachAt(level.Watch)
-	w.wantsText(w.Snapshot(w.now).SplitHazard, "router r:5 does not support")
+	w.wantsPart(w.Snapshot(w.now).SplitHazard, "router r:5 does not support")
 	w.wants(w.SplitBreaksPrograms(1), true)
 }

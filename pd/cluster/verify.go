@@ -154,7 +154,7 @@ func (x *Verifier) beginRound(sh *shard, s *verification, now time.Time) {
 	pass := s.record.Running
 	request := &pdpb.Verify{Start: pass.Next, Parts: x.Parts, PartBytes: cmp.Or(s.narrowedBytes, x.PartBytes)}
 	for _, replica := range pendingOf(pass) {
-		replica.Verdict, replica.Reason = verifyObstacle(x.view, sh, replica, now)
+		replica.Verdict, replica.Reason = x.view.verifyObstacle(sh, replica, now)
 		if replica.Verdict == verdictPending {
 			request.Stores = append(request.Stores, replica.Store)
 		}

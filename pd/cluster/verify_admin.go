@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -162,13 +161,13 @@ func (x *Verifier) currentVerdict(sh *shard, id ident.StoreID) *pdpb.ReplicaVerd
 }
 
 // disputeOf lists the stores whose replicas disagree without a majority, and the keys found in the first.
-func (x *Verifier) disputeOf(sh *shard) (stores, keys []string) {
+func (x *Verifier) disputeOf(sh *shard) (stores []ident.StoreID, keys []string) {
 	for _, id := range sh.voterStores() {
 		found := x.currentVerdict(sh, id)
 		if found.GetVerdict() != verdictDisputed {
 			continue
 		}
-		stores = append(stores, "store "+id.String())
+		stores = append(stores, id)
 		if keys == nil {
 			keys = found.Keys
 		}
@@ -176,35 +175,32 @@ func (x *Verifier) disputeOf(sh *shard) (stores, keys []string) {
 	return stores, keys
 }
 
-// Issues reports the replicas that differ. Only administrators may see their keys.
-func (x *Verifier) Issues(withKeys bool) (issues []Issue) {
-	first := func(keys []string) string {
-		if !withKeys || len(keys) == 0 {
-			return ""
-		}
-		return " (first in " + strings.Join(keys, ", ") + ")"
-	}
+// Difference describes replicas of a shard that hold different data.
+type Difference struct {
+	Shard ident.ShardID
+	// Store has the replica that differs from the majority. If no majority agrees, Store is zero, and Disputed
+	// lists the stores that disagree.
+	Store    ident.StoreID
+	Disputed []ident.StoreID
+	// Keys are the first keys that differ, if they are known.
+	Keys []string
+}
+
+// Differences lists the differences that were found and are not being repaired, by shard.
+func (x *Verifier) Differences() (all []Difference) {
 	for _, sh := range x.view.sortedShards() {
 		for _, id := range sh.voterStores() {
 			report, found := x.view.stores[id].reportOf(sh), x.currentVerdict(sh, id)
 			if report.GetRebuilding() || !report.GetDiffers() && found.GetVerdict() != verdictDiffers {
 				continue
 			}
-			issues = append(issues, Issue{
-				Kind: pdpb.FindingReplicaDiffers, Shard: sh.id(), Store: id,
-				What: fmt.Sprintf("the replica of shard %v on store %v differs from the majority%s, and is suspended", sh.id(), id, first(found.GetKeys())),
-				Todo: fmt.Sprintf("save its data directory for a bug report, and run `miructl shard rebuild %v %v`", sh.id(), id),
-			})
+			all = append(all, Difference{Shard: sh.id(), Store: id, Keys: found.GetKeys()})
 		}
 		if stores, keys := x.disputeOf(sh); len(stores) > 0 {
-			issues = append(issues, Issue{
-				Kind: pdpb.FindingReplicasDisagree, Shard: sh.id(),
-				What: fmt.Sprintf("the replicas of shard %v differ%s, and no majority confirms %s", sh.id(), first(keys), strings.Join(stores, " or ")),
-				Todo: fmt.Sprintf("run `miructl cluster verify %v` with all its stores up; if that does not decide it, see docs/operations/verify.md", sh.id()),
-			})
+			all = append(all, Difference{Shard: sh.id(), Disputed: stores, Keys: keys})
 		}
 	}
-	return issues[:min(len(issues), maxIssues)]
+	return all
 }
 
 // Overview counts the replicas by their last verdict, and returns the longest time since a shard was found good.

@@ -35,7 +35,7 @@ func (s *verification) beginPass(v *View, sh *shard, now time.Time) {
 }
 
 // verifyObstacle returns the verdict on a replica that cannot take part in a round, and otherwise verdictPending.
-func verifyObstacle(v *View, sh *shard, replica *pdpb.ReplicaVerdict, now time.Time) (verdict pdpb.VerifyVerdict, reason string) {
+func (v *View) verifyObstacle(sh *shard, replica *pdpb.ReplicaVerdict, now time.Time) (verdict pdpb.VerifyVerdict, reason string) {
 	id := ident.StoreID(replica.Store)
 	switch report := v.stores[id].reportOf(sh); {
 	case !v.connected(v.stores[id], now):

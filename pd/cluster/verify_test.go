@@ -140,15 +140,14 @@ func TestVerificationSuspendsTheMinorityUntilItIsRebuilt(t *testing.T) {
 	replica := x.stores[3].replicas[1]
 	replica.Differs, replica.Suspended = true, "it differs"
 	x.wants(x.verify(), `[good good differs"k50"]`)
-	x.wants(x.verifier.Issues(true)[0].What, `the replica of shard 1 on store 3 differs from the majority (first in "k50"), and is suspended`)
-	x.wants(strings.Contains(x.verifier.Issues(false)[0].String(), "k50"), false)
+	x.wants(x.verifier.Differences(), []Difference{{Shard: 1, Store: 3, Keys: []string{`"k50"`}}})
 
 	x.wants(x.acceptsRebuild(1, false), false)
 	x.wants(x.acceptsRebuild(3, false), true)
 	x.wants(x.suspensions(), "[store 3, rebuild true]")
 	replica.Differs, replica.Suspended, replica.Copy = false, "", 8
 	x.wants(x.suspensions(), "[]")
-	x.wants(x.verifier.Issues(true), "[]")
+	x.wants(x.verifier.Differences(), "[]")
 }
 
 func TestVerificationSuspendsNothingWithoutAMajority(t *testing.T) {
@@ -160,7 +159,7 @@ func TestVerificationSuspendsNothingWithoutAMajority(t *testing.T) {
 	x.wants(x.acceptsRebuild(2, false), false)
 	x.tamper = func(_ int, r *pdpb.VerifyReport) { r.Id = 0 }
 	x.verify()
-	x.wants(x.verifier.Issues(true)[0].Kind, pdpb.FindingReplicasDisagree)
+	x.wants(x.verifier.Differences()[0].Disputed, "[1 2]")
 
 	x.silence(0)
 	x.wants(x.verify(), `[differs"k50" good good]`)

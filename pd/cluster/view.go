@@ -18,7 +18,7 @@ import (
 // says what is allowed: the generation, and the stores that may host a voter. Who leads and who
 // is a member is decided by Raft, and reaches the driver in the stores' reports, which are late,
 // and ordered only within one store. The view holds both. It keeps no queue of work: routes,
-// instructions, recovery steps and issues are computed from the current state whenever they are
+// instructions and recovery steps are computed from the current state whenever they are
 // asked for. A lost instruction is therefore sent again, and a new leader needs no handover.
 //
 // The owner drives a view in these steps:
@@ -27,7 +27,7 @@ import (
 //  2. Connect opens a store's session, and ApplyReport takes its reports. The first is full, the
 //     others list what changed.
 //  3. Instructions and Routes say what to send. Due, Resolutions, SplitSteps and DueLevel propose
-//     the next records, and Snapshot gives the schedulers their input.
+//     the next records. Snapshot gives the schedulers their input, and Inspect gives pd/health its facts.
 //  4. The owner writes a proposed record to etcd, and then applies it as in step 1.
 //
 // Invariants:
@@ -92,9 +92,9 @@ type View struct {
 	hasStorageQuotas bool
 	namespaces       namespaces
 	// contacts holds the time of the latest contact of each kind with other clusters.
-	contacts map[contact]time.Time
+	contacts map[Contact]time.Time
 	// conflicts holds the latest refusal of each process that may be a copy, by its address.
-	conflicts map[string]conflict
+	conflicts map[string]Conflict
 
 	// changes counts what watchers of routes must hear of; each shard and the
 	// directory (stores, drivers, routers) keep the count of their last change.
@@ -368,7 +368,7 @@ func (v *View) state(s *store, now time.Time) metapb.StoreState {
 		return s.record.State
 	}
 	switch silence := v.silence(s, now); {
-	case silence > v.downAfter, SuccessionsIn(v).successorOf(s, now) != nil:
+	case silence > v.downAfter, v.successorOf(s, now) != nil:
 		return metapb.StoreState_STORE_STATE_DOWN
 	case silence > v.timing.Disconnected || s.lastReport.IsZero():
 		return metapb.StoreState_STORE_STATE_DISCONNECTED

@@ -284,94 +284,21 @@ func TestAStoreThatHasNotReportedDoesNotLookEmpty(t *testing.T) {
 	w.wants(w.StoreStatuses(w.now)[3].Replicas, uint32(1))
 }
 
-func inOneLine(issues []Issue) []string {
-	words := []string{}
-	for _, issue := range issues {
-		words = append(words, issue.String())
-	}
-	return words
-}
-
 func TestFullyReplicatedFollowsTheReplicaSetting(t *testing.T) {
 	w := newWorld(t)
 	w.form()
-	w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
+	w.wants(w.Summary(w.now).ShardsFullyReplicated, 2)
 	w.SetReplicas(5)
-	w.wants(w.Status(w.now).ShardsFullyReplicated, 0)
-	w.wants(w.Status(w.now).ReplicasWanted, 5)
+	w.wants(w.Summary(w.now).ShardsFullyReplicated, 0)
+	w.wants(w.Summary(w.now).ReplicasWanted, 5)
 	w.SetReplicas(1)
-	w.wants(w.Status(w.now).ShardsFullyReplicated, 2)
-}
-
-func TestAHealthyClusterHasNoIssues(t *testing.T) {
-	w := newWorld(t)
-	w.form()
-	for range 60 {
-		w.pass(time.Second)
-		for s := 1; s <= 3; s++ {
-			w.report(s, false)
-		}
-	}
-	w.wants(inOneLine(w.Issues(w.now)), []string{})
-	status := w.Status(w.now)
-	w.wants(status.Phase, PhaseRunning)
-	w.wants(status.ShardsWithLeader, 2)
-	w.wants(status.ShardsFullyReplicated, 2)
-}
-
-func TestQuorumLossIsReportedWithItsCause(t *testing.T) {
-	w := newWorld(t)
-	w.form()
-	for range 14 { // stores 2 and 3 are gone
-		w.pass(time.Second)
-		w.report(1, false, running(1, 1, 0, 1), running(2, 1, 0, 1))
-	}
-	issues := inOneLine(w.Issues(w.now))
-	for _, want := range []string{
-		"2 shards, such as shard 1, have no leader for 14 s: stores 2 and 3 disconnected: start stores 2 and 3 again",
-		"store 2 at 10.0.0.2:7600 is disconnected for 14 s: is it running, and can it reach this placement driver?",
-	} {
-		if !slices.Contains(issues, want) {
-			t.Errorf("no issue %q in:\n%s", want, strings.Join(issues, "\n"))
-		}
-	}
-	w.wants(w.Status(w.now).ShardsWithLeader, 0)
-}
-
-func TestIssuesExplainWhyAShardIsDown(t *testing.T) {
-	w := newWorld(t)
-	w.pass(6 * time.Second)
-	for s := 1; s <= 3; s++ {
-		w.report(s, false)
-	}
-	w.report(1, false, reserved(1, 1), reserved(2, 1))
-	w.report(2, false, reserved(1, 2), reserved(2, 2))
-	w.wants(inOneLine(w.Issues(w.now)), []string{"2 shards wait for store 3 to set up its replicas: look at its log"})
-
-	w.form()
-	lost := running(1, 3, 0, 0)
-	lost.State, lost.Reason = pdpb.ReplicaState_REPLICA_STATE_JOINING, "its log is damaged"
-	w.report(3, false, lost)
-	w.wants(inOneLine(w.Issues(w.now)), []string{"1 replica (of shard 1) on store 3 must rejoin with a new ID: its log is damaged"})
-	w.wants(w.Status(w.now).ShardsFullyReplicated, 1)
+	w.wants(w.Summary(w.now).ShardsFullyReplicated, 2)
 }
 
 func TestAShardAheadOfItsRecordGetsNoInstructions(t *testing.T) {
 	w := newWorld(t)
 	w.report(1, false, running(1, 1, 1, 4)) // generation 1; etcd says 0
 	w.wants(w.instructions(2), "Reserve 2")
-	if f := inOneLine(w.Issues(w.now)); len(f) != 1 || !strings.Contains(f[0], "etcd was restored from an old copy") {
-		t.Errorf("issues: %v", f)
-	}
-}
-
-func TestDuplicateStoreAddressesAreReported(t *testing.T) {
-	w := newWorld(t)
-	w.form()
-	w.ApplyStore(&metapb.Store{Id: 4, Addr: "10.0.0.2:7600", State: metapb.StoreState_STORE_STATE_UP, Boot: 1}, 100)
-	if f := inOneLine(w.Issues(w.now)); len(f) != 2 || !strings.Contains(f[1], "stores 2 and 4 share the address 10.0.0.2:7600") {
-		t.Errorf("issues: %v", f)
-	}
 }
 
 // A store's instructions are derived from its own shards only. They must match a scan of all
@@ -415,4 +342,26 @@ func TestThePerStoreIndexMissesNoInstruction(t *testing.T) {
 			}
 		}
 	})
+}
+
+// succeed has the next driver lead, which knows only what was recorded.
+func (w *world) succeed() {
+	successor := New(0xc1, w.settings, w.revision+1, w.now)
+	for _, s := range w.sortedStores() {
+		successor.ApplyStore(s.record, s.version)
+	}
+	for _, sh := range w.sortedShards() {
+		successor.ApplyShard(sh.record, w.now)
+	}
+	successor.SetBootstrapped()
+	w.View = successor
+}
+
+func TestARemovedStoreIsListedWithoutReplicas(t *testing.T) {
+	w := newWorld(t)
+	w.form()
+	w.ApplyStore(&metapb.Store{Id: 1, State: metapb.StoreState_STORE_STATE_REMOVED}, 100)
+	if s := w.StoreStatuses(w.now)[0]; s.Replicas != 0 || s.Leaders != 0 {
+		t.Errorf("listed as %v", s)
+	}
 }

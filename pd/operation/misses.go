@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
@@ -61,15 +62,15 @@ func (c *Controller) bookMisses(pc *placement.PlanContext) {
 }
 
 // Notices names the stores that are avoided after a miss.
-func (c *Controller) Notices(snap *cluster.Snapshot) []cluster.Issue {
-	var all []cluster.Issue
+func (c *Controller) Notices(snap *cluster.Snapshot) []health.Issue {
+	var all []health.Issue
 	for i := range snap.Stores {
 		m, missed := c.misses[snap.Stores[i].ID]
 		if !missed {
 			continue
 		}
 		if left := m.pause() - snap.At.Sub(m.last); left > 0 {
-			all = append(all, cluster.Avoided(snap.Stores[i].ID, fmt.Sprintf("for another %.0f s: a transfer to it timed out", left.Seconds())))
+			all = append(all, health.Avoided(snap.Stores[i].ID, fmt.Sprintf("for another %.0f s: a transfer to it timed out", left.Seconds())))
 		}
 	}
 	return all

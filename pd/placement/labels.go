@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
@@ -24,7 +25,7 @@ func (r Rules) Unread(label string) string {
 // LabelIssues reports misspelt placement labels, and stores without a label
 // that other stores have or that placement.isolation requires. Other labels
 // that no rule reads are informational, such as owner=team-a.
-func LabelIssues(snap *cluster.Snapshot, r Rules) []cluster.Issue {
+func LabelIssues(snap *cluster.Snapshot, r Rules) []health.Issue {
 	used := map[string]bool{}
 	misspelt, without := map[string][]ident.StoreID{}, map[string][]ident.StoreID{}
 	for i := range snap.Stores {
@@ -45,10 +46,10 @@ func LabelIssues(snap *cluster.Snapshot, r Rules) []cluster.Issue {
 			}
 		}
 	}
-	var issues []cluster.Issue
+	var issues []health.Issue
 	for _, name := range slices.Sorted(maps.Keys(misspelt)) {
 		if why := r.Unread(name); why != "" {
-			issues = append(issues, cluster.Issue{
+			issues = append(issues, health.Issue{
 				What: fmt.Sprintf("%s a label without effect: %s", storesHave(misspelt[name]), why),
 				Todo: fmt.Sprintf("remove it (`miructl store label %v %s=`), or add it to placement.labels", misspelt[name][0], name),
 			})
@@ -56,7 +57,7 @@ func LabelIssues(snap *cluster.Snapshot, r Rules) []cluster.Issue {
 	}
 	for _, name := range r.Labels {
 		if ids := without[name]; len(ids) > 0 && (used[name] || name == r.Isolation) {
-			issues = append(issues, cluster.Issue{
+			issues = append(issues, health.Issue{
 				What: fmt.Sprintf("%s no label %s, so replicas of a shard may be in the same %s", storesHave(ids), name, name),
 				Todo: fmt.Sprintf("set it: `miructl store label %v %s=VALUE`", ids[0], name),
 			})

@@ -7,11 +7,11 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
-	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 )
 
 // Issues returns the placement issues that require action, and notices about splits.
-func Issues(in Input) []cluster.Issue {
+func Issues(in Input) []health.Issue {
 	if !in.Snapshot.Settled {
 		return nil
 	}
@@ -22,7 +22,7 @@ func Issues(in Input) []cluster.Issue {
 
 // findUnplaceable finds shards for which a replica is missing and no store can
 // take it.
-func (ps *pass) findUnplaceable() []cluster.Issue {
+func (ps *pass) findUnplaceable() []health.Issue {
 	short := 0
 	var first ident.ShardID
 	least := ""
@@ -41,7 +41,7 @@ func (ps *pass) findUnplaceable() []cluster.Issue {
 	if short == 0 {
 		return nil
 	}
-	return []cluster.Issue{{
+	return []health.Issue{{
 		What: fmt.Sprintf("%s%s fewer live voters than %d, and no store can take another",
 			least, plural.Choose(short, "shard has", "shards have"), ps.Rules.Replicas),
 		Todo: fmt.Sprintf("add a store, or see `miructl scheduler why shard %v`", first),
@@ -69,15 +69,15 @@ func (ps *pass) short(i int) bool {
 }
 
 // findFull reports stores whose disk use exceeds placement.disk-stop.
-func (ps *pass) findFull() []cluster.Issue {
-	var issues []cluster.Issue
+func (ps *pass) findFull() []health.Issue {
+	var issues []health.Issue
 	for at := range ps.Stores {
 		s := &ps.Stores[at]
 		if !s.Connected() || s.CapacityBytes == 0 {
 			continue
 		}
 		if used := 1 - float64(s.AvailableBytes)/float64(s.CapacityBytes); used > ps.Rules.DiskStop {
-			issues = append(issues, cluster.Issue{
+			issues = append(issues, health.Issue{
 				What: fmt.Sprintf("the disk of store %v is %.0f %% full and takes no replica beyond %.0f %%", s.ID, 100*used, 100*ps.Rules.DiskStop),
 				Todo: "free disk space, or add a store",
 			})
@@ -87,11 +87,11 @@ func (ps *pass) findFull() []cluster.Issue {
 }
 
 // findUnreached reports connected stores to which transfers time out.
-func (ps *pass) findUnreached() []cluster.Issue {
-	var issues []cluster.Issue
+func (ps *pass) findUnreached() []health.Issue {
+	var issues []health.Issue
 	for at := range ps.Stores {
 		if n := ps.Accounts[at].Misses; n > 1 {
-			issues = append(issues, cluster.Issue{
+			issues = append(issues, health.Issue{
 				What: fmt.Sprintf("store %v sends heartbeats, but transfers to it timed out %d times in a row", ps.Stores[at].ID, n),
 				Todo: "can the other stores reach it at its address (`miructl store ls`)? `miructl op history` shows what failed",
 			})

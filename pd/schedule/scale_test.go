@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -275,10 +276,13 @@ func (d *driver) answer() {
 		d.cost.routes += len(update.Routes)
 		d.cost.routeBytes += update.SizeVT()
 	}
-	d.measure("status", func() { d.status = d.view.Status(d.now) })
+	d.measure("status", func() {
+		d.status = d.view.Summary(d.now)
+		health.AddIssues(d.status, health.Issues(d.view.Inspect(d.now)))
+	})
 	d.measure("lists", func() {
 		d.view.StoreStatuses(d.now)
-		d.view.ShardStatuses(nil, d.now)
+		health.ExplainOutages(d.view.Inspect(d.now), d.view.ShardStatuses(nil, d.now))
 	})
-	d.measure("transactions", func() { d.view.Transactions(d.now) })
+	d.measure("transactions", func() { health.ExplainStuck(d.view.Inspect(d.now), d.view.Transactions(d.now).Shards) })
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -106,9 +107,9 @@ func explainSplitOf(ps *pass, at int) {
 
 // findUnsplit reports shards that should split and will not by themselves. They serve all the
 // same, so these are notices.
-func (ps *pass) findUnsplit() []cluster.Issue {
+func (ps *pass) findUnsplit() []health.Issue {
 	sp := newSplitter(ps)
-	first, count := map[string]cluster.Issue{}, map[string]int{}
+	first, count := map[string]health.Issue{}, map[string]int{}
 	for i := range ps.Shards {
 		issue, found := sp.unsplit(&ps.Shards[i])
 		if !found {
@@ -119,7 +120,7 @@ func (ps *pass) findUnsplit() []cluster.Issue {
 		}
 		count[issue.Kind]++
 	}
-	var all []cluster.Issue
+	var all []health.Issue
 	for _, kind := range pdpb.SplitNotices() {
 		issue, found := first[kind]
 		if !found {
@@ -135,10 +136,10 @@ func (ps *pass) findUnsplit() []cluster.Issue {
 }
 
 // unsplit returns the lasting cause for which a shard does not split, if it should.
-func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool) {
+func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ health.Issue, found bool) {
 	reason, due := sp.reason(sh)
 	if sh.Split.Running || !sp.oversized(sh) && (!sp.Rules.SplitAuto || !due) {
-		return cluster.Issue{}, false
+		return health.Issue{}, false
 	}
 	what := fmt.Sprintf("shard %v has %s and does not split", sh.ID, humanize.IBytes(sh.Bytes))
 	byHand := fmt.Sprintf("`miructl shard split %v`", sh.ID)
@@ -146,8 +147,8 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool)
 	if separates {
 		what, byHand = fmt.Sprintf("shard %v does not split %s", sh.ID, reason.text), "`miructl namespace isolate NAME`"
 	}
-	notice := func(kind, cause, todo string) (cluster.Issue, bool) {
-		return cluster.Issue{Kind: kind, What: what + ": " + cause, Todo: todo}, true
+	notice := func(kind, cause, todo string) (health.Issue, bool) {
+		return health.Issue{Kind: kind, What: what + ": " + cause, Todo: todo}, true
 	}
 	onlyBySize := !separates && !sp.spreads(sh)
 	switch room, full := sp.roomVerdict(sh, reason); {
@@ -166,5 +167,5 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ cluster.Issue, found bool)
 		cause := fmt.Sprintf("%d attempts were given up, the last because %s", sh.Split.Failures, sh.Split.Failure)
 		return notice(pdpb.NoticeSplitFailing, cause, "remove the cause; "+byHand+" tries again at once")
 	}
-	return cluster.Issue{}, false
+	return health.Issue{}, false
 }

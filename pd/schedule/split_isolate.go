@@ -10,13 +10,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // Isolation is what remains to be done until a namespace has a shard of its own (S30).
 type Isolation struct {
-	cluster.Isolation
+	IsolationPlan
 	// Shard has the namespace's hash now, and Neighbours are its other namespaces.
 	Shard      *cluster.ShardInfo
 	Neighbours []string
@@ -37,7 +38,7 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	if !possible {
 		return Isolation{}, tooClose(sh, n)
 	}
-	isolation := Isolation{Isolation: plan, Shard: sh}
+	isolation := Isolation{IsolationPlan: plan, Shard: sh}
 	for _, other := range neighboursOf(sh, n) {
 		isolation.Neighbours = append(isolation.Neighbours, other.Name)
 	}
@@ -59,7 +60,7 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 
 // putIsolation accounts for the replicas that an isolation adds: those of the namespace's shard, and of
 // a second remainder.
-func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan cluster.Isolation) {
+func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan IsolationPlan) {
 	var own, remainder cluster.ShardInfo
 	own.Split.Range, remainder.Split.Range = plan.Range, sh.Split.Range
 	for i := range sh.Peers {
@@ -72,12 +73,12 @@ func neighboursOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) []cluster.Name
 	return slices.DeleteFunc(slices.Clone(sh.Split.Namespaces), func(other cluster.NamespaceInfo) bool { return other.Name == n.Name })
 }
 
-func isolationOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) (_ cluster.Isolation, possible bool) {
+func isolationOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) (_ IsolationPlan, possible bool) {
 	var others []partition.Hash
 	for _, other := range neighboursOf(sh, n) {
 		others = append(others, other.Hash)
 	}
-	return cluster.PlanIsolation(sh.Split.Range, n.Hash, others)
+	return planIsolation(sh.Split.Range, n.Hash, others, cluster.MinShardHashes)
 }
 
 // tooClose names the neighbours that leave no room for a shard. Those further away than two of the
@@ -119,7 +120,7 @@ func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 
 // findIsolationCosts reports what isolations leave behind, because shards never merge. No record names an
 // isolation, so it is recognized by a shard that is too narrow to split, beside wider ones.
-func (ps *pass) findIsolationCosts() (all []cluster.Issue) {
+func (ps *pass) findIsolationCosts() (all []health.Issue) {
 	var wide, unused []*cluster.ShardInfo
 	for i := range ps.Shards {
 		switch sh := &ps.Shards[i]; {
@@ -137,14 +138,14 @@ func (ps *pass) findIsolationCosts() (all []cluster.Issue) {
 		if len(unused) > 1 {
 			what += fmt.Sprintf(" (and %s)", plural.Of(len(unused)-1, "more shard"))
 		}
-		all = append(all, cluster.Issue{
+		all = append(all, health.Issue{
 			Kind: pdpb.NoticeIsolationUnused, Notice: true, What: what,
 			Todo: "shards never merge, so isolate only namespaces that last; a namespace with the former name uses its shard again",
 		})
 	}
 	for _, sh := range wide {
 		if v, full := ps.SplitReplicasVerdict(sh); full && ps.Rules.SplitAuto {
-			return append(all, cluster.Issue{
+			return append(all, health.Issue{
 				Kind: pdpb.NoticeIsolationEndedSplits, Notice: true,
 				What: fmt.Sprintf("no shard of store %v splits automatically: %s", v.Store, v.Why), Todo: "add stores, or raise that limit",
 			})

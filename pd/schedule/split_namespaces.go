@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -39,16 +40,16 @@ func (ps *pass) heavy(n cluster.NamespaceInfo) bool {
 // separation is the reason to split a shard that has several heavy namespaces (S31). Size and load each
 // weigh in multiples of their threshold.
 func (sp *splitter) separation(sh *cluster.ShardInfo) (_ splitReason, due bool) {
-	var weights []cluster.Weight
+	var weights []hashWeight
 	var names []string
 	for _, n := range sh.Split.Namespaces {
 		if sp.heavy(n) {
 			value := float64(n.Bytes)/float64(sp.Rules.SplitSpreadBytes) + n.Heat/busyNamespaceRate(sp.Rules)
-			weights = append(weights, cluster.Weight{Hash: n.Hash, Value: value})
+			weights = append(weights, hashWeight{Hash: n.Hash, Value: value})
 			names = append(names, n.Name)
 		}
 	}
-	cut, found := cluster.BalancedCut(sh.Split.Range, weights)
+	cut, found := balancedCut(sh.Split.Range, weights)
 	if !found {
 		return splitReason{}, false
 	}
@@ -69,11 +70,11 @@ func (sp *splitter) cutBySize(sh *cluster.ShardInfo) partition.Hash {
 	if !sp.crowded(sh) {
 		return 0
 	}
-	var weights []cluster.Weight
+	var weights []hashWeight
 	for _, n := range sh.Split.Namespaces {
-		weights = append(weights, cluster.Weight{Hash: n.Hash, Value: float64(n.Bytes)})
+		weights = append(weights, hashWeight{Hash: n.Hash, Value: float64(n.Bytes)})
 	}
-	cut, _ := cluster.BalancedCut(sh.Split.Range, weights)
+	cut, _ := balancedCut(sh.Split.Range, weights)
 	return cut
 }
 
@@ -98,7 +99,7 @@ func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	var others uint64
 	largest := largestNamespace(sh)
 	for _, n := range sh.Split.Namespaces {
-		if sh.Split.Separable(largest, n) {
+		if _, separable := cutSeparating(sh.Split.Range, largest.Hash, n.Hash); separable {
 			others += n.Bytes
 		}
 	}
@@ -118,7 +119,7 @@ func respread(namespace string) string {
 }
 
 // findHotNamespaces reports the namespaces that overload the leader of their shard.
-func (ps *pass) findHotNamespaces() (all []cluster.Issue) {
+func (ps *pass) findHotNamespaces() (all []health.Issue) {
 	for i := range ps.Shards {
 		sh := &ps.Shards[i]
 		for _, n := range sh.Split.Namespaces {
@@ -129,7 +130,7 @@ func (ps *pass) findHotNamespaces() (all []cluster.Issue) {
 			if len(sh.Split.Namespaces) > 1 {
 				todo = fmt.Sprintf("protect the other namespaces of its shard with `miructl namespace isolate %s`; %s", n.Name, todo)
 			}
-			all = append(all, cluster.Issue{
+			all = append(all, health.Issue{
 				Kind: pdpb.NoticeNamespaceHot, Notice: true, Shard: sh.ID, Store: sh.Leader.Store(),
 				What: fmt.Sprintf("namespace %s sends %.0f requests/s to shard %v, whose store %v was overloaded, and no split can divide it", n.Name, n.Heat, sh.ID, sh.Leader.Store()),
 				Todo: todo,
@@ -141,8 +142,8 @@ func (ps *pass) findHotNamespaces() (all []cluster.Issue) {
 }
 
 // findSharedNamespaces reports the heavy namespaces that share their shard with one that is in use.
-func (ps *pass) findSharedNamespaces() []cluster.Issue {
-	var all []cluster.Issue
+func (ps *pass) findSharedNamespaces() []health.Issue {
+	var all []health.Issue
 	for i := range ps.Shards {
 		if issue, found := ps.sharedNamespace(&ps.Shards[i]); found {
 			all = append(all, issue)
@@ -154,7 +155,7 @@ func (ps *pass) findSharedNamespaces() []cluster.Issue {
 	return all[:min(1, len(all))]
 }
 
-func (ps *pass) sharedNamespace(sh *cluster.ShardInfo) (_ cluster.Issue, found bool) {
+func (ps *pass) sharedNamespace(sh *cluster.ShardInfo) (_ health.Issue, found bool) {
 	for _, n := range sh.Split.Namespaces {
 		if sh.Split.Running || !ps.heavy(n) {
 			continue
@@ -169,12 +170,12 @@ func (ps *pass) sharedNamespace(sh *cluster.ShardInfo) (_ cluster.Issue, found b
 			continue
 		}
 		if _, possible := isolationOf(sh, n); possible {
-			return cluster.Issue{
+			return health.Issue{
 				Kind: pdpb.NoticeNamespaceShared, Notice: true, Shard: sh.ID,
 				What: fmt.Sprintf("namespace %s is busy or large, and shares shard %v with %s, whose requests wait for its commits", n.Name, sh.ID, plural.List(inUse)),
 				Todo: fmt.Sprintf("give it a shard of its own with `miructl namespace isolate %s`", n.Name),
 			}, true
 		}
 	}
-	return cluster.Issue{}, false
+	return health.Issue{}, false
 }

@@ -1,11 +1,11 @@
-package cluster
+package health
 
 import (
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
@@ -20,8 +20,7 @@ func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
 		"no snapshot comes":  {damagedStores: 1, wait: 3 * time.Minute, todo: "no snapshot has arrived for 3 min"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.form()
+			w := formed(t)
 			for range 2 {
 				w.pass(c.wait)
 				for store := 1; store <= 3; store++ {
@@ -33,7 +32,7 @@ func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
 					w.report(store, false, r)
 				}
 			}
-			issues := findRebuilds(w.View, w.now)
+			issues := w.check().findRebuilds()
 			if len(issues) != c.damagedStores {
 				t.Fatalf("got %v, want an issue for each of %d stores", issues, c.damagedStores)
 			}
@@ -45,20 +44,13 @@ func TestHealthAsksForAnAdministratorOnlyIfARebuildCannotFinish(t *testing.T) {
 	}
 }
 
-func TestAForcedRecoveryNeverStartsFromAnUnreadableState(t *testing.T) {
-	unreadable := func(store int) *pdpb.ReplicaReport {
-		r := told(store, 0, 0)
-		r.Sealed.Suspect = "its applied state is unreadable"
-		return r
-	}
-	w := sealedWorld(t, unreadable(1), unreadable(2), unreadable(3))
-	w.wants(w.Recovery(1, nil, w.now).Obstacle, "no store that answers has any state of the shard")
-
-	newer := unreadable(1)
-	newer.Epoch.Generation++
-	w = sealedWorld(t, newer, told(2, 50, 1), told(3, 40, 1))
-	w.wants(w.choose(w.shards[1], w.now).formation == nil, true)
-	w.ApplyShard(w.Recovered(1, nil, w.now), w.now)
-	w.pass(w.timing.Grace)
-	w.wants(w.choose(w.shards[1], w.now).formation.GetBaseIndex(), uint64(50))
+func TestALackOfRoomRequiresActionOnlyIfTheOldCopyMustStay(t *testing.T) {
+	w := formed(t)
+	w.SetLevel(level.Verify)
+	short := running(1, 3, 1, 1)
+	short.Rebuilding, short.RoomNeeded = true, 1<<20
+	w.report(3, false, short)
+	w.wantsPart(w.check().findShortages(), "drops its old one once the other copies are verified]")
+	w.Hangup(w.sessions[2])
+	w.wantsPart(w.check().findShortages()[0].Todo, "free 1.0 MiB on the disk of store 3")
 }

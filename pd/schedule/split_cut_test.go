@@ -1,4 +1,4 @@
-package cluster
+package schedule
 
 import (
 	"math"
@@ -6,13 +6,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // narrowestBySearch tries every sequence of splits. It returns zero if none isolates the hash.
 func narrowestBySearch(r partition.Range, hash partition.Hash, others []partition.Hash, minHashes uint64) (width uint64) {
 	if !slices.ContainsFunc(others, r.Contains) {
-		width = Width(r)
+		width = cluster.Width(r)
 	}
 	for cut := r.First; cut < r.Last; cut++ {
 		child, allowed := childWith(r, cut, hash, minHashes)
@@ -28,7 +29,7 @@ func narrowestBySearch(r partition.Range, hash partition.Hash, others []partitio
 
 func childWith(r partition.Range, cut, hash partition.Hash, minHashes uint64) (child partition.Range, allowed bool) {
 	low, high := partition.Range{First: r.First, Last: cut}, partition.Range{First: cut + 1, Last: r.Last}
-	allowed = r.First <= cut && cut < r.Last && min(Width(low), Width(high)) >= minHashes
+	allowed = r.First <= cut && cut < r.Last && min(cluster.Width(low), cluster.Width(high)) >= minHashes
 	if low.Contains(hash) {
 		return low, allowed
 	}
@@ -47,7 +48,7 @@ func TestAnIsolationIsAsNarrowAsAnySequenceOfSplits(t *testing.T) {
 
 		want := narrowestBySearch(r, hash, others, minHashes)
 		plan, found := planIsolation(r, hash, others, minHashes)
-		if found != (want != 0) || found && Width(plan.Range) != want {
+		if found != (want != 0) || found && cluster.Width(plan.Range) != want {
 			t.Fatalf("%08x in %v beside %08x: planned %v, %v, and the narrowest has %d hashes", hash, r, others, plan, found, want)
 		}
 		// The driver plans again after each split.
@@ -60,7 +61,7 @@ func TestAnIsolationIsAsNarrowAsAnySequenceOfSplits(t *testing.T) {
 			}
 			r, plan = child, next
 		}
-		if found && (Width(r) != want || len(others) > 0) {
+		if found && (cluster.Width(r) != want || len(others) > 0) {
 			t.Fatalf("%08x ends in %v beside %08x, want %d hashes", hash, r, others, want)
 		}
 	}
@@ -68,33 +69,33 @@ func TestAnIsolationIsAsNarrowAsAnySequenceOfSplits(t *testing.T) {
 
 func TestAnIsolationRemovesTheWiderSideFirst(t *testing.T) {
 	for _, hash := range []partition.Hash{1 << 24, math.MaxUint32 - 1<<24} {
-		plan, _ := PlanIsolation(partition.Whole, hash, nil)
-		if child, _ := childWith(partition.Whole, plan.Cuts[0], hash, MinShardHashes); Width(child) > 1<<25 {
+		plan, _ := planIsolation(partition.Whole, hash, nil, cluster.MinShardHashes)
+		if child, _ := childWith(partition.Whole, plan.Cuts[0], hash, cluster.MinShardHashes); cluster.Width(child) > 1<<25 {
 			t.Errorf("the second split for %08x copies %v", hash, child)
 		}
 	}
 }
 
 func TestABalancedCutLiesBetweenTheWeights(t *testing.T) {
-	const m = MinShardHashes
+	const m = cluster.MinShardHashes
 	r := partition.Range{Last: 100*m - 1}
 	for name, c := range map[string]struct {
-		weights []Weight
+		weights []hashWeight
 		want    partition.Hash // zero for none
 	}{
-		"one":                    {[]Weight{{10 * m, 1}}, 0},
-		"around the middle":      {[]Weight{{10 * m, 1}, {90 * m, 9}}, Middle(r)},
-		"below the middle":       {[]Weight{{10 * m, 1}, {20 * m, 1}}, 20*m - 1},
-		"above the middle":       {[]Weight{{80 * m, 1}, {90 * m, 1}}, 80 * m},
-		"adjacent":               {[]Weight{{10 * m, 1}, {10*m + 1, 1}}, 10 * m},
-		"equal hashes":           {[]Weight{{10 * m, 1}, {10 * m, 1}}, 0},
-		"one outweighs two":      {[]Weight{{10 * m, 5}, {20 * m, 2}, {70 * m, 2}}, 20*m - 1},
-		"both at the start":      {[]Weight{{0, 1}, {m - 1, 1}}, 0},
-		"just beyond the start":  {[]Weight{{0, 1}, {m, 1}}, m - 1},
-		"both at the end":        {[]Weight{{99 * m, 1}, {100*m - 1, 1}}, 0},
-		"the best gap is closed": {[]Weight{{0, 5}, {5, 4}, {20 * m, 1}}, 20*m - 1},
+		"one":                    {[]hashWeight{{10 * m, 1}}, 0},
+		"around the middle":      {[]hashWeight{{10 * m, 1}, {90 * m, 9}}, cluster.Middle(r)},
+		"below the middle":       {[]hashWeight{{10 * m, 1}, {20 * m, 1}}, 20*m - 1},
+		"above the middle":       {[]hashWeight{{80 * m, 1}, {90 * m, 1}}, 80 * m},
+		"adjacent":               {[]hashWeight{{10 * m, 1}, {10*m + 1, 1}}, 10 * m},
+		"equal hashes":           {[]hashWeight{{10 * m, 1}, {10 * m, 1}}, 0},
+		"one outweighs two":      {[]hashWeight{{10 * m, 5}, {20 * m, 2}, {70 * m, 2}}, 20*m - 1},
+		"both at the start":      {[]hashWeight{{0, 1}, {m - 1, 1}}, 0},
+		"just beyond the start":  {[]hashWeight{{0, 1}, {m, 1}}, m - 1},
+		"both at the end":        {[]hashWeight{{99 * m, 1}, {100*m - 1, 1}}, 0},
+		"the best gap is closed": {[]hashWeight{{0, 5}, {5, 4}, {20 * m, 1}}, 20*m - 1},
 	} {
-		if cut, found := BalancedCut(r, c.weights); cut != c.want || found != (c.want != 0) {
+		if cut, found := balancedCut(r, c.weights); cut != c.want || found != (c.want != 0) {
 			t.Errorf("%s: got %d, %v, want %d", name, cut, found, c.want)
 		}
 	}

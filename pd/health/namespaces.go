@@ -1,8 +1,6 @@
-package cluster
+package health
 
 import (
-	"time"
-
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -10,20 +8,22 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// noticeNamespaces returns only notices, because the cluster serves all other keys as usual.
-func (v *View) noticeNamespaces(now time.Time) []Issue {
+// noticeNamespaces reports namespaces that are unavailable, full or being removed. These are only notices,
+// because the cluster serves all other keys as usual.
+func (c *check) noticeNamespaces() []Issue {
 	var all []Issue
 	notice := func(kind string, issue Issue) {
 		issue.Kind, issue.Notice = kind, true
 		all = append(all, issue)
 	}
-	if _, key := v.checkedKeyspaces(); key != nil && v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {
+	namespaces := c.in.Namespaces()
+	if namespaces.Blocked {
 		notice(pdpb.NoticeKeyspacesBlocked, issuef("the cluster has only database 0 and no namespaces, because some keys have their prefixes").
 			do("rename or delete these keys; `miructl namespace ls` names one"))
 	}
 	var removing, full []*pdpb.Namespace
-	usage := v.namespaceUsage(now)
-	for _, n := range v.namespaces.records {
+	usage := namespaces.Usage
+	for _, n := range namespaces.Records {
 		if n.Removing {
 			removing = append(removing, n)
 		} else if reachedLimit(n.Quota, usage[n.Id]) != "" {
@@ -61,4 +61,15 @@ func andMore(namespaces []*pdpb.Namespace) string {
 		return ""
 	}
 	return " (and " + plural.Of(len(namespaces)-1, "more namespace") + ")"
+}
+
+// findIgnoredQuotas reports the old processes that have started since a quota of storage was set.
+func (c *check) findIgnoredQuotas() (all []Issue) {
+	for _, name := range c.in.IgnoringQuotas() {
+		issue := issuef("%s is too old for the cluster's quotas of storage: such a router ignores them, and such a placement driver cannot lead", name).
+			do("upgrade it, or remove those quotas with `miructl quota set --storage 0`")
+		issue.Kind = pdpb.FindingQuotaIgnored
+		all = append(all, issue)
+	}
+	return all
 }

@@ -1,4 +1,4 @@
-package cluster
+package health
 
 import (
 	"fmt"
@@ -8,17 +8,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Issue is an issue that cluster health reports.
+// Issue is one line of `miructl cluster health`.
 type Issue struct {
 	What string
 	// Todo is the required action; empty if the issue resolves itself.
 	Todo string
-	// Outage: some keys cannot be read or written meanwhile.
+	// Outage is set if some keys cannot be read or written meanwhile.
 	Outage bool
-	// Notice: it is worth knowing, and the cluster is healthy all the same.
+	// Notice is set if the issue is only worth knowing, and leaves the cluster healthy.
 	Notice bool
 
-	// These are for programs; see pdpb.Finding.
+	// These fields identify the issue for programs; see pdpb.Finding.
 	Kind             string
 	Store, FromStore ident.StoreID
 	Router           string

@@ -1,46 +1,32 @@
-package cluster
+package schedule
 
 import (
 	"math"
 
-	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A cut is the last hash of a split's first child. Each child needs MinShardHashes. The functions of
+// A cut is the last hash of a split's first child. Each child needs cluster.MinShardHashes. The functions of
 // this file choose cuts (S29), and are pure.
-
-// RangeOf converts the range of a record.
-func RangeOf(r *metapb.HashRange) partition.Range {
-	return partition.Range{First: partition.Hash(r.GetFirst()), Last: partition.Hash(r.GetLast())}
-}
-
-// Width is the number of hashes in a range.
-func Width(r partition.Range) uint64 { return uint64(r.Last-r.First) + 1 }
-
-// TooNarrow reports whether a range has no room for two children.
-func TooNarrow(r partition.Range) bool { return Width(r) < 2*MinShardHashes }
-
-// Middle is the cut that halves a range.
-func Middle(r partition.Range) partition.Hash { return r.First + (r.Last-r.First)/2 }
 
 // cutSeparating returns the cut nearest to the middle that puts two hashes into different children.
 func cutSeparating(r partition.Range, a, b partition.Hash) (cut partition.Hash, found bool) {
-	lowest := max(int64(min(a, b)), int64(r.First)+MinShardHashes-1)
-	highest := min(int64(max(a, b))-1, int64(r.Last)-MinShardHashes)
-	return partition.Hash(min(max(int64(Middle(r)), lowest), highest)), lowest <= highest
+	lowest := max(int64(min(a, b)), int64(r.First)+cluster.MinShardHashes-1)
+	highest := min(int64(max(a, b))-1, int64(r.Last)-cluster.MinShardHashes)
+	return partition.Hash(min(max(int64(cluster.Middle(r)), lowest), highest)), lowest <= highest
 }
 
-// Weight is the size or load of a namespace, in any unit.
-type Weight struct {
+// hashWeight is the size or load of a namespace, in any unit.
+type hashWeight struct {
 	Hash  partition.Hash
 	Value float64
 }
 
-// BalancedCut returns the cut that divides the weights most evenly and leaves each child at least one.
+// balancedCut returns the cut that divides the weights most evenly and leaves each child at least one.
 // The weights must ascend by hash. Within the gap between two of them the cut lies as near to the middle
 // as possible, which divides the spread keys best.
-func BalancedCut(r partition.Range, weights []Weight) (cut partition.Hash, found bool) {
+func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, found bool) {
 	var total, below float64
 	for _, w := range weights {
 		total += w.Value
@@ -56,24 +42,20 @@ func BalancedCut(r partition.Range, weights []Weight) (cut partition.Hash, found
 	return cut, found
 }
 
-// Isolation is the way to a shard that has one hash and none of some others.
-type Isolation struct {
+// IsolationPlan describes the splits that give one hash a shard without the hashes of other namespaces.
+type IsolationPlan struct {
 	// Range is that of the shard in the end.
 	Range partition.Range
 	// Cuts are those of zero to two splits, in their order. The second splits a child of the first.
 	Cuts []partition.Hash
 }
 
-// PlanIsolation finds the narrowest range within r that has a hash and none of the others, and that
-// splits can make a shard. Of equally narrow ranges it takes one that needs the fewest splits.
-func PlanIsolation(r partition.Range, hash partition.Hash, others []partition.Hash) (Isolation, bool) {
-	return planIsolation(r, hash, others, MinShardHashes)
-}
-
 // interval is inclusive, and empty if low exceeds high. Its bounds may lie outside the hash space.
 type interval struct{ low, high int64 }
 
-func planIsolation(r partition.Range, hash partition.Hash, others []partition.Hash, minHashes int64) (best Isolation, found bool) {
+// planIsolation finds the narrowest range within r that has the given hash and none of the others, and that
+// splits can turn into a shard. Of equally narrow ranges it takes one that needs the fewest splits.
+func planIsolation(r partition.Range, hash partition.Hash, others []partition.Hash, minHashes int64) (best IsolationPlan, found bool) {
 	first, last, h := int64(r.First), int64(r.Last), int64(hash)
 	free := interval{first, last} // the hashes between the nearest others
 	for _, other := range others {
@@ -93,7 +75,7 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 			if !possible {
 				continue
 			}
-			plan := Isolation{Range: narrowest, Cuts: cutsAround(r, narrowest)}
+			plan := IsolationPlan{Range: narrowest, Cuts: cutsAround(r, narrowest)}
 			if !found || plan.isBetter(best) {
 				best, found = plan, true
 			}
@@ -128,9 +110,9 @@ func cutsAround(outer, inner partition.Range) (cuts []partition.Hash) {
 	return cuts
 }
 
-func (i Isolation) isBetter(other Isolation) bool {
-	if Width(i.Range) != Width(other.Range) {
-		return Width(i.Range) < Width(other.Range)
+func (i IsolationPlan) isBetter(other IsolationPlan) bool {
+	if cluster.Width(i.Range) != cluster.Width(other.Range) {
+		return cluster.Width(i.Range) < cluster.Width(other.Range)
 	}
 	return len(i.Cuts) < len(other.Cuts)
 }

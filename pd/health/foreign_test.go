@@ -1,4 +1,4 @@
-package cluster
+package health
 
 import (
 	"fmt"
@@ -6,15 +6,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 func TestContactsWithAnotherClusterAreReported(t *testing.T) {
 	now := time.Unix(1000, 0)
-	v := New(1, &pdpb.ClusterSettings{InitialStores: 3}, 1, now)
+	v := cluster.New(1, &pdpb.ClusterSettings{InitialStores: 3}, 1, now)
 	expect := func(text string, want bool) {
 		t.Helper()
-		if all := fmt.Sprint(v.Issues(now)); strings.Contains(all, text) != want {
+		if all := fmt.Sprint(Issues(v.Inspect(now))); strings.Contains(all, text) != want {
 			t.Errorf("contains %q: want %v in %s", text, want, all)
 		}
 	}
@@ -31,6 +32,7 @@ func TestContactsWithAnotherClusterAreReported(t *testing.T) {
 	v.NoteForeignDrivers("router at r:1", nil, now)
 	expect("another cluster", false)
 
+	const maxContacts = 256 // the view holds no more
 	for i := range 2 * maxContacts {
 		v.NoteForeignMember(fmt.Sprint("store at a:", i), 2, now)
 	}

@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+)
+
+// LinkFacts describes a broken link from a running store or router to a running store.
+type LinkFacts struct {
+	Link // From is zero for a router
+	LinkFault
+	// Witnessed is how long the stores at its ends have reported without a break during the fault. While that is
+	// short, the start, stop or pause of one of them may be the cause.
+	Witnessed time.Duration
+	// For a router's link, Relayed says that another store passes its requests on, and ToLeader that the
+	// unreachable store leads a shard.
+	Relayed, ToLeader bool
+}
+
+// StoreLinks lists the broken links between running stores, by target and then by source.
+func (in Inspector) StoreLinks() (all []LinkFacts) {
+	for l, fault := range in.links {
+		from, to := in.view.stores[l.From], in.view.stores[l.To]
+		if in.view.present(from, in.now) && in.view.present(to, in.now) {
+			all = append(all, LinkFacts{Link: l, LinkFault: fault, Witnessed: min(from.witnessed(fault), to.witnessed(fault))})
+		}
+	}
+	slices.SortFunc(all, func(a, b LinkFacts) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.From, b.From)) })
+	return all
+}
+
+func (s *store) witnessed(fault LinkFault) time.Duration {
+	return min(s.lastReport.Sub(fault.Since), s.lastReport.Sub(s.storeHealth.lastArrival()))
+}
+
+// RouterFacts describes a router that has not announced its stop.
+type RouterFacts struct {
+	ID      RouterID
+	Silence time.Duration
+	// Awaited is set while the router may still be trying to reach the previous placement driver.
+	Awaited bool
+	// Replaced is set if a new router has taken its address, or one of a release that reports no state.
+	Replaced bool
+	// Refusal is why the router does not accept the driver's records. Like BrokenLinks, it is empty while the
+	// router does not report.
+	Refusal     string
+	BrokenLinks []LinkFacts
+}
+
+// Routers describes the routers on the roster, in its order.
+func (in Inspector) Routers() (all []RouterFacts) {
+	v := in.view
+	rolledBack := v.routersWithoutState()
+	for _, id := range v.Roster() {
+		r := v.roster[id]
+		f := RouterFacts{ID: id, Silence: v.routerSilence(r, in.now), Replaced: r.succeeded || slices.Contains(rolledBack, id.Addr)}
+		f.Awaited = r.lastReport.IsZero() && f.Silence <= settleTime
+		if v.routerPresent(r, in.now) {
+			f.Refusal, f.BrokenLinks = r.state.GetRefusal(), in.linksOf(r)
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+func (in Inspector) linksOf(r rosterEntry) (all []LinkFacts) {
+	for _, l := range r.state.BrokenLinks {
+		to, fault := in.view.stores[ident.StoreID(l.Store)], faultOf(l, r.lastReport)
+		if in.view.present(to, in.now) {
+			all = append(all, LinkFacts{
+				Link: Link{To: to.id()}, LinkFault: fault, Witnessed: to.witnessed(fault),
+				Relayed: l.Relayed, ToLeader: in.view.leaderships(to) > 0,
+			})
+		}
+	}
+	return all
+}
+
+// CountRouters counts the attached routers, and those of them that support a feature level.
+func (in Inspector) CountRouters(l level.Level) (attached, supporting int) {
+	attached = len(in.view.routers)
+	return attached, attached - len(in.view.routersBelow(l))
+}

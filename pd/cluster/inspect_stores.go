@@ -1,0 +1,175 @@
+package cluster
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// StoreFacts describes one store.
+type StoreFacts struct {
+	ID     ident.StoreID
+	Record *metapb.Store
+	// Stats are the last that the store has reported, or nil.
+	Stats *pdpb.StoreStats
+	// State is the recorded state, or disconnected or down if the store is silent.
+	State metapb.StoreState
+	// Shards counts the shards whose records list the store.
+	Shards int
+
+	// Silence is the time since its last report. Without one, it counts from the registration or the start of the term.
+	Silence time.Duration
+	// Joined and Reported say whether the store has first registered, and whether it has reported, in this term.
+	Joined, Reported bool
+	// Connected is set while its last report is recent. HungUp is set once its stream has ended.
+	Connected, HungUp bool
+	// Awaited is set while the store may be running, and still trying to reach the previous placement driver.
+	Awaited bool
+
+	// Placement avoids a running store while it is Slow, and for another UnsteadyFor if it has reconnected often.
+	Slow        bool
+	UnsteadyFor time.Duration
+	// SinceRebuildStep is the time since the rebuild of any of its suspended replicas last advanced.
+	SinceRebuildStep time.Duration
+
+	// OldCopy is why its last registration was refused, or nil.
+	OldCopy error
+	// Replacement is its request to be replaced while that has an obstacle, or nil.
+	Replacement *BlockedReplacement
+}
+
+// BlockedReplacement describes a store that cannot start because of Cause, and cannot be replaced because of Obstacle.
+type BlockedReplacement struct {
+	Cause         string
+	Obstacle      error
+	NeedsApproval bool
+}
+
+// Removed reports whether the store has left the cluster for good.
+func (f StoreFacts) Removed() bool { return f.State == metapb.StoreState_STORE_STATE_REMOVED }
+
+// Stores describes all stores, also the removed ones, by ID.
+func (in Inspector) Stores() (all []StoreFacts) {
+	for _, s := range in.view.sortedStores() {
+		all = append(all, in.Store(s.id()))
+	}
+	return all
+}
+
+// Store describes one store. The result is zero if etcd has no record of it.
+func (in Inspector) Store(id ident.StoreID) StoreFacts {
+	v, s, now := in.view, in.view.stores[id], in.now
+	if s == nil {
+		return StoreFacts{}
+	}
+	f := StoreFacts{
+		ID:               id,
+		Record:           s.record,
+		Stats:            s.stats,
+		State:            v.state(s, now),
+		Shards:           len(s.hosts),
+		Silence:          v.silence(s, now),
+		Joined:           !s.joined.IsZero(),
+		Reported:         !s.lastReport.IsZero(),
+		Connected:        v.connected(s, now),
+		HungUp:           s.absent,
+		Awaited:          v.unheard(s, now),
+		Slow:             v.present(s, now) && s.storeHealth.slow(now),
+		SinceRebuildStep: now.Sub(s.rebuildAdvancedAt),
+		OldCopy:          s.oldCopy,
+	}
+	if v.present(s, now) && s.storeHealth.unsteady(now) {
+		f.UnsteadyFor = flapTime - now.Sub(s.storeHealth.lastArrival())
+	}
+	if r := s.replace; r != nil && r.obstacle != nil {
+		f.Replacement = &BlockedReplacement{r.cause, r.obstacle, errors.Is(r.obstacle, errNeedsApproval) && !r.approved}
+	}
+	return f
+}
+
+// ReplicaFacts is a store's last report of one replica.
+type ReplicaFacts struct {
+	Shard  ident.ShardID
+	Report *pdpb.ReplicaReport
+	// Unrecorded is set if etcd does not know the shard.
+	Unrecorded bool
+}
+
+// Replicas lists the replicas of a recorded store, by shard. It leaves out the parents and children of splits
+// that do not serve.
+func (in Inspector) Replicas(id ident.StoreID) []ReplicaFacts {
+	reports := in.view.stores[id].replicas
+	all := make([]ReplicaFacts, 0, len(reports))
+	for _, shard := range slices.Sorted(maps.Keys(reports)) {
+		if in.view.dormant[shard] == nil {
+			all = append(all, ReplicaFacts{shard, reports[shard], in.view.shards[shard] == nil})
+		}
+	}
+	return all
+}
+
+// OverdueInstructions counts, for each connected store, the shards whose instruction it has not carried out
+// within the grace period. That period restarts when the shard's record changes or the store connects.
+func (in Inspector) OverdueInstructions(grace time.Duration) map[ident.StoreID]int {
+	v, now := in.view, in.now
+	overdue := map[ident.StoreID]int{}
+	for _, sh := range v.shards {
+		if now.Sub(sh.updatedAt) <= grace {
+			continue
+		}
+		for _, id := range sh.record.Stores {
+			s := v.stores[ident.StoreID(id)]
+			if v.connected(s, now) && !s.absent && now.Sub(s.fullReportAt) > grace && sh.instruction(s) != nil {
+				overdue[s.id()]++
+			}
+		}
+	}
+	return overdue
+}
+
+// Successor returns the store that runs in place of a recorded one (R75), or zero, and how many replicas of the
+// former store are not rebuilt yet.
+func (in Inspector) Successor(of ident.StoreID) (id ident.StoreID, leftToRebuild int) {
+	former := in.view.stores[of]
+	if successor := in.view.successorOf(former, in.now); successor != nil {
+		return successor.id(), in.view.leftToRebuild(former)
+	}
+	return 0, 0
+}
+
+// IsSuccession reports whether the stores at one address have succeeded each other, so that at most one of them runs.
+func (in Inspector) IsSuccession(ids []ident.StoreID) bool {
+	var last *store
+	for _, id := range ids {
+		if s := in.view.stores[id]; last == nil || s.fullReportAt.After(last.fullReportAt) {
+			last = s
+		}
+	}
+	return !slices.ContainsFunc(ids, func(id ident.StoreID) bool {
+		s := in.view.stores[id]
+		return !isSameLine(s.record, last.record) || s != last && s.lastReport.After(last.fullReportAt)
+	})
+}
+
+// StopGrant returns the store that may stop, or zero. The description is the one with which others are refused.
+func (in Inspector) StopGrant() (holder ident.StoreID, description string) {
+	return in.view.StopHolder(in.now), in.view.describeGrant(in.now)
+}
+
+// Conflicts lists the processes that were recently refused and have not been admitted since, by address.
+func (in Inspector) Conflicts() (all []Conflict) {
+	v := in.view
+	for _, addr := range slices.Sorted(maps.Keys(v.conflicts)) {
+		c := v.conflicts[addr]
+		s := v.stores[c.Store]
+		if admitted := v.present(s, in.now) && s.record.Addr == addr; !admitted && in.now.Sub(c.at) <= conflictShown {
+			all = append(all, c)
+		}
+	}
+	return all
+}

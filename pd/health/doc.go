@@ -1,0 +1,25 @@
+// Package health decides which states of a cluster are issues for `miructl cluster health`, and words their
+// causes and remedies. It also explains outages in the list of shards, and stuck transactions in theirs.
+//
+// It only reports. It has no state, goroutine, clock or I/O, and sees the cluster through the read-only
+// cluster.Inspector. pd/cluster cannot import it, so no change here can affect a recovery, a route or an
+// instruction. Whether a store is down, or a replica is ready, is decided in pd/cluster. It must not import pd/meta.
+//
+// To add an issue, write a method of check, and list it in check.go. If it needs a new fact, add that to the
+// inspector (pd/cluster/inspect.go). Issues about other state are built by the owner of that state: those of
+// placement in pd/schedule/issues.go, and those of backups, certificates and the drivers themselves in package pd.
+// pd/health.go collects them all.
+//
+//	to change                                               edit
+//	how long a condition must last; the length of lists     limits.go
+//	the order of issues                                     check.go, issue.go
+//	a store that is missing, replaced, idle or avoided      stores.go
+//	a shard without a leader; writes that may be lost       leaderless.go; loss.go
+//	a replica that rejoins or applies late; catches up      replicas.go; catchup.go
+//	a replica that is damaged; differs; a kept copy         damage.go; verify.go; kept.go
+//	broken links; lost routers                              links.go; routers.go
+//	a new cluster, a takeover, an old copy of etcd          driver.go
+//	members of other clusters                               foreign.go
+//	a change of wal.sync, raft.log or reads.lease           durability.go
+//	splits; transactions; namespaces and quotas             split.go; txn.go; namespaces.go
+package health

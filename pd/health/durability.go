@@ -1,0 +1,84 @@
+package health
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/phrase"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// findDurability says what a change of wal.sync, raft.log or reads.lease waits for,
+// and names the stores' flags that a change has outdated.
+func (c *check) findDurability() []Issue {
+	d := c.in.Durability()
+	all := c.findLeases(d)
+	if len(d.Unrecorded) > 0 {
+		all = append(all, issuef("%s a durability that etcd does not record, and only %s is certain: etcd was restored from an old copy",
+			phrase.StoresHave(d.Unrecorded), d.Certain.Describe()).do("set wal.sync again with `miructl config set`, even to the same value"))
+	} else if d.Plan.IsChanging() {
+		all = append(all, c.changeIssue(d))
+	}
+	for _, s := range c.stores {
+		if s.Removed() {
+			continue
+		}
+		id, report := s.ID, s.Stats.GetDurability()
+		if report.GetObstacle() != "" && report.Running.GetRaftLog() != d.Plan.Target.RaftLog {
+			all = append(all, Issue{
+				Kind: pdpb.FindingDurabilityChanging, Store: id,
+				What: fmt.Sprintf("store %v could not move its Raft log when it started: %s", id, phrase.Printable(report.Obstacle)),
+				Todo: "remove that cause, and restart the store",
+			})
+		}
+		if dir := report.GetIgnoredLogDir(); dir != "" {
+			all = append(all, Issue{
+				Kind: pdpb.FindingFlagIgnored, Store: id, Notice: true,
+				What: fmt.Sprintf("store %v ignores --raft-log-dir=%s, which is in memory, and keeps its Raft log in its data directory", id, phrase.Printable(dir)),
+			})
+		}
+	}
+	return all
+}
+
+// changeIssue says what a change of wal.sync or raft.log waits for.
+func (c *check) changeIssue(d cluster.DurabilityFacts) Issue {
+	issue := issuef("the durability is changing to %s, and only %s is certain", d.Plan.Target.Describe(), d.Certain.Describe())
+	issue.Kind = pdpb.FindingDurabilityChanging
+	if len(d.Unmoved) > 0 && len(d.Unconfirmed) == 0 && proto.Equal(d.Plan.Assigned, d.Plan.Target) {
+		return issue.do("restart %s, one at a time, to move the Raft log; `miructl store ok-to-stop` says when a store may stop", phrase.Stores(d.Unmoved))
+	}
+	return c.withUnconfirmed(issue, d.Unconfirmed)
+}
+
+// withUnconfirmed adds the stores that a change waits for. The issue needs no action while all of them are connected.
+func (c *check) withUnconfirmed(issue Issue, unconfirmed []ident.StoreID) Issue {
+	if len(unconfirmed) > 0 {
+		issue.What += fmt.Sprintf(": %s not confirmed the change", phrase.StoresHave(unconfirmed))
+	}
+	for _, id := range unconfirmed {
+		if s := c.in.Store(id); !s.Awaited && !s.Connected {
+			return issue.do("start store %v, or remove it", id)
+		}
+	}
+	return issue
+}
+
+// findLeases says which stores a change of reads.lease waits for.
+func (c *check) findLeases(d cluster.DurabilityFacts) []Issue {
+	var issue Issue
+	switch {
+	case len(d.UnrecordedLeases) > 0:
+		issue = issuef("%s a value of reads.lease that etcd does not record: etcd was restored from an old copy", phrase.StoresHave(d.UnrecordedLeases)).
+			do("set reads.lease again with `miructl config set`, to true or false")
+	case d.LeasesChanging:
+		issue = c.withUnconfirmed(issuef("reads.lease is changing to %t", d.LeasesTarget), d.Unconfirmed)
+	default:
+		return nil
+	}
+	issue.Kind = pdpb.FindingLeasesChanging
+	return []Issue{issue}
+}

@@ -1,0 +1,56 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// findKeptCopies reports the copies that stores keep for an administrator (R65). It returns one issue for each
+// store, because one incident can leave a copy of each of its shards.
+func (c *check) findKeptCopies() (all []Issue) {
+	for _, s := range c.stores {
+		copies := s.Stats.GetKept()
+		if len(copies) == 0 || s.Removed() {
+			continue
+		}
+		first := copies[0]
+		issue := issuef("store %v keeps %s, a copy of %s that may hold acknowledged writes which the cluster lacks, because %s",
+			s.ID, first.Name, keptShardsInWords(copies), first.Reason)
+		if len(copies) > 1 {
+			issue = issuef("store %v keeps %d copies of %s that may hold acknowledged writes which the cluster lacks; the first is %s, because %s",
+				s.ID, len(copies), keptShardsInWords(copies), first.Name, first.Reason)
+		}
+		issue = issue.do("save its keys with `miructl kept backup %[1]v %[2]s kept-%[1]v-%[2]s`, restore those that you need, "+
+			"and then run `miructl kept discard %[1]v %[2]s` (docs/operations/kept-copies.md)", s.ID, first.Name)
+		issue.Kind, issue.Store = pdpb.FindingKeptCopy, s.ID
+		all = append(all, issue)
+	}
+	return all
+}
+
+func keptShardsInWords(copies []*pdpb.KeptCopy) string {
+	var ids []uint64
+	for _, c := range copies {
+		ids = append(ids, c.Shards...)
+	}
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	switch len(ids) {
+	case 0:
+		return "unknown shards"
+	case 1:
+		return fmt.Sprintf("shard %d", ids[0])
+	}
+	var words []string
+	for _, id := range ids {
+		words = append(words, fmt.Sprint(id))
+	}
+	if more := len(ids) - maxKeptShardsNamed; more > 0 {
+		words = append(words[:maxKeptShardsNamed], fmt.Sprintf("%d more", more))
+	}
+	last := len(words) - 1
+	return "shards " + strings.Join(words[:last], ", ") + " and " + words[last]
+}

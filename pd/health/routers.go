@@ -1,0 +1,24 @@
+package health
+
+import (
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/phrase"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// CountLostRouters counts the routers that fell silent without announcing a stop.
+func CountLostRouters(in cluster.Inspector) int { return len(findLostRouters(in)) }
+
+func findLostRouters(in cluster.Inspector) (all []Issue) {
+	for _, r := range in.Routers() {
+		if r.Replaced || r.Awaited || r.Silence <= reportAfter {
+			continue
+		}
+		issue := issuef("%v has not reported for %s and announced no stop: if it still runs, it serves with outdated users, quotas and routes",
+			r.ID, phrase.Duration(r.Silence)).
+			do("start it, or let it reach the placement drivers; if it is gone for good, `miructl cluster forget-router %s`", r.ID.Addr)
+		issue.Kind, issue.Router = pdpb.FindingRouterLost, r.ID.Addr
+		all = append(all, issue)
+	}
+	return all
+}
