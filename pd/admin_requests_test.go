@@ -28,9 +28,15 @@ func TestTheNextDriverCompletesAnAdminRequest(t *testing.T) {
 		done func() bool
 	}{
 		{&pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER, To: 3}, func() bool { return m.leaderOf(1) == 3 }},
-		{&pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_ADD_REPLICA, To: 4}, func() bool { return slices.Equal(m.membersOf(1), []uint64{1, 2, 3, 4}) }},
-		{&pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA, From: 3}, func() bool { return slices.Equal(m.membersOf(1), []uint64{1, 2, 4}) }},
-		{&pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_MOVE, From: 1, To: 3}, func() bool { return slices.Equal(m.membersOf(1), []uint64{2, 3, 4}) }},
+		{&pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_ADD_REPLICA, To: 4}, func() bool {
+			return slices.Equal(m.membersOf(1), []uint64{1, 2, 3, 4})
+		}},
+		{&pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA, From: 3}, func() bool {
+			return slices.Equal(m.membersOf(1), []uint64{1, 2, 4})
+		}},
+		{&pdpb.ChangeShardRequest{Action: pdpb.ShardAction_SHARD_ACTION_MOVE, From: 1, To: 3}, func() bool {
+			return slices.Equal(m.membersOf(1), []uint64{2, 3, 4})
+		}},
 	} {
 		what := step.req.Action.String()
 		step.req.Shard = 1

@@ -135,7 +135,8 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 			continue // never formed, so it has no data
 		}
 		if sh.Leader == 0 && (sh.Peer(info.ID) != nil || slices.Contains(sh.Hosts, info.ID)) {
-			return nil, nil, meta.Refuse("shard %v has no leader and may need what store %v has: bring it, or the others that it lacks, back first, or see `miructl shard recover`", sh.ID, info.ID)
+			return nil, nil, meta.Refuse("shard %v has no leader and may need what store %v has: "+
+				"bring it, or the others that it lacks, back first, or see `miructl shard recover`", sh.ID, info.ID)
 		}
 	}
 	says := []string{fmt.Sprintf("store %v is removed permanently: its data directory is refused from now on", info.ID)}

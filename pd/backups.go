@@ -70,7 +70,8 @@ func (a *admin) ReportBackup(ctx context.Context, req *pdpb.ReportBackupRequest)
 
 func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.Backup, error) {
 	if l := r.GetLocation(); l == "" || l != plainText(l) || r.IntervalMs == 0 || r.IntervalMs > uint64(maxBackupInterval.Milliseconds()) {
-		return nil, meta.Refuse("a backup needs a location of up to %d bytes without control characters, and an interval of up to %v", maxBackupTextBytes, maxBackupInterval)
+		return nil, meta.Refuse("a backup needs a location of up to %d bytes without control characters, and an interval of up to %v",
+			maxBackupTextBytes, maxBackupInterval)
 	}
 	b := meta.Backup{
 		Location: r.Location, Interval: time.Duration(r.IntervalMs) * time.Millisecond, Since: now,

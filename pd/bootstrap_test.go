@@ -112,7 +112,9 @@ func checkShards(t *testing.T, c *client.Client, n int, stores map[string]*fakeS
 			t.Errorf("shard %d is %v", i+1, s)
 		}
 		r := s.Shard.Range
-		pieces = append(pieces, partition.Piece{Shard: ident.ShardID(s.Shard.Id), Range: partition.Range{First: partition.Hash(r.First), Last: partition.Hash(r.Last)}})
+		pieces = append(pieces, partition.Piece{
+			Shard: ident.ShardID(s.Shard.Id), Range: partition.Range{First: partition.Hash(r.First), Last: partition.Hash(r.Last)},
+		})
 		first[s.Shard.Stores[0]]++
 		for _, m := range s.Shard.Formation.Members {
 			for _, store := range stores {

@@ -37,7 +37,8 @@ func TestHealthNamesAnIgnoredFlagAndAsksForActionIfItPromisesSafety(t *testing.T
 		if c.what == "" && len(issues) == 0 {
 			continue
 		}
-		if c.what == "" || len(issues) != 1 || !strings.Contains(issues[0].What, c.what) || !strings.Contains(issues[0].Todo, c.todo) || issues[0].Notice != (c.todo == "") {
+		if c.what == "" || len(issues) != 1 || !strings.Contains(issues[0].What, c.what) ||
+			!strings.Contains(issues[0].Todo, c.todo) || issues[0].Notice != (c.todo == "") {
 			t.Errorf("want %q and %q, got %+v", c.what, c.todo, issues)
 		}
 	}

@@ -27,7 +27,8 @@ func newNamespaceMetrics() namespaceMetrics {
 		reads:    desc("reads_per_second", "Estimated reads of a namespace's keys in the last 10 to 20 seconds."),
 		writes:   desc("writes_per_second", "Estimated writes of a namespace's keys in the last 10 to 20 seconds."),
 		maxBytes: desc("storage_quota_bytes", "Quota of storage of a namespace that has one."),
-		eviction: prometheus.NewDesc("miruvor_pd_namespace_eviction_info", "Always 1; the labels name a namespace and its eviction policy.", []string{"name", "policy"}, nil),
+		eviction: prometheus.NewDesc("miruvor_pd_namespace_eviction_info", "Always 1; the labels name a namespace and its eviction policy.",
+			[]string{"name", "policy"}, nil),
 	}
 }
 

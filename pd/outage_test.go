@@ -16,7 +16,10 @@ import (
 )
 
 // hurried is the timing of tests.
-var hurried = cluster.Timing{Disconnected: 800 * time.Millisecond, Leaderless: 300 * time.Millisecond, Gone: time.Second, Grace: 200 * time.Millisecond, AbandonAfter: time.Minute}
+var hurried = cluster.Timing{
+	Disconnected: 800 * time.Millisecond, Leaderless: 300 * time.Millisecond,
+	Gone: time.Second, Grace: 200 * time.Millisecond, AbandonAfter: time.Minute,
+}
 
 // All stores lose their logs, and the driver crashes before or after each later write. The
 // next driver must form every shard's second generation once, from the newest state.

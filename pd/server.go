@@ -99,7 +99,9 @@ func New(c Config) (*Server, error) {
 		_ = s.listener.Close()
 		return nil, fmt.Errorf("--admin-password-file: %w", err)
 	}
-	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach, TLS: c.TLS, Listen: c.Listen})
+	s.telemetry, err = telemetry.Listen(c.MetricsAddr, telemetry.Options{
+		Registry: registry, Ready: s.ready, Log: s.log, Reach: c.MetricsReach, TLS: c.TLS, Listen: c.Listen,
+	})
 	if err != nil {
 		_ = s.listener.Close()
 		return nil, err

@@ -25,7 +25,8 @@ const (
 )
 
 // errNoUsers skips a driver of an older release. It was deposed, or runs on a restored etcd.
-var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: upgrade it, or restart this router to serve without users")
+var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: " +
+	"upgrade it, or restart this router to serve without users")
 
 // OnBehalfOf makes calls with the rights of a user that the router has authenticated.
 func OnBehalfOf(ctx context.Context, user, remote string) context.Context {
@@ -134,7 +135,8 @@ func hasStorageQuota(p *pdpb.AccessPolicy) bool {
 
 var noEviction = fmt.Sprintf("eviction needs feature level %d: upgrade all processes, then see miructl cluster level", level.Eviction)
 
-var noKeyspaceEvents = fmt.Sprintf("a stored notify-keyspace-events needs feature level %d: upgrade all processes, then see miructl cluster level", level.Settings)
+var noKeyspaceEvents = fmt.Sprintf("a stored notify-keyspace-events needs feature level %d: upgrade all processes, then see miructl cluster level",
+	level.Settings)
 
 var noRedisCluster = fmt.Sprintf("the Redis mode cluster needs feature level %d: upgrade all processes, then see miructl cluster level", level.Repair)
 

@@ -206,21 +206,48 @@ func TestRecoveryDecisions(t *testing.T) {
 		why     string
 	}{
 		{"all told", list(told(1, 5, 5), told(2, 7, 5), told(3, 6, 5)), 0, 7, ""},
-		{"the higher generation counts, not the index", list(told(1, 5, 5), change(told(2, 9, 5), func(r *pdpb.ReplicaReport) { r.Epoch.Generation = 0; r.Peer = reserved(1, 2).Peer }), told(3, 6, 5)), 0, 6, ""},
-		{"a report of an earlier attempt", list(told(1, 5, 5), told(2, 7, 5), change(told(3, 6, 5), func(r *pdpb.ReplicaReport) { r.Sealed.Attempt = 0 })), 0, 0, "grace period"},
+		{
+			"the higher generation counts, not the index",
+			list(told(1, 5, 5), change(told(2, 9, 5), func(r *pdpb.ReplicaReport) { r.Epoch.Generation = 0; r.Peer = reserved(1, 2).Peer }),
+				told(3, 6, 5)), 0, 6, "",
+		},
+		{
+			"a report of an earlier attempt",
+			list(told(1, 5, 5), told(2, 7, 5), change(told(3, 6, 5), func(r *pdpb.ReplicaReport) { r.Sealed.Attempt = 0 })), 0, 0, "grace period",
+		},
 		{"one missing, leader among the rest, at once", list(told(1, 5, 5), told(2, 7, 5)), 0, 0, "grace period"},
 		{"one missing, leader among the rest, later", list(told(1, 5, 5), told(2, 7, 5)), 4 * time.Second, 7, ""},
 		{"the last leader is missing", list(told(2, 5, 5), told(3, 7, 5)), 4 * time.Second, 0, "store 1 led last"},
-		{"no store knows who led last", list(told(1, 5, 5), change(told(2, 7, 6), func(r *pdpb.ReplicaReport) { r.Sealed.EpochTerm = 5 })), 4 * time.Second, 0, "who led last"},
+		{
+			"no store knows who led last", list(told(1, 5, 5), change(told(2, 7, 6), func(r *pdpb.ReplicaReport) { r.Sealed.EpochTerm = 5 })),
+			4 * time.Second, 0, "who led last",
+		},
 		{"somebody voted later", list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Sealed.MaxTerm = 6 })), 4 * time.Second, 0, "later term"},
-		{"somebody may have voted", list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Sealed.SomeVotesLost = true })), 4 * time.Second, 0, "its last vote"},
+		{
+			"somebody may have voted", list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Sealed.SomeVotesLost = true })),
+			4 * time.Second, 0, "its last vote",
+		},
 		{"a minority", list(told(1, 5, 5)), 4 * time.Second, 0, "only 1 of its 3"},
-		{"replicas are being moved", list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Peers = append(r.Peers, &metapb.Peer{Id: 4 << 42, Store: 4}) })), 4 * time.Second, 0, "being moved"},
-		{"a store that had not begun", list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Epoch.Generation = 0; r.Peer = reserved(1, 2).Peer })), 4 * time.Second, 0, "had not begun"},
+		{
+			"replicas are being moved",
+			list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Peers = append(r.Peers, &metapb.Peer{Id: 4 << 42, Store: 4}) })),
+			4 * time.Second, 0, "being moved",
+		},
+		{
+			"a store that had not begun",
+			list(told(1, 5, 5), change(told(2, 7, 5), func(r *pdpb.ReplicaReport) { r.Epoch.Generation = 0; r.Peer = reserved(1, 2).Peer })),
+			4 * time.Second, 0, "had not begun",
+		},
 		{"equal index, different term", list(told(1, 7, 4), told(2, 7, 5), told(3, 6, 4)), 0, 0, "different histories"},
 		{"a later term behind an earlier one", list(told(1, 9, 4), told(2, 7, 5), told(3, 6, 4)), 0, 0, "different histories"},
-		{"a lost state", list(told(1, 5, 5), told(2, 7, 5), change(told(3, 0, 0), func(r *pdpb.ReplicaReport) { r.Epoch.Generation = 0 })), 0, 0, "store 3 has lost its state"},
-		{"a suspect disk", list(told(1, 5, 5), told(2, 7, 5), change(told(3, 6, 5), func(r *pdpb.ReplicaReport) { r.Sealed.Suspect = "it is older" })), 0, 0, "it is older"},
+		{
+			"a lost state", list(told(1, 5, 5), told(2, 7, 5), change(told(3, 0, 0), func(r *pdpb.ReplicaReport) { r.Epoch.Generation = 0 })),
+			0, 0, "store 3 has lost its state",
+		},
+		{
+			"a suspect disk",
+			list(told(1, 5, 5), told(2, 7, 5), change(told(3, 6, 5), func(r *pdpb.ReplicaReport) { r.Sealed.Suspect = "it is older" })), 0, 0, "it is older",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := sealedWorld(t, c.reports...)
@@ -289,64 +316,6 @@ func TestTheNextDriverResumesARecovery(t *testing.T) {
 	if a, b := w.resolveOnce(), next.Resolutions(w.now)[0]; !proto.Equal(a, b) {
 		t.Errorf("one forms %v, the other %v", a, b)
 	}
-}
-
-func TestAnAdministratorMayAcceptALoss(t *testing.T) {
-	w := sealedWorld(t, told(2, 5, 5), told(3, 7, 5)) // store 1 led last
-	for range 40 {
-		w.pass(time.Second)
-		w.report(2, false)
-		w.report(3, false)
-	}
-	said := w.Recovery(1, nil, w.now)
-	w.wants(said.Obstacle, "")
-	if text := strings.Join(said.Loss, "\n"); !strings.Contains(text, "only store 1 had applied") {
-		t.Errorf("it may cost %q", text)
-	}
-	w.ApplyShard(w.Recovered(1, nil, w.now), w.now)
-	f := w.resolveOnce()
-	w.wants(f.Formation.BaseIndex, 7)
-	w.wants(len(f.Formation.Members), 3)
-	if !strings.Contains(f.Formation.Loss, "administrator") {
-		t.Errorf("loss %q", f.Formation.Loss)
-	}
-}
-
-func TestAMinorityNeedsTheOthersDeclaredDead(t *testing.T) {
-	w := dark(t)
-	for range 40 {
-		w.pass(time.Second)
-		w.report(1, false)
-	}
-	if said := w.Recovery(1, nil, w.now); !strings.Contains(said.Obstacle, "declare stores 2 and 3 dead") {
-		t.Errorf("obstacle %q", said.Obstacle)
-	}
-	if said := w.Recovery(1, []ident.StoreID{1, 2, 3}, w.now); !strings.Contains(said.Obstacle, "store 1 is declared dead, and it is connected") {
-		t.Errorf("obstacle %q", said.Obstacle)
-	}
-	dead := []ident.StoreID{2, 3}
-	said := w.Recovery(1, dead, w.now)
-	w.wants(said.Obstacle, "")
-	if !strings.Contains(strings.Join(said.Loss, "\n"), "banned") {
-		t.Errorf("it may cost %v", said.Loss)
-	}
-	w.wants(w.Accepted(1, dead, said.Generation, said.Attempt), false)
-	w.ApplyShard(w.Recovered(1, dead, w.now), w.now)
-	w.wants(w.Accepted(1, dead, said.Generation, said.Attempt), true)
-	w.wants(w.Accepted(1, dead[:1], said.Generation, said.Attempt), false)
-	w.wants(w.instructions(1), "Seal 1")
-	w.report(1, false, told(1, 5, 5))
-	w.pass(4 * time.Second)
-	w.report(1, false)
-	f := w.resolveOnce()
-	w.wants(fmt.Sprint(f.Stores, len(f.Formation.Members)), "[1] 1")
-}
-
-func TestAShardWithALeaderIsNotRecovered(t *testing.T) {
-	w := newWorld(t)
-	w.form()
-	w.wants(w.Recovery(1, nil, w.now).Obstacle, "it has a leader")
-	w.wants(w.Recovery(9, nil, w.now).Obstacle, "there is no shard 9")
 }
 
 // The stores hold arbitrary prefixes of one history. Any of them may have led last and

@@ -112,7 +112,8 @@ func (v *View) describeRescue(sh *shard, r *pdpb.RecoverShardResponse, now time.
 		return false
 	}
 	end := v.splits[ident.ShardID(sh.record.Parent)].record.Split.EndIndex
-	r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with a copy of its parent, shard %d, which store %v has applied up to %d; the parent ended at %d",
+	r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with a copy of its parent, "+
+		"shard %d, which store %v has applied up to %d; the parent ended at %d",
 		sh.nextGeneration(), sh.record.Parent, store, min(parent.Applied, end), end))
 	r.Loss = append(r.Loss, fmt.Sprintf("every write to shard %v since the split", sh.id()))
 	return true

@@ -9,7 +9,8 @@ import (
 
 // A hand-edited record in etcd must be refused or survive a round trip.
 func FuzzRecords(f *testing.F) {
-	f.Add([]byte(`{"id":"3","addr":"127.0.0.1:7630","boot":"2"}`), []byte(`{"id":"7","range":{"first":0,"last":4294967295}}`), []byte(`{"first_shard":1,"shards":16,"stores":[1,2,3]}`))
+	f.Add([]byte(`{"id":"3","addr":"127.0.0.1:7630","boot":"2"}`),
+		[]byte(`{"id":"7","range":{"first":0,"last":4294967295}}`), []byte(`{"first_shard":1,"shards":16,"stores":[1,2,3]}`))
 	f.Add([]byte(`{"unknown":1}`), []byte(`null`), []byte(`[]`))
 	f.Add([]byte(``), []byte(`{"id":-1}`), []byte(`{"stores":[null]}`))
 	f.Fuzz(func(t *testing.T, store, shard, plan []byte) {

@@ -106,7 +106,8 @@ var reachFilter = filter{
 	"reach",
 	func(pc *PlanContext, _ *Question, at int) bool { return pc.Accounts[at].Shunned },
 	func(pc *PlanContext, _ *Question, at int) string {
-		return fmt.Sprintf("transfers to it timed out %s in a row: can the other stores reach it? It is tried again in some minutes", plural.Of(pc.Accounts[at].Misses, "time"))
+		return fmt.Sprintf("transfers to it timed out %s in a row: can the other stores reach it? It is tried again in some minutes",
+			plural.Of(pc.Accounts[at].Misses, "time"))
 	},
 }
 
@@ -257,6 +258,7 @@ var transfersFilter = filter{
 		return pc.Accounts[at].Transfers >= q.limit(pc.Rules.StoreTransfers)
 	},
 	func(pc *PlanContext, q *Question, at int) string {
-		return fmt.Sprintf("it takes part in %s, at most %d for this purpose", plural.Of(pc.Accounts[at].Transfers, "leader transfer"), q.limit(pc.Rules.StoreTransfers))
+		return fmt.Sprintf("it takes part in %s, at most %d for this purpose",
+			plural.Of(pc.Accounts[at].Transfers, "leader transfer"), q.limit(pc.Rules.StoreTransfers))
 	},
 }

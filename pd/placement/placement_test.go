@@ -45,7 +45,9 @@ func TestEachFilterRejectsWithAReason(t *testing.T) {
 		{"slow", "its writes take far longer", func(_ *PlanContext, s *cluster.StoreInfo) { s.Conditions |= fitness.SlowerThanOthers }},
 		{"weight", "its weight is 0", func(_ *PlanContext, s *cluster.StoreInfo) { s.Weight = 0 }},
 		{"replicas", "it has 256 replicas, and placement.store-replicas is 256", func(_ *PlanContext, s *cluster.StoreInfo) { s.Replicas = 256 }},
-		{"replicas", "it has 16 replicas and takes at most 16 (miruvor-kvnode --max-replicas)", func(_ *PlanContext, s *cluster.StoreInfo) { s.Replicas, s.MaxReplicas = 16, 16 }},
+		{"replicas", "it has 16 replicas and takes at most 16 (miruvor-kvnode --max-replicas)", func(_ *PlanContext, s *cluster.StoreInfo) {
+			s.Replicas, s.MaxReplicas = 16, 16
+		}},
 		{"disk", "its disk of 100 GiB would be 90 % full, the stop is at 85 %", func(_ *PlanContext, s *cluster.StoreInfo) { s.AvailableBytes = 20 << 30 }},
 		{"disk", "would be 90 % full", func(pc *PlanContext, _ *cluster.StoreInfo) { pc.Accounts[1].IncomingBytes = 30 << 30 }},
 		{"limit", "it is receiving 2 snapshots, at most 2 for this purpose", func(pc *PlanContext, _ *cluster.StoreInfo) { pc.Accounts[1].Incoming = 2 }},

@@ -59,11 +59,20 @@ func Settings() []Setting {
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
 		{"verify.interval", "time after which the replicas of a shard are read and compared again", func(r *Rules) any { return &r.VerifyInterval }},
 		{"level.raise-after", "time without a process start after which the feature level is raised", func(r *Rules) any { return &r.RaiseAfter }},
-		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any { return inverted{&r.TxnSyncOff} }},
+		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any {
+			return inverted{&r.TxnSyncOff}
+		}},
 		{SplitAutoSetting, "whether shards split by themselves: on or off", func(r *Rules) any { return &r.SplitAuto }},
 		{"split.bytes", "size above which a shard splits", func(r *Rules) any { return &r.SplitBytes }},
-		{"split.spread-bytes", "size from which a shard splits if there are fewer than four per store, and from which namespaces are separated", func(r *Rules) any { return &r.SplitSpreadBytes }},
-		{"split.spread-rate", "requests per second from which a shard splits if there are fewer than four per store; namespaces are separated from a tenth of it", func(r *Rules) any { return &r.SplitSpreadRate }},
+		{
+			"split.spread-bytes", "size from which a shard splits if there are fewer than four per store, and from which namespaces are separated",
+			func(r *Rules) any { return &r.SplitSpreadBytes },
+		},
+		{
+			"split.spread-rate",
+			"requests per second from which a shard splits if there are fewer than four per store; namespaces are separated from a tenth of it",
+			func(r *Rules) any { return &r.SplitSpreadRate },
+		},
 		{"split.max-replicas", "replicas per store at which automatic splits stop", func(r *Rules) any { return &r.SplitMaxReplicas }},
 		{"split.window", "how long load must last, and stores be steady, before an automatic split", func(r *Rules) any { return &r.SplitWindow }},
 	}

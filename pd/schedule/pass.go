@@ -32,7 +32,10 @@ func All() []Scheduler {
 		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
 		{"balance", "balances replicas across stores, by number and size", planBalance, explainBalance, explainBalanceOf},
 		{"hot", "moves traffic off hot stores", planHot, explainHot, explainHotOf},
-		{SplitScheduler, "splits shards that are large, have several busy namespaces, or are too few for the stores, if split.auto is on", nil, explainSplit, explainSplitOf},
+		{
+			SplitScheduler, "splits shards that are large, have several busy namespaces, or are too few for the stores, if split.auto is on",
+			nil, explainSplit, explainSplitOf,
+		},
 	}
 }
 

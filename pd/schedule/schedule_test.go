@@ -410,7 +410,9 @@ func TestWhyNamesTheFilter(t *testing.T) {
 		t.Fatal("no shard 1")
 	}
 	text := note.String()
-	for _, want := range []string{"repair: store 3 is lost and no store can take its place", "store 1: holds: it has a replica of the shard", "store 3: state: it is down"} {
+	for _, want := range []string{
+		"repair: store 3 is lost and no store can take its place", "store 1: holds: it has a replica of the shard", "store 3: state: it is down",
+	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in:\n%s", want, text)
 		}

@@ -132,7 +132,8 @@ func (ps *pass) findHotNamespaces() (all []health.Issue) {
 			}
 			all = append(all, health.Issue{
 				Kind: pdpb.NoticeNamespaceHot, Notice: true, Shard: sh.ID, Store: sh.Leader.Store(),
-				What: fmt.Sprintf("namespace %s sends %.0f requests/s to shard %v, whose store %v was overloaded, and no split can divide it", n.Name, n.Heat, sh.ID, sh.Leader.Store()),
+				What: fmt.Sprintf("namespace %s sends %.0f requests/s to shard %v, whose store %v was overloaded, and no split can divide it",
+					n.Name, n.Heat, sh.ID, sh.Leader.Store()),
 				Todo: todo,
 			})
 			break

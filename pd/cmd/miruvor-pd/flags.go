@@ -14,16 +14,22 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 	f.StringVar(&c.AdvertiseAddr, "advertise-addr", "", "`address` that other processes connect to (default --addr)")
 	f.StringVar(&c.EtcdClientAddr, "etcd-client-addr", "", "`address` of the embedded etcd, for --join (default --addr + 1)")
 	f.StringVar(&c.EtcdPeerAddr, "etcd-peer-addr", "", "`address` for the other members of the embedded etcd (default --addr + 2)")
-	f.StringVar(&c.MetricsAddr, "metrics-addr", "", "serve /metrics, /healthz, /readyz and /debug/pprof on this `address` (default --addr + 3, and that port on 127.0.0.1)")
-	f.StringVar(&c.InitialCluster, "initial-cluster", "", "all placement drivers, `name=address` of their --etcd-peer-addr, with commas between; with an empty directory, this one joins them if they serve (default: this one alone)")
-	f.StringSliceVar(&c.Join, "join", nil, "etcd client `addresses` of running placement drivers to join; needs an empty directory, and replaces a dead driver of the same name")
+	f.StringVar(&c.MetricsAddr, "metrics-addr", "",
+		"serve /metrics, /healthz, /readyz and /debug/pprof on this `address` (default --addr + 3, and that port on 127.0.0.1)")
+	f.StringVar(&c.InitialCluster, "initial-cluster", "", "all placement drivers, `name=address` of their --etcd-peer-addr, with commas between; "+
+		"with an empty directory, this one joins them if they serve (default: this one alone)")
+	f.StringSliceVar(&c.Join, "join", nil,
+		"etcd client `addresses` of running placement drivers to join; needs an empty directory, and replaces a dead driver of the same name")
 	f.BoolVar(&c.Alone, "alone", false, "remove all other placement drivers, which must be permanently lost; applies once, until a start without this flag")
 	f.StringSliceVar(&c.EtcdEndpoints, "etcd-endpoints", nil, "use the etcd at these `addresses` instead of an embedded one")
-	f.StringVar(&c.RaftLog, "raft-log", "", "`where` the stores of a new cluster keep the Raft log: memory (default) or disk (synced on a majority before acknowledgement); miructl config changes it later")
-	f.StringVar(&c.WALSync, "wal-sync", "", "`when` the stores of a new cluster sync applied writes: always (before they respond), interval or never (default always, but interval with --raft-log=disk); miructl config changes it later")
+	f.StringVar(&c.RaftLog, "raft-log", "", "`where` the stores of a new cluster keep the Raft log: "+
+		"memory (default) or disk (synced on a majority before acknowledgement); miructl config changes it later")
+	f.StringVar(&c.WALSync, "wal-sync", "", "`when` the stores of a new cluster sync applied writes: always (before they respond), "+
+		"interval or never (default always, but interval with --raft-log=disk); miructl config changes it later")
 	f.DurationVar(&c.WALSyncInterval, "wal-sync-interval", 0, "`time` between syncs of --wal-sync=interval (default 200ms)")
 	f.BoolVar(&c.ReadsLease, "reads-lease", false, "leaders serve reads under leases, without a quorum check: faster, but assumes bounded clock drift")
-	f.StringVar(&c.AdminPasswordFile, "admin-password-file", "", "a new cluster requires authentication, and its user admin has the password in this `file`; a missing file gets a random one")
+	f.StringVar(&c.AdminPasswordFile, "admin-password-file", "",
+		"a new cluster requires authentication, and its user admin has the password in this `file`; a missing file gets a random one")
 	f.StringVar(&c.AuditLog, "audit-log", "", "append administrative actions and refusals to this `file` (default: the log)")
 	f.IntVar(&c.InitialStores, "initial-stores", defaults.InitialStores, "`stores` that must run before the initial shards are created")
 	f.IntVar(&c.Shards, "shards", defaults.Shards, "`number` of initial shards; they can be split later, but not merged")

@@ -285,7 +285,8 @@ func (s *Server) Failure(ctx context.Context) error {
 	}
 }
 
-var errStopped = errors.New("it was told to stop, or the other members removed it: to have it back, start it on an empty directory (docs/operations/placement-driver.md)")
+var errStopped = errors.New("it was told to stop, or the other members removed it: " +
+	"to have it back, start it on an empty directory (docs/operations/placement-driver.md)")
 
 // Client returns an in-process client.
 func (s *Server) Client() *clientv3.Client { return s.client }

@@ -123,7 +123,8 @@ func (c Config) checkAllNew(self *membership.Member, former []*membership.Member
 	if c.Alone == (len(configured) == 1) && !slices.ContainsFunc(configured, isFormer) {
 		return nil
 	}
-	return fmt.Errorf("%s belongs to the placement driver at %v, one of %d, and this one is at %s: to move one driver, put its new address into --initial-cluster; "+
+	return fmt.Errorf("%s belongs to the placement driver at %v, one of %d, and this one is at %s: "+
+		"to move one driver, put its new address into --initial-cluster; "+
 		"for a copy of the whole cluster, list only new addresses in --initial-cluster, or give --initial-cluster= --alone (docs/operations/volume-snapshots.md)",
 		c.Dir, self.PeerURLs, len(former), c.advertised(c.PeerAddr))
 }
@@ -133,7 +134,8 @@ func (c Config) checkAllNew(self *membership.Member, former []*membership.Member
 func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
 	mark := filepath.Join(c.Dir, copyName)
 	isCopy := fmt.Errorf("%w: %s is a copy of the placement driver that was running at %s: to replace that one, stop it and empty this directory; "+
-		"for a copy of the whole cluster, list only new addresses in --initial-cluster (docs/operations/volume-snapshots.md)", ErrTaken, c.Dir, firstAddr(self.PeerURLs))
+		"for a copy of the whole cluster, list only new addresses in --initial-cluster "+
+		"(docs/operations/volume-snapshots.md)", ErrTaken, c.Dir, firstAddr(self.PeerURLs))
 	if _, err := os.Stat(mark); err == nil {
 		return isCopy
 	}
