@@ -161,9 +161,9 @@ func (in Inspector) Outage(id ident.ShardID) OutageFacts {
 	return f
 }
 
-// Rebuild reports whether a replica that is not suspended could send a snapshot to the waiting store, and
+// RebuildOutlook reports whether a replica that is not suspended could send a snapshot to the waiting store, and
 // whether the snapshot of another member comes first (R73).
-func (in Inspector) Rebuild(id ident.ShardID, waiting ident.StoreID) (hasGoodCopy, queued bool) {
+func (in Inspector) RebuildOutlook(id ident.ShardID, waiting ident.StoreID) (hasGoodCopy, queued bool) {
 	sh := in.view.shards[id]
 	for _, store := range storeIDs(sh.record.Stores) {
 		if s := in.view.stores[store]; in.view.connected(s, in.now) {

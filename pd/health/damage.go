@@ -31,7 +31,7 @@ func (c *check) findRebuildsOn(s cluster.StoreFacts) (all []Issue) {
 		case r.Report.SyncLagWaived:
 			unsynced = append(unsynced, r)
 		case r.Report.Rebuilding:
-			if hasGoodCopy, behindAnother := c.in.Rebuild(r.Shard, s.ID); hasGoodCopy {
+			if hasGoodCopy, behindAnother := c.in.RebuildOutlook(r.Shard, s.ID); hasGoodCopy {
 				healing = append(healing, r)
 				queued = queued || r.Report.RoomNeeded > 0 || behindAnother
 			} else {

@@ -1,6 +1,10 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/miruvor/miruvor/pd/health"
+)
 
 // runRoomScenes plays a scene in which the second store's disk cannot hold two copies of a shard.
 func runRoomScenes(t *testing.T, play func(damageScene)) {
@@ -15,7 +19,7 @@ func runRoomScenes(t *testing.T, play func(damageScene)) {
 
 func (s damageScene) awaitStep(what string, reached func() bool) {
 	if !s.until(30*second, reached) {
-		s.fail("expected that %s; health says %q of %v", what, s.pd.newest().view.Status(s.wallTime()).Findings, s.reportOf(s.second))
+		s.fail("expected that %s; health says %q of %v", what, health.Issues(s.pd.newest().view.Inspect(s.wallTime())), s.reportOf(s.second))
 	}
 }
 
