@@ -1,9 +1,8 @@
 # docs/operations/kubernetes.md explains how to install and operate the chart.
 
 image:
-  # Required: build deploy/docker/Dockerfile and push it to your registry.
-  repository: ""
-  tag: ""
+  repository: "" # required: build deploy/docker/Dockerfile and push it to your registry
+  tag: "" # the chart's appVersion if empty
   pullPolicy: IfNotPresent
   pullSecrets: [] # such as [{name: registry}]
 

@@ -123,10 +123,20 @@ func TestSecretsAreRandomOrComeFromElsewhere(t *testing.T) {
 	}
 }
 
+func TestTheImageHasTheChartsVersionByDefault(t *testing.T) {
+	t.Parallel()
+	version, err := os.ReadFile("../../../internal/version/VERSION")
+	check(t, err)
+	got := render(t, "--set=image.tag=").sets["miruvor-store"].Spec.Template.Spec.Containers[0].Image
+	if want := "miruvor:" + strings.TrimSpace(string(version)); got != want {
+		t.Errorf("the image is %s, want %s", got, want)
+	}
+}
+
 func TestBadValuesAreRefusedByName(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
-		"image.tag=":              "image.tag",
+		"image.repository=":       "image.repository",
 		"store.replcas=4":         "replcas",
 		"store.replicas=2":        "replicas",
 		"pd.replicas=2":           "replicas",

@@ -125,7 +125,7 @@ imagePullSecrets: {{ toJson . }}
 {{- end }}
 
 {{- define "miruvor.containerSettings" -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag }}"
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

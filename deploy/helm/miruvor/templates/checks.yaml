@@ -1,8 +1,8 @@
 {{- /* Refuses what values.schema.json cannot express. Renders nothing. */}}
 {{- $name := include "miruvor.name" . }}
 
-{{- if not (and .Values.image.repository .Values.image.tag) }}
-  {{- fail "set image.repository and image.tag: build deploy/docker/Dockerfile and push it to your registry" }}
+{{- if not .Values.image.repository }}
+  {{- fail "set image.repository: build deploy/docker/Dockerfile and push it to your registry" }}
 {{- end }}
 
 {{- /* The name of a StatefulSet has at most 52 characters. */}}

@@ -22,7 +22,7 @@ data:
 ---
 apiVersion: batch/v1
 kind: Job
-{{- $pod := include "miruvor.preflightPod" (set (pick . "Values" "Release" "Files") "record" $record) }}
+{{- $pod := include "miruvor.preflightPod" (set (pick . "Values" "Release" "Files" "Chart") "record" $record) }}
 {{ include "miruvor.jobMetadata" (list . "preflight" $pod) }}
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback

@@ -41,7 +41,7 @@ subjects:
 ---
 apiVersion: batch/v1
 kind: Job
-{{- $pod := include "miruvor.secretsPod" (set (pick . "Values" "Release" "Files") "ownTLS" $ownTLS) }}
+{{- $pod := include "miruvor.secretsPod" (set (pick . "Values" "Release" "Files" "Chart") "ownTLS" $ownTLS) }}
 {{ include "miruvor.jobMetadata" (list . "secrets" $pod) }}
   annotations: {{ merge (dict "helm.sh/hook-weight" "-1") $hook | toJson }}
 spec:
