@@ -5,10 +5,10 @@ GO    ?= go
 # .ci/run sets this to scripts/retest.
 GOTEST ?= $(GO) test
 
-VERSION := $(shell git describe --tags --match 'v*' 2>/dev/null || echo dev)
+# The programs embed this file. `make version` copies it to the chart and the SDKs.
+override VERSION := $(shell cat internal/version/VERSION)
 COMMIT  := $(shell git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)
-LDFLAGS := -X github.com/miruvor/miruvor/internal/version.release=$(VERSION) \
-           -X github.com/miruvor/miruvor/internal/version.commit=$(COMMIT)
+LDFLAGS := -X github.com/miruvor/miruvor/internal/version.commit=$(COMMIT)
 
 # Directories with a main package; bin/ gets one binary for each.
 MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go tools/lab/*/main.go))
@@ -41,17 +41,22 @@ GRPCURL := $(TOOLS)/grpcurl
 APIDIFF := $(TOOLS)/apidiff
 NFPM := $(TOOLS)/nfpm
 GOTESTSUM := $(TOOLS)/gotestsum
+ACTIONLINT := $(TOOLS)/actionlint
+GOVULNCHECK := $(TOOLS)/govulncheck
+CYCLONEDX := $(TOOLS)/cyclonedx-gomod
 # The absolute path of an installed helm saves building one.
 HELM ?= $(TOOLS)/helm
 
 PREFIX ?= /usr/local
+# The name of the container image without its tag. Registries accept only lower case.
+IMAGE ?= miruvor
+IMAGE_NAME = $(shell echo '$(IMAGE)' | tr A-Z a-z)
+WRITE_CHECKSUMS := cd dist && sha256sum -- *miruvor* >SHA256SUMS && cat SHA256SUMS
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
 # Releases 0.1 to 0.5: their interfaces keep working (docs/internals/levels.md).
 RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c e6c42c6090307ee53cdda4a1b1d8b4ce30877e48
-# The version of the last of them. Packages count from it in a checkout without tags.
-NEWEST_RELEASE := 0.5.0
 # The commits that `make two-releases` upgrades from, and the tests that it runs.
 BEFORE   ?= $(RELEASED)
 UPGRADES ?= TwoReleases
@@ -116,13 +121,19 @@ help-all:
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' Makefile
 
 ##@ Build and run
-.PHONY: deps deps-newest-rocksdb build install dist rocksdb playground clean
+.PHONY: deps deps-newest-rocksdb deps-runner build install dist image rocksdb playground clean
 
 deps: ## Install g++ and RocksDB if they are missing.
 	@scripts/deps
 
 deps-newest-rocksdb:
 	@ROCKSDB='$(NEWEST_IF_AVAILABLE)' scripts/deps
+
+# What the tests need beyond Go's container image, in which the workflows of .github run.
+deps-runner: deps deps-newest-rocksdb
+	scripts/system-packages --no-start e2fsprogs fuse3 iproute2 jq procps
+	scripts/redis-tools
+	scripts/e2e-tools
 
 build: deps ## Build every binary into bin/.
 	@mkdir -p bin
@@ -133,7 +144,12 @@ install: $(if $(shell command -v $(GO)),build) ## Install programs, units, man p
 	scripts/install bin "$(PREFIX)" "$(DESTDIR)"
 
 dist: $(NFPM) ## Build a Debian package, a tarball with static binaries, a wheel and an npm tarball into dist/.
-	export ROCKSDB='$(DIST_ROCKSDB)' && scripts/deps && $(WITH_ROCKSDB) scripts/dist $(NFPM) $(COMMIT) $(NEWEST_RELEASE)
+	export ROCKSDB='$(DIST_ROCKSDB)' && scripts/deps && $(WITH_ROCKSDB) scripts/dist $(NFPM) $(COMMIT)
+	@$(WRITE_CHECKSUMS)
+
+image: ## Build the container image IMAGE (miruvor), tagged with the version; needs Docker.
+	docker build -f deploy/docker/Dockerfile -t '$(IMAGE_NAME):$(VERSION)' \
+		--label org.opencontainers.image.version=$(VERSION) --label org.opencontainers.image.revision=$(COMMIT) .
 
 rocksdb: deps ## Build Debian 12's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
 	scripts/rocksdb .cache/rocksdb
@@ -145,7 +161,7 @@ clean: ## Remove what was built; data/ stays.
 	rm -rf bin dist .cache
 
 ##@ Check the source
-.PHONY: fmt proto lint lint-sources lint-binaries lint-interfaces lint-go lint-cpp lint-proto lint-compat lint-examples lint-console lint-reference console sdk sdk-lint interfaces reference build-nocgo ci retest-tools
+.PHONY: fmt proto lint lint-sources lint-binaries lint-interfaces lint-go lint-cpp lint-proto lint-compat lint-examples lint-workflows lint-console lint-reference vulncheck console sdk sdk-lint interfaces reference build-nocgo ci retest-tools
 
 fmt: $(GOLANGCI) ## Format the Go code as lint wants it.
 	$(GOLANGCI) fmt
@@ -155,7 +171,7 @@ proto: $(BUF) ## Generate the Go code of the .proto files.
 
 lint: lint-sources lint-binaries ## Check style, correctness, generated files and compatibility with the releases.
 
-lint-sources: lint-go lint-cpp lint-proto lint-compat lint-examples
+lint-sources: lint-go lint-cpp lint-proto lint-compat lint-examples lint-workflows
 
 # These start a cluster, or share files with a test.
 lint-binaries: lint-interfaces lint-reference lint-console
@@ -185,8 +201,14 @@ lint-interfaces: build
 lint-examples:
 	scripts/lint-examples
 
+lint-workflows: $(ACTIONLINT)
+	$(ACTIONLINT) .github/workflows/*.yml
+
 lint-console:
 	scripts/console lint
+
+vulncheck: deps $(GOVULNCHECK) ## Look for calls of Go code with known vulnerabilities; reads vuln.go.dev, or the URL in VULNDB.
+	$(WITH_ROCKSDB) $(GOVULNCHECK) $(if $(VULNDB),-db '$(VULNDB)') $(PKG)
 
 console: ## Format the console's page, and build it into router/internal/api/console/static; needs Node.js.
 	scripts/console build
@@ -445,7 +467,7 @@ real-pairs: build ## Inject the pairs that depend on RocksDB's files, or those t
 	bin/miruchaos pairs --only '$(PAIRS)' --seeds $(or $(PAIR_SEEDS),1) --seed $(or $(FROM),1)
 
 ##@ Release
-.PHONY: release-check release-status
+.PHONY: release-check release-status scheduled-steps version tag-check release publish
 
 RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
 	combined-faults split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks pairs real-pairs \
@@ -465,6 +487,28 @@ release-check: dist build ## Run the checks that are too slow for CI; needs FUSE
 
 release-status: ## Show which steps of release-check have passed with this source, and how long each took.
 	@scripts/run-steps release-check '$(RELEASE_STEPS)'
+
+# These steps need more disk or time than GitHub's runners promise, or boot containers of their own.
+LARGE_STEPS := mutants package-test years-test blackouts endurance
+
+# Prints the steps in the form that .github/workflows/long.yml reads.
+scheduled-steps:
+	@echo 'hosted=["$(filter-out $(LARGE_STEPS),$(RELEASE_STEPS)) fuzz"]' | sed 's/ /","/g'
+	@echo 'large=$(LARGE_STEPS)'
+
+version: ## Copy the version from internal/version/VERSION to the chart and the SDKs.
+	scripts/version write
+
+tag-check: ## Check that this commit has the tag of its version, and that the changelog names it.
+	scripts/version check-tag "$${TAG:-v$(VERSION)}"
+
+release: dist $(CYCLONEDX) $(HELM) ## Build all files of a release into dist/: those of dist, a bill of materials, and a chart that runs IMAGE.
+	scripts/sbom $(CYCLONEDX)
+	scripts/dist-chart $(HELM) '$(IMAGE_NAME)' "$$(scripts/version semver $(COMMIT))"
+	@$(WRITE_CHECKSUMS)
+
+publish: tag-check image ## Push IMAGE, and upload dist/ to a draft release on GitHub; needs Docker and gh.
+	scripts/publish '$(IMAGE_NAME)' $(VERSION)
 
 ##@ Measure
 .PHONY: bench bench-diff microbench

@@ -1,6 +1,6 @@
 # The Debian package. scripts/dist sets the variables and fills dist/work/deb.
 name: miruvor
-version: ${VERSION}
+version: ${DEBIAN_VERSION}
 version_schema: none
 arch: ${ARCH}
 section: database
