@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -285,6 +286,7 @@ func (d *driver) unsettled() string {
 		}
 		if s.leader == nil {
 			status := d.view.ShardStatuses([]ident.ShardID{id}, d.pd.world.wallTime())[0]
+			health.ExplainOutages(d.view.Inspect(d.pd.world.wallTime()), []*pdpb.ShardStatus{status})
 			return fmt.Sprintf("shard %v has no leader: %s; %v", id, status.Outage, status)
 		}
 		if len(s.voters) != d.pd.world.shape.replicas || s.learner != nil || len(s.stores) != len(s.voters) {
