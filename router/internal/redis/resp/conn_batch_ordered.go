@@ -57,7 +57,7 @@ type run struct {
 // notRun is the response to each request that follows a write in doubt.
 var notRun = commands.Refused(kvpb.Reason_REASON_BUSY, "the outcome of an earlier command is unknown, so this one did not run: connect again")
 
-// addInOrder is add while the order is total. Each request gets a slot of its own.
+// addInOrder is add while the order is total. Each request gets a slot of its own, unless it repeats a read.
 func (b *batch) addInOrder(p commandPlan, c call) bool {
 	o := &b.order
 	if o.inDoubt && len(p.requests) > 0 {
@@ -87,6 +87,10 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	}
 	for i := range p.requests {
 		req := p.request(i)
+		if shares && b.repeatsLastRead(&req) {
+			b.refs = append(b.refs, ref{slot: b.slots[b.used-1]})
+			continue
+		}
 		if p.job != nil {
 			b.tags.add(&req)
 		}
@@ -94,6 +98,16 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	}
 	b.calls = append(b.calls, c)
 	return true
+}
+
+// repeatsLastRead reports whether a request and the one before it both read a part of the same string, as GETBIT does.
+// Each would fetch the whole string, so they share one response.
+func (b *batch) repeatsLastRead(req *batchRequest) bool {
+	if req.Extract == nil || req.Known != nil || b.used == 0 {
+		return false
+	}
+	last := b.slots[b.used-1]
+	return last.Extract != nil && b.canShare(last, req)
 }
 
 // withoutRunning turns a command into its refusal.
@@ -249,17 +263,17 @@ func overwrites(txn *kvpb.TxnRequest) bool {
 
 // executeOneByOne gives each command of a run a batch of its own.
 func (b *batch) executeOneByOne(w *wire.Writer) {
-	calls, slots := slices.Clone(b.calls), b.slots[:b.used]
+	calls, refs := slices.Clone(b.calls), b.refs
 	plans := make([]commandPlan, len(calls))
 	for i, c := range calls {
-		for _, s := range slots[:c.refs] {
-			plans[i].requests = append(plans[i].requests, s.KeyRequest)
-			plans[i].group = s.group
+		for _, r := range refs[:c.refs] {
+			plans[i].requests = append(plans[i].requests, r.slot.KeyRequest)
+			plans[i].group = r.slot.group
 		}
 		if group := plans[i].group; group != nil {
 			group.slots = nil
 		}
-		slots = slots[c.refs:]
+		refs = refs[c.refs:]
 	}
 	b.clear()
 	for i, c := range calls {
