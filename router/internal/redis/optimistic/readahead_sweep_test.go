@@ -18,13 +18,14 @@ func TestALoopOverACollectionNeedsFewFetches(t *testing.T) {
 	for name, loop := range map[string]struct {
 		fill, use       collection.Code
 		element, lookup func(int) []any
+		maxFetches      int
 	}{
-		"hget":      {collection.HSet, collection.HGet, field, member},
-		"hdel":      {collection.HSet, collection.HDel, field, member},
-		"sismember": {collection.SAdd, collection.SIsMember, member, member},
-		"zscore":    {collection.ZAdd, collection.ZScore, scored, member},
-		"zrank":     {collection.ZAdd, collection.ZRank, scored, member},
-		"lindex":    {collection.RPush, collection.LIndex, member, func(i int) []any { return []any{i} }},
+		"hget":      {collection.HSet, collection.HGet, field, member, 130},
+		"hdel":      {collection.HSet, collection.HDel, field, member, 130},
+		"sismember": {collection.SAdd, collection.SIsMember, member, member, 130},
+		"zscore":    {collection.ZAdd, collection.ZScore, scored, member, 70},
+		"zrank":     {collection.ZAdd, collection.ZRank, scored, member, 130},
+		"lindex":    {collection.RPush, collection.LIndex, member, func(i int) []any { return []any{i} }, 130},
 	} {
 		waittest.InVirtualTime(t, func(t *testing.T) {
 			c := newCluster(t)
@@ -33,7 +34,7 @@ func TestALoopOverACollectionNeedsFewFetches(t *testing.T) {
 				args = append(args, loop.element(i)...)
 			}
 			c.data.Do(opOn("a", loop.fill, args...))
-			for _, size := range []struct{ lookups, maxFetches int }{{5, 5}, {1000, 130}} {
+			for _, size := range []struct{ lookups, maxFetches int }{{5, 5}, {1000, loop.maxFetches}} {
 				fetches := 0
 				c.instead = func(r *kvpb.Request) *transact.Result {
 					if r.GetFetchNodes() != nil {

@@ -25,6 +25,9 @@ type Sweep struct {
 	next uint64
 	// passedArgs counts the leading arguments of the script that have been searched or looked up.
 	passedArgs int
+	// needsRanks is true once an op other than a lookup of scores has missed. Those lookups need only the half of a
+	// sorted set that holds its members by name.
+	needsRanks bool
 }
 
 // NoteNode records a node that a miss has returned, to estimate the size of the collection.
@@ -41,6 +44,9 @@ func (s *Sweep) NoteNode(number uint64, data []byte) {
 // are those of the collection as its shard stores it. args are the arguments of the script.
 func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte) []collection.Op {
 	s.misses++
+	if code := collection.CodeOf(missed); code != collection.ZScore && code != collection.ZMScore && !s.needsRanks {
+		s.needsRanks, s.next = true, 0
+	}
 	if code := multiLookups[t]; code != 0 && s.misses >= argsAfterMisses {
 		if names := s.argsAfter(missed, args); len(names) > 0 {
 			return []collection.Op{{Code: code, Args: names}}
@@ -73,7 +79,7 @@ func (s *Sweep) nextSegments(t collection.Type, head []byte) (ops []collection.O
 	length, err := collection.Len(t, head)
 	elementBytes := 1 + s.bytes/s.elements
 	total := length * elementBytes
-	if t == collection.SortedSet {
+	if t == collection.SortedSet && s.needsRanks {
 		total *= 2
 	}
 	if err != nil || total > s.misses*roundTripBytes {
@@ -81,7 +87,9 @@ func (s *Sweep) nextSegments(t collection.Type, head []byte) (ops []collection.O
 	}
 	count := min(maxSegmentElements, 1+segmentBytes/elementBytes)
 	for ; s.next < length && len(ops) < segmentsPerMiss; s.next += count {
-		ops = append(ops, collection.DumpOp(s.next, count))
+		if s.needsRanks {
+			ops = append(ops, collection.DumpOp(s.next, count))
+		}
 		// A sorted set also holds its members by name. Cursors only approximate ranks, so these segments overlap.
 		if t == collection.SortedSet {
 			cursor := collection.Cursors / length * s.next
