@@ -111,7 +111,10 @@ func limitCases() []limitCase {
 		{name: "write above the quota", command: "set n " + longName, want: "this write alone", scene: atQuota(&pdpb.Quota{StorageBytes: 1000})},
 		{name: "low disk", command: "set n 1", want: "disk is low", scene: onLowDisk},
 		{name: "read-only mode", command: "set n 1", want: "READONLY", scene: afterRequest(&kvpb.Request{Call: &kvpb.Request_SetMode{SetMode: readOnly}})},
-		{name: "key being restored", command: "lrange l 0 -1", want: "being restored", scene: afterRequest(write.OpWrite([]byte("l"), collection.AppendOp(nil, &load), 0))},
+		{
+			name: "key being restored", command: "lrange l 0 -1", want: "being restored",
+			scene: afterRequest(write.OpWrite([]byte("l"), collection.AppendOp(nil, &load), 0)),
+		},
 		{name: "flush disabled", command: "flushdb", want: "disabled", scene: withData("", func(c *resp.Config) { c.AllowFlush = false })},
 		{name: "level of SELECT", command: "select 1", want: "feature level", scene: oldLevel},
 		{name: "level of MOVE", command: "move s 1", want: "feature level", scene: oldLevel},

@@ -73,7 +73,8 @@ func (j *Job) execute(s *Step) (size int, err error) {
 }
 
 func (j *Job) errRepliesTooLarge() error {
-	return script.Error(fmt.Sprintf("ERR '%s' reads or returns more than %d bytes; nothing was written: ask for less at once", j.submission.Name, maxJobReplyBytes))
+	return script.Error(fmt.Sprintf("ERR '%s' reads or returns more than %d bytes; nothing was written: ask for less at once",
+		j.submission.Name, maxJobReplyBytes))
 }
 
 // prefetch reads all keys of a command with several keys in one round trip. It leaves out those that the
