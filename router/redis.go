@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/version"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
@@ -21,6 +22,7 @@ type redis struct {
 // openRedis opens the frontend, if it has an address.
 func (r *Router) openRedis(registry *prometheus.Registry) error {
 	if r.config.RedisAddr == Off {
+		r.mesh.Handle(eval.ServeOnlyClaims(&r.claims))
 		return nil
 	}
 	r.mesh.Register(registry)
@@ -37,7 +39,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 		Store: store, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
 		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: r.config.RedisNamespace,
-		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Memory: r.accounts, Combined: combined,
+		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Claims: &r.claims, Memory: r.accounts, Combined: combined,
 		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: store.follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
 		TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters,
 	})

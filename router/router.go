@@ -25,6 +25,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/api/console"
 	"github.com/miruvor/miruvor/router/internal/api/rest"
 	"github.com/miruvor/miruvor/router/internal/api/rpc"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/request/backend"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -75,6 +76,7 @@ type Router struct {
 	keyCounts   *keycount.Counter
 
 	mesh      *pubsub.Mesh
+	claims    optimistic.Claims // the keys that scripts of any router have claimed
 	grpc      *rpc.Server
 	redis     *redis           // nil if disabled
 	http      *rest.Server     // nil if disabled
@@ -251,6 +253,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 		Routes:           r.cache,
 		Stores:           r.pool,
 		Local:            r.config.LocalStore,
+		Claims:           &r.claims,
 		MaxInflight:      r.config.MaxInflight,
 		MaxInflightBytes: r.config.MaxInflightBytes,
 		Memory:           r.accounts,

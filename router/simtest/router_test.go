@@ -19,6 +19,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -49,8 +50,9 @@ func startRouter(w *world) *router {
 		listener: &pipes{accepted: make(chan net.Conn), closed: make(chan struct{})},
 		peers:    grpc.NewServer(), peerListener: bufconn.Listen(4 << 10),
 	}
+	claims := &optimistic.Claims{}
 	r.dispatcher = dispatch.New(dispatch.Config{
-		Routes: cache, Stores: r.network, Local: localStore{r.network, cache}, AlwaysShareGets: w.sharesGets(),
+		Routes: cache, Stores: r.network, Local: localStore{r.network, cache}, Claims: claims, AlwaysShareGets: w.sharesGets(),
 		MaxInflight: 1 << 10, MaxInflightBytes: 1 << 30, UnreadResponses: &budget.Budget{Max: 1 << 30},
 		QueueOf: func(context.Context) *budget.Budget { return nil }, Log: log, Metrics: prometheus.NewRegistry(),
 	})
@@ -61,7 +63,7 @@ func startRouter(w *world) *router {
 	var err error
 	r.redis, err = resp.New(resp.Config{
 		Store: store{dispatcher: r.dispatcher, timeout: w.timeout}, Mesh: r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
-		Pipelines: w.pipelines(), Guard: users, WideAfterKeys: w.wideAfterKeys(),
+		Pipelines: w.pipelines(), Guard: users, Claims: claims, WideAfterKeys: w.wideAfterKeys(),
 		ShardOf: func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
 	})
 	if err != nil {

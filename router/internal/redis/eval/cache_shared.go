@@ -2,16 +2,11 @@ package eval
 
 import (
 	"bytes"
-	"encoding/binary"
-	"slices"
-	"time"
 
 	"github.com/miruvor/miruvor/proto/relaypb"
-	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // sharedScripts makes the script caches of all routers act as one, because a client may load a script through
@@ -104,25 +99,6 @@ func (c *sharedScripts) flush() {
 	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_END_FLUSH})
 }
 
-// AnnounceClaim asks all routers to hold back their writes to some hashes for a short time, so that a job
-// which keeps losing conflicts can commit.
-func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
-	op := &relaypb.Op{Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]), DurationUs: c.For.Microseconds()}
-	for _, hash := range slices.Concat(c.Hashes[1:], c.Keys) {
-		op.Payload = binary.LittleEndian.AppendUint32(op.Payload, uint32(hash))
-	}
-	mesh.Do(op)
-}
-
-// claimOf decodes the operation that AnnounceClaim has sent.
-func claimOf(op *relaypb.Op) optimistic.Claim {
-	c := optimistic.Claim{Hashes: []partition.Hash{partition.Hash(op.Hash)}, ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond}
-	for rest := op.Payload; len(rest) >= 4; rest = rest[4:] {
-		c.Hashes = append(c.Hashes, partition.Hash(binary.LittleEndian.Uint32(rest)))
-	}
-	return c
-}
-
 // Serve answers an operation on scripts or claims that a router has sent to all routers, itself included.
 // It never compiles a script, because the sender's published messages wait behind the operation.
 func (e *Evaluator) Serve(op *relaypb.Op) *relaypb.Result {
@@ -146,7 +122,7 @@ func (e *Evaluator) Serve(op *relaypb.Op) *relaypb.Result {
 	case relaypb.Verb_VERB_END_FLUSH:
 		e.scripts.endFlush()
 	case relaypb.Verb_VERB_CLAIM_TURN:
-		e.config.Runner.Accept(claimOf(op))
+		e.config.Runner.Claims().Accept(claimOf(op))
 	default: // Any other operation gets an empty result.
 	}
 	return &relaypb.Result{}

@@ -329,7 +329,7 @@ func TestARoundClaimsItsKeysAndThoseOfItsConflicts(t *testing.T) {
 func TestARoundWaitsForTheClaimsOnEveryHashThatItWrites(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, began := newCluster(t), time.Now()
-		c.Accept(Claim{Hashes: hashes("b"), ID: "other", For: time.Minute})
+		c.Claims().Accept(Claim{Hashes: hashes("b"), ID: "other", For: time.Minute})
 		for _, job := range []struct {
 			keys string
 			ends time.Duration
@@ -345,7 +345,7 @@ func TestARoundQueuesUpBehindAClaimBeforeItReads(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := newCluster(t)
 		other := Claim{Hashes: hashes("b"), ID: "~00000000002aOTHER", For: time.Minute}
-		c.Accept(other)
+		c.Claims().Accept(other)
 		first := c.start("a b", writes(command.Increment, "a b"))
 		synctest.Wait()
 		second := c.start("a c", writes(command.Increment, "a c"))
@@ -355,7 +355,7 @@ func TestARoundQueuesUpBehindAClaimBeforeItReads(t *testing.T) {
 		}
 		c.data.Put("b", "7")
 		other.For = 0
-		c.Accept(other)
+		c.Claims().Accept(other)
 		if err := errors.Join(<-first, <-second); err != nil {
 			t.Fatal(err)
 		}
@@ -413,7 +413,7 @@ func TestAContestedKeyFailsOnlyTheJobsThatUseIt(t *testing.T) {
 		if got := c.inOneRound("a", "a b", "c"); got != "[ok BUSY ok] a=1 b=7 c=1" {
 			t.Errorf("after conflicts: %s", got)
 		}
-		c.Accept(Claim{Hashes: hashes("c"), ID: "other", For: 2 * c.config.RetryTime})
+		c.Claims().Accept(Claim{Hashes: hashes("c"), ID: "other", For: 2 * c.config.RetryTime})
 		if got := c.inOneRound("a", "a c", "a"); got != "[ok BUSY ok] a=3 b=7 c=1" {
 			t.Errorf("behind a claim: %s", got)
 		}

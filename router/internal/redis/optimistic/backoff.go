@@ -2,9 +2,9 @@ package optimistic
 
 import "time"
 
-// A round backs off if it keeps conflicting even under a claim (X32). The conflicting writes then ignore claims, as
-// those of gRPC and HTTP do. Further attempts would only block the round's queue and all writers that respect its
-// claim. In a one-shard namespace, whose keys all have one hash, that would be every other client.
+// A round backs off if it keeps conflicting even under a claim (X32). Its keys then change in ways that no claim stops:
+// they expire, or a router that has not heard of the claim writes them. Further attempts would only block the round's
+// queue and all writers that respect its claim. In a one-shard namespace, that could be every other client.
 //
 // The round therefore ends, and releases its claim. Its contested jobs are parked for as long as their attempts took
 // (parked.go). All other jobs continue in the next round. No new job shares their commit, because it could be contested

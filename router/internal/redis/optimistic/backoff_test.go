@@ -26,7 +26,7 @@ const hotRunTime = 50 * time.Millisecond
 func newStarvation(t *testing.T, defeats int64) *starvation {
 	s := &starvation{cluster: newCluster(t), defeats: defeats}
 	s.config.RetryTime = 5 * time.Second
-	s.config.Announce = s.Accept
+	s.config.Announce = s.Claims().Accept
 	return s
 }
 

@@ -1,10 +1,11 @@
 package optimistic
 
 import (
+	"bytes"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
-	"hash/crc32"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -22,13 +24,13 @@ const (
 	ticketDigits = 12
 )
 
-// Claim asks all routers to delay their Redis writes to some hashes, so that one round can commit (X18).
+// Claim asks all routers to delay their writes to some keys and hashes, so that one round can commit (X18).
 //
 // Without claims, a round with slow scripts or a slow link would lose every conflict. They work like this:
 //
 //  1. After repeated conflicts, a round announces a claim to all routers.
-//  2. Before any round commits, it waits for the earlier claims on the hashes that it writes. Plain writes wait too,
-//     but only briefly unless the claim names their key.
+//  2. Before any round commits, it waits for the earlier claims on the hashes that it writes. A plain write of any
+//     protocol waits in the dispatcher for the claims on its keys.
 //  3. The round refreshes its claim while it runs, and then ends it. If its router crashes, the claim expires.
 //
 // Claims are ordered by their IDs, and a round waits only for lower ones, so two rounds never wait for each other. Only
@@ -36,31 +38,40 @@ const (
 type Claim struct {
 	// Hashes are added to the hashes that the claim already covers. There is at least one.
 	Hashes []partition.Hash
-	// Keys are the fingerprints of keys that the round has read. Routers send and record them as further hashes. If one
-	// equals a real hash, some writes only wait needlessly.
-	Keys []partition.Hash
+	// Keys are the fingerprints of the keys that the round has read.
+	Keys []Fingerprint
 	// ID identifies the claim. Of several claims on one hash, the one with the lowest ID goes first.
 	ID string
 	// For is how long the claim lasts from now on. Zero ends the claim.
 	For time.Duration
 }
 
-// fingerprint stands for one key in a claim.
-func fingerprint(key []byte) partition.Hash { return partition.Hash(crc32.ChecksumIEEE(key)) }
+// Fingerprint stands for one key in a claim, or for all keys of a one-shard namespace. It is cut from a cryptographic
+// hash, so that a claim does not stop the writes of another tenant's key that merely has the same checksum.
+type Fingerprint uint64
 
-// allKeysOf stands for all keys of a hash in a claim.
-func allKeysOf(hash partition.Hash) partition.Hash { return ^hash }
+// fingerprint returns the fingerprint of a key. That of a one-shard namespace is the fingerprint of its hash tag.
+func fingerprint(key []byte) Fingerprint {
+	sum := sha256.Sum256(key)
+	return Fingerprint(binary.LittleEndian.Uint64(sum[:]))
+}
 
-// claims holds the current claims of all routers, as far as this router has heard of them. It is safe for concurrent
-// use.
-type claims struct {
-	// count is the total number of hashes of all claims. It lets writers skip the lock while there are none.
-	count atomic.Int64
+// fingerprintsOver returns the fingerprints by which a claim can cover a key.
+func fingerprintsOver(key []byte) []Fingerprint {
+	if !keyspace.InOneShard(key) {
+		return []Fingerprint{fingerprint(key)}
+	}
+	return []Fingerprint{fingerprint(key), fingerprint(key[:bytes.IndexByte(key, '}')+1])}
+}
 
-	// mu guards the fields below.
+// Claims holds the current claims of all routers, as far as this router has heard of them. The zero value is empty. It
+// is safe for concurrent use.
+type Claims struct {
+	// mu guards all fields, except for the sizes of the indexes.
 	mu     sync.Mutex
 	byID   map[string]*heldClaim
-	byHash map[partition.Hash][]*heldClaim
+	byHash claimIndex[partition.Hash]
+	byKey  claimIndex[Fingerprint]
 	// ticket is the highest ticket that this router has seen or issued.
 	ticket uint64
 }
@@ -69,6 +80,7 @@ type claims struct {
 type heldClaim struct {
 	id     string
 	hashes []partition.Hash
+	keys   []Fingerprint
 	// ended is closed when the claim ends.
 	ended chan struct{}
 	// expiry ends the claim unless it is renewed in time.
@@ -76,8 +88,7 @@ type heldClaim struct {
 }
 
 // Accept starts, renews or ends a claim that some router has announced. It does not block.
-func (r *Runner) Accept(c Claim) {
-	all := &r.claims
+func (all *Claims) Accept(c Claim) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	switch held := all.byID[c.ID]; {
@@ -88,66 +99,69 @@ func (r *Runner) Accept(c Claim) {
 		all.remove(held)
 	case c.For > 0 && len(all.byID) < maxClaims:
 		held = &heldClaim{id: c.ID, ended: make(chan struct{})}
-		held.expiry = time.AfterFunc(c.For, func() { r.Accept(Claim{ID: held.id}) })
+		held.expiry = time.AfterFunc(c.For, func() { all.Accept(Claim{ID: held.id}) })
+		if all.byID == nil {
+			all.byID = map[string]*heldClaim{}
+		}
 		all.byID[c.ID] = held
 		all.ticket = max(all.ticket, ticketOf(c.ID))
 		all.extend(held, c)
 	}
 }
 
-// extend adds the hashes and keys of c to a claim, up to maxClaimed for all claims. The caller holds all.mu.
-func (all *claims) extend(held *heldClaim, c Claim) {
-	for _, hash := range slices.Concat(c.Hashes, c.Keys) {
-		if all.count.Load() < maxClaimed && !slices.Contains(all.byHash[hash], held) {
-			all.byHash[hash] = append(all.byHash[hash], held)
-			held.hashes = append(held.hashes, hash)
-			all.count.Add(1)
-		}
-	}
+// extend adds the hashes and keys of c to a claim. The caller holds all.mu.
+func (all *Claims) extend(held *heldClaim, c Claim) {
+	held.hashes = append(held.hashes, all.byHash.add(held, c.Hashes)...)
+	held.keys = append(held.keys, all.byKey.add(held, c.Keys)...)
 }
 
 // remove ends a claim, which wakes the writers that wait for it. The caller holds all.mu.
-func (all *claims) remove(held *heldClaim) {
+func (all *Claims) remove(held *heldClaim) {
 	held.expiry.Stop()
 	close(held.ended)
 	delete(all.byID, held.id)
-	all.count.Add(-int64(len(held.hashes)))
-	for _, hash := range held.hashes {
-		all.byHash[hash] = slices.DeleteFunc(all.byHash[hash], func(other *heldClaim) bool { return other == held })
-		if len(all.byHash[hash]) == 0 {
-			delete(all.byHash, hash)
-		}
+	all.byHash.remove(held, held.hashes)
+	all.byKey.remove(held, held.keys)
+}
+
+// HasKeys reports whether any claim covers a key. It costs one atomic load.
+func (all *Claims) HasKeys() bool { return all.byKey.size.Load() > 0 }
+
+// OnKey returns a channel for each claim that covers a key. The channel is closed when that claim ends.
+func (all *Claims) OnKey(key []byte) []chan struct{} { return all.earlierOnKey("", key) }
+
+// earlierOnKey is like earlierThan, but for the claims on a key.
+func (all *Claims) earlierOnKey(id string, key []byte) []chan struct{} {
+	if !all.HasKeys() {
+		return nil
 	}
+	fingerprints := fingerprintsOver(key)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.byKey.earlierThan(id, fingerprints)
 }
 
 // earlierThan returns a channel for each claim on the hashes that goes before the claim with the given ID. The channel
 // is closed when that claim ends. With an empty ID it returns all claims on the hashes.
-func (all *claims) earlierThan(id string, hashes ...partition.Hash) (ends []chan struct{}) {
-	if all.count.Load() == 0 {
+func (all *Claims) earlierThan(id string, hashes ...partition.Hash) []chan struct{} {
+	if all.byHash.size.Load() == 0 {
 		return nil
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	for _, hash := range hashes {
-		for _, held := range all.byHash[hash] {
-			if (id == "" || held.id < id) && !slices.Contains(ends, held.ended) {
-				ends = append(ends, held.ended)
-			}
-		}
-	}
-	return ends
+	return all.byHash.earlierThan(id, hashes)
 }
 
 // coverAny reports whether a claim covers a hash that one of the jobs declares.
-func (all *claims) coverAny(jobs []*Job) bool {
-	if all.count.Load() == 0 {
+func (all *Claims) coverAny(jobs []*Job) bool {
+	if all.byHash.size.Load() == 0 {
 		return false
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, j := range jobs {
 		for _, hash := range j.hashes {
-			if all.byHash[hash] != nil {
+			if all.byHash.claims[hash] != nil {
 				return true
 			}
 		}
@@ -157,7 +171,7 @@ func (all *claims) coverAny(jobs []*Job) bool {
 
 // newID returns an ID that sorts after every claim that this router has seen. Its ticket is a counter and not a time,
 // so that a router with a slow clock cannot always go first.
-func (all *claims) newID() string {
+func (all *Claims) newID() string {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.ticket++
@@ -175,20 +189,16 @@ func ticketOf(id string) uint64 {
 }
 
 // HasClaims reports whether any router holds a claim. If not, Yield returns at once. It costs one atomic load.
-func (r *Runner) HasClaims() bool { return r.claims.count.Load() > 0 }
+func (r *Runner) HasClaims() bool { return r.claims.byHash.size.Load() > 0 }
 
-// Yield delays plain writes of some keys until the current claims on those keys have ended, for at most
-// Config.RetryTime. It waits only briefly for a claim on other keys of their hashes.
+// Yield briefly delays plain writes of some keys while their hashes are claimed. That protects a quick round whose claim
+// names no keys, or not those of its next attempt. The longer wait for a claim on the key itself is in the dispatcher.
 func (r *Runner) Yield(keys ...[]byte) {
-	var hashes, fingerprints []partition.Hash
+	var hashes []partition.Hash
 	for _, key := range keys {
-		hash := partition.Of(key)
-		hashes = append(hashes, hash)
-		fingerprints = append(fingerprints, fingerprint(key), allKeysOf(hash))
+		hashes = append(hashes, partition.Of(key))
 	}
-	began := time.Now()
-	awaitAll(r.claims.earlierThan("", hashes...), began.Add(r.config.RetryTime/yieldShare))
-	awaitAll(r.claims.earlierThan("", fingerprints...), began.Add(r.config.RetryTime))
+	awaitAll(r.claims.earlierThan("", hashes...), time.Now().Add(r.config.RetryTime/yieldShare))
 }
 
 // awaitAll waits until all channels are closed, and returns false if the deadline passes first.
@@ -203,157 +213,46 @@ func awaitAll(ends []chan struct{}, deadline time.Time) bool {
 	return true
 }
 
-// ownClaim is the claim that one round announces for itself.
-type ownClaim struct {
-	runner *Runner
-	// id is empty until the round has begun a claim.
-	id string
-	// hashes is the set of hashes that the claim covers.
-	hashes map[partition.Hash]bool
-	// first is the hash that comes first in every announcement. It never changes, because routers of release 0.2 read
-	// only the first hash.
-	first partition.Hash
-	// keys is the set of fingerprints that the claim covers.
-	keys map[partition.Hash]bool
-	// stopRefreshing is nil until the first call of renew. When it returns, no refresh is in progress or will follow.
-	stopRefreshing func()
+// claimIndex finds the claims that cover an item, which is a hash or a fingerprint.
+type claimIndex[T comparable] struct {
+	// size counts the items of all claims. It lets writers skip the lock while there are none.
+	size   atomic.Int64
+	claims map[T][]*heldClaim
 }
 
-// waitBeforeReading makes a new round wait if another round has claimed one of its hashes, because anything that it
-// read now would be stale by the time it may commit. The round announces a claim of its own, and waits for the earlier
-// claims. It then calls withWaiting to add the jobs that have arrived meanwhile, and returns all jobs.
-//
-// The other side's next round finds this claim and does the same. So rounds that keep using the same keys alternate
-// without conflicts, and the claims stop as soon as one side pauses.
-func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Job) []*Job {
-	if !c.runner.claims.coverAny(jobs) {
-		return jobs
+// add records that a claim covers some items, up to maxClaimed for all claims. It returns the items that were new.
+func (x *claimIndex[T]) add(held *heldClaim, items []T) (added []T) {
+	if x.claims == nil {
+		x.claims = map[T][]*heldClaim{}
 	}
-	wait := c.runner.config.RetryTime / claimShare
-	deadline := time.Now().Add(wait)
-	c.begin(jobs[0].hashes[0])
-	c.add(jobs)
-	c.announce(wait)
-	c.awaitAll(deadline)
-
-	claimed := len(c.hashes)
-	jobs = withWaiting(jobs)
-	c.add(jobs)
-	if len(c.hashes) > claimed {
-		c.announce(wait)
-		c.awaitAll(deadline)
+	for _, item := range items {
+		if x.size.Load() < maxClaimed && !slices.Contains(x.claims[item], held) {
+			x.claims[item] = append(x.claims[item], held)
+			added = append(added, item)
+			x.size.Add(1)
+		}
 	}
-	return jobs
+	return added
 }
 
-// addKeys extends the claim to the keys that an attempt has read.
-func (c *ownClaim) addKeys(tx *Tx) {
-	if c.keys == nil {
-		c.keys = map[partition.Hash]bool{}
-	}
-	if tx.wide {
-		c.keys[allKeysOf(tx.pages.hash)] = true
-		return
-	}
-	for _, e := range tx.entries {
-		if !e.blind && len(c.keys) < MaxKeys {
-			c.keys[fingerprint(e.key)] = true
+// remove deletes a claim from the items that add has returned for it.
+func (x *claimIndex[T]) remove(held *heldClaim, items []T) {
+	x.size.Add(-int64(len(items)))
+	for _, item := range items {
+		x.claims[item] = slices.DeleteFunc(x.claims[item], func(other *heldClaim) bool { return other == held })
+		if len(x.claims[item]) == 0 {
+			delete(x.claims, item)
 		}
 	}
 }
 
-// renew claims the contested hash and the hashes of the jobs after a conflict, until the round ends (X18). A conflict
-// can cut an attempt short, so attemptTime is only a first estimate of how long that takes.
-func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
-	if c.id == "" {
-		c.begin(contested)
-	}
-	c.add(jobs)
-	c.hashes[contested] = true
-	if c.stopRefreshing != nil {
-		c.stopRefreshing()
-	}
-	claim := c.announce(2 * attemptTime)
-	stop := make(chan struct{})
-	c.stopRefreshing = func() { stop <- struct{}{} }
-	go c.runner.refresh(claim, stop)
-}
-
-// refresh announces a claim again before it expires, until it receives from stop. The duration grows with the claim's
-// age, so a long run needs few announcements, and the claim of a crashed router outlives it by about that age.
-func (r *Runner) refresh(c Claim, stop <-chan struct{}) {
-	began, least := time.Now(), c.For
-	for {
-		select {
-		case <-stop:
-			return
-		case <-time.After(c.For / refreshShare):
-			c.For = max(least, time.Since(began))
-			r.config.Announce(c)
-		}
-	}
-}
-
-func (c *ownClaim) begin(first partition.Hash) {
-	c.id = c.runner.claims.newID()
-	c.hashes = map[partition.Hash]bool{first: true}
-	c.first = first
-}
-
-// add extends the claim to the hashes that the jobs declare.
-func (c *ownClaim) add(jobs []*Job) {
-	for _, j := range jobs {
-		for _, hash := range j.hashes {
-			if len(c.hashes) < maxClaimHashes {
-				c.hashes[hash] = true
+func (x *claimIndex[T]) earlierThan(id string, items []T) (ends []chan struct{}) {
+	for _, item := range items {
+		for _, held := range x.claims[item] {
+			if (id == "" || held.id < id) && !slices.Contains(ends, held.ended) {
+				ends = append(ends, held.ended)
 			}
 		}
 	}
-}
-
-// announce sends the claim to all routers, and returns it. It lasts for the minimum duration of a claim, plus extra.
-func (c *ownClaim) announce(extra time.Duration) Claim {
-	config := &c.runner.config
-	hashes := slices.AppendSeq([]partition.Hash{c.first}, maps.Keys(c.hashes))
-	claim := Claim{Hashes: hashes, Keys: slices.Collect(maps.Keys(c.keys)), ID: c.id, For: config.RetryTime/claimShare + extra}
-	config.Announce(claim)
-	return claim
-}
-
-// awaitAll waits until the earlier claims on this claim's hashes have ended, or until the deadline.
-func (c *ownClaim) awaitAll(deadline time.Time) {
-	awaitAll(c.runner.claims.earlierThan(c.id, slices.Collect(maps.Keys(c.hashes))...), deadline)
-}
-
-// end tells all routers that the claim is over, if the round has announced one.
-func (c *ownClaim) end() {
-	if c.stopRefreshing != nil {
-		c.stopRefreshing()
-	}
-	if c.id != "" {
-		c.runner.config.Announce(Claim{Hashes: []partition.Hash{c.first}, ID: c.id})
-	}
-}
-
-// awaitClaims waits for the earlier claims on all that the round writes. If the round's time runs out first, it
-// returns the hash that is still claimed, and false. The round holds no lock while it waits.
-func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
-	if !r.runner.HasClaims() {
-		return 0, true
-	}
-	deadline := r.waitUntil(tx)
-	for _, e := range tx.entries {
-		if e.written && !awaitAll(r.runner.claims.earlierThan(r.claim.id, e.hash, fingerprint(e.key)), deadline) {
-			return e.hash, false
-		}
-	}
-	return 0, true
-}
-
-// waitUntil returns the time at which the round stops waiting for other claims.
-func (r *round) waitUntil(tx *Tx) time.Time {
-	if tx.lastStart.Before(r.deadline) {
-		return tx.lastStart
-	}
-	return r.deadline
+	return ends
 }

@@ -75,13 +75,11 @@ func TestALongJobOutlastsPlainWritersOfItsString(t *testing.T) {
 					others.Go(func() {
 						began := time.Now()
 						s.Yield([]byte(shop + "cold"))
-						if waited := time.Since(began); waited > s.config.RetryTime/yieldShare {
+						if waited := time.Since(began); waited > s.config.RetryTime/yieldShare || s.Claims().OnKey([]byte(shop+"cold")) != nil {
 							t.Errorf("the write of another key has waited for %v", waited)
 						}
 					})
-					s.Yield([]byte(shop+"cold"), []byte(shop+"hot"))
-					time.Sleep(73 * time.Millisecond) // on the fake clock
-					s.data.Put(shop+"hot", "7")
+					s.put(shop + "hot")
 				})
 				synctest.Wait()
 				if err != nil || s.HasClaims() {

@@ -12,6 +12,9 @@ import (
 // Every job is answered by its deadline (X26). Everything that a round does ends by the earliest deadline of its jobs,
 // and the jobs behind it in the queue were submitted later. A round that runs out of time without an effect fails only
 // the jobs whose own time is over. Only a wide job can delay other jobs beyond their deadlines (wide.go).
+//
+// A long job whose first run ends in a conflict needs time for another. So a round refunds the time that it has lost to
+// conflicts and claims, up to a limit. The jobs behind it get the same refund, because they have waited as long.
 
 // errLate ends an attempt that has reached the lastStart of one of its jobs.
 var errLate = errors.New("a job of the round has no time left")
@@ -23,7 +26,8 @@ func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 	if j.Deadline.IsZero() {
 		j.Deadline = now.Add(timeout)
 	}
-	j.margin = max(0, j.Deadline.Sub(now)/marginShare)
+	j.allowed = max(0, j.Deadline.Sub(now))
+	j.margin = j.allowed / marginShare
 }
 
 // extendDeadline multiplies the time of a job that has become wide by WideTimes. Further calls have no effect.
@@ -32,9 +36,29 @@ func (j *Job) extendDeadline() {
 		return
 	}
 	j.extended = true
-	j.Deadline = j.submitted.Add(WideTimes * j.Deadline.Sub(j.submitted))
+	j.Deadline = j.Deadline.Add((WideTimes - 1) * j.allowed)
+	j.allowed *= WideTimes
 	j.margin *= WideTimes
 }
+
+// refund postpones the deadlines of all jobs in the round and its queue by the time that the round has just lost.
+func (r *round) refund(lost time.Duration) {
+	if lost < minRefund {
+		return
+	}
+	r.refunded += lost
+	r.runner.mu.Lock()
+	defer r.runner.mu.Unlock()
+	now := time.Now()
+	for _, jobs := range [][]*Job{r.jobs, r.postponed, r.runner.queues[r.queue]} {
+		for _, j := range jobs {
+			j.Deadline = j.Deadline.Add(min(lost, now.Sub(j.submitted), j.latestDeadline().Sub(j.Deadline)))
+		}
+	}
+}
+
+// latestDeadline returns the time beyond which no refund moves the job's deadline.
+func (j *Job) latestDeadline() time.Time { return j.submitted.Add(contestedTimes * j.allowed) }
 
 // lastStart returns the latest time at which the job may run or its commit may be sent.
 func (j *Job) lastStart() time.Time { return j.Deadline.Add(-j.margin) }

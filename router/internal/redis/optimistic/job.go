@@ -33,7 +33,7 @@ type Job struct {
 	// Client identifies the caller's connection. It must be comparable.
 	Client any
 	// Deadline is the latest time at which Done is called. The default is twice Config.RetryTime after Submit. The
-	// Runner extends it if the job becomes wide.
+	// Runner extends it if the job becomes wide, or loses time to conflicts (deadline.go).
 	Deadline time.Time
 	// Keys are the declared keys, which Run is expected to use. Run may use any others too. Jobs of one User and Client
 	// take effect in the order of Submit if all their Keys have the same hash.
@@ -71,6 +71,8 @@ type Job struct {
 	user *scheduler.User
 	// submitted is the time at which Submit was called.
 	submitted time.Time
+	// allowed is the time from submitted to Deadline, without refunds.
+	allowed time.Duration
 	// margin is the time before Deadline that is reserved for the commit.
 	margin time.Duration
 	// extended is true once Deadline has been extended for a wide job.

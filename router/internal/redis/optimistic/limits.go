@@ -82,6 +82,10 @@ const (
 	// marginShare reserves the last 1/marginShare of a job's time for its commit. A commit that started later
 	// would often end with an unknown outcome.
 	marginShare = 20
+	// contestedTimes is the factor by which refunds can extend a job's time. It allows five runs of the longest script.
+	contestedTimes = 3
+	// minRefund is the shortest loss of time that is worth a pass over the queue.
+	minRefund = 10 * time.Millisecond
 	// abandonAfter is how long a job stays in its queue although its client has left. Some clients send a script
 	// and close the connection at once, or close only their sending side.
 	abandonAfter = time.Second
@@ -106,18 +110,31 @@ const maxTimesParked = 8
 // router notices that the feature level has been raised.
 const confineTime = time.Second
 
-// These limits apply to claims and to backing off (claims.go, backoff.go).
+// These limits apply to claims and to backing off (claims*.go, backoff.go).
 const (
 	// claimAfter is the number of conflicts after which a round announces a claim.
 	claimAfter = 2
-	// backOffAfter is the number of conflicts after which a round backs off. It allows two attempts under a claim,
-	// because the first can still conflict with writes that were already in flight.
-	backOffAfter = claimAfter + 2
+	// claimedAttempts is how many attempts a round makes under a claim. The first can still conflict with writes that
+	// were already in flight.
+	claimedAttempts = 2
+	// backOffAfter is the number of conflicts after which a round backs off, unless its claim has lacked some keys.
+	backOffAfter = claimAfter + claimedAttempts
+	// maxConflicts is the number of conflicts after which a round backs off even if each attempt reads new keys.
+	maxConflicts = 2 * backOffAfter
 	// slowAttemptShare makes a round claim at its first conflict if an attempt took more than 1/slowAttemptShare of
 	// Config.RetryTime, because it has time for only a few attempts.
 	slowAttemptShare = 5
 	// claimShare makes each announcement of a claim last for at least 1/claimShare of Config.RetryTime.
 	claimShare = 20
+	// longestClaimShare limits an announcement to 1/longestClaimShare of Config.RetryTime. The claim of a crashed router
+	// stops writers for that long.
+	longestClaimShare = 2
+	// drainShare makes a slow round pause for 1/drainShare of Config.RetryTime before an attempt under its claim, so that
+	// the writes in flight arrive before its reads.
+	drainShare = 50
+	// claimWaitPercent limits a wait for other claims to this part of a job's time, and of the default time. It outlasts
+	// a run of the longest script, and leaves a plain command the time to fall back to another strategy.
+	claimWaitPercent = 75
 	// refreshShare makes a round announce its claim again after 1/refreshShare of the claim's duration.
 	refreshShare = 3
 	// yieldShare limits a plain write's wait for claims on its hash, but not on its key, to 1/yieldShare of
@@ -125,9 +142,11 @@ const (
 	yieldShare = 100
 	// maxClaimHashes bounds the hashes of one claim. It is enough for a full round of jobs with a few keys each.
 	maxClaimHashes = 4 * maxRoundJobs
+	// maxClaimKeys bounds the keys of one claim. It exceeds those of one attempt, because attempts may use different keys.
+	maxClaimKeys = 2 * MaxKeys
 	// maxClaims bounds the claims that a router records. It ignores further ones.
 	maxClaims = scheduler.MaxJobs
-	// maxClaimed bounds the hashes of all those claims together.
+	// maxClaimed bounds the hashes of all those claims together, and likewise their keys.
 	maxClaimed = 1 << 18
 )
 

@@ -76,14 +76,14 @@ func (r *round) parkBehindEarlierJob(j *Job) bool {
 // moveParkedJobs hands the parked jobs of a round that has ended to the Runner, together with the later jobs of their
 // clients that are postponed or still in the queue. For each pipeline it starts the read or the timer that will unpark
 // it.
-func (r *round) moveParkedJobs(id queueID) {
+func (r *round) moveParkedJobs() {
 	if len(r.parked) == 0 {
 		return
 	}
 	runner := r.runner
 	r.postponed = slices.DeleteFunc(r.postponed, r.parkBehindEarlierJob)
 	runner.mu.Lock()
-	runner.queues[id] = slices.DeleteFunc(runner.queues[id], r.parkBehindEarlierJob)
+	runner.queues[r.queue] = slices.DeleteFunc(runner.queues[r.queue], r.parkBehindEarlierJob)
 	// first collects the first parked job of each pipeline.
 	var first []parkedJob
 	for _, a := range r.parked {

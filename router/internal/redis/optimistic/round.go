@@ -31,12 +31,17 @@ func runTime(jobs int) time.Duration { return maxRunTime + time.Duration(jobs)*r
 //   - A job that fails leaves no write in the Tx, and does not fail the other jobs.
 type round struct {
 	runner *Runner
+	queue  queueID
 	// jobs are the jobs whose outcome the next commit decides.
 	jobs []*Job
 	// postponed holds the jobs that go first in the queue's next round.
 	postponed []*Job
-	// deadline is the time at which the round stops waiting for claims and retrying after conflicts.
+	// deadline is the time at which the round's jobs stop retrying if it backs off.
 	deadline time.Time
+	// began is when the first attempt started.
+	began time.Time
+	// refunded is how much of the time since then the jobs have got back (deadline.go).
+	refunded time.Duration
 	// parked holds the jobs that will wait outside the queue, for a shard's leader or for a backoff (parked.go).
 	parked []parkedJob
 	// parkedBehind holds the jobs that must wait because an earlier job of their client is parked.
@@ -50,7 +55,8 @@ type round struct {
 
 // run finishes, postpones or parks every job of the round.
 func (r *round) run() {
-	r.deadline = time.Now().Add(r.runner.config.RetryTime)
+	r.began = time.Now()
+	r.deadline = r.began.Add(r.runner.config.RetryTime)
 	err := r.commit()
 	for _, j := range r.jobs {
 		r.runner.finishQueued(j, err)
@@ -63,7 +69,7 @@ func (r *round) commit() (err error) {
 	tx := newTx(r.runner)
 	defer tx.close()
 	tx.unconfirmed = slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.Writes })
-	for conflicts := 0; ; {
+	for conflicts, backOffAt := 0, backOffAfter; ; {
 		r.dropOverdue(err)
 		if len(r.jobs) == 0 {
 			return nil
@@ -88,30 +94,39 @@ func (r *round) commit() (err error) {
 		}
 		conflicts++
 		r.runner.Conflicts.Add(1)
-		if conflicts == backOffAfter {
+		if conflicts < claimAfter && !r.isSlow() {
+			tx.restart(c)
+			continue
+		}
+		if wasIncomplete := r.claim.addKeys(tx); wasIncomplete {
+			backOffAt = min(conflicts+claimedAttempts, maxConflicts)
+		}
+		if conflicts == backOffAt {
 			r.backOff(&tx.contention, c, conflicts)
 			return nil
 		}
 		if conflicts >= claimAfter && len(r.jobs) > 1 {
 			tx.contention.compareReads(tx)
 		}
-		if conflicts < claimAfter && r.attemptTime <= r.runner.config.RetryTime/slowAttemptShare {
-			tx.restart(c)
-			continue
-		}
 		r.restartUnderClaim(tx, c)
 	}
 }
 
-// restartUnderClaim claims what the attempt has read, and prepares the next attempt. It waits for earlier claims, because
+// isSlow reports whether the round's attempts take so long that it has time for only a few.
+func (r *round) isSlow() bool { return r.attemptTime > r.runner.config.RetryTime/slowAttemptShare }
+
+// restartUnderClaim announces the round's claim, and prepares the next attempt. It waits for earlier claims, because
 // their commits would defeat that attempt.
 func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 	first := r.claim.stopRefreshing == nil
-	r.claim.addKeys(tx)
 	r.claim.renew(c.hash, r.jobs, r.attemptTime)
-	r.claim.awaitAll(r.waitUntil(tx))
+	r.claim.awaitAll(r.waitUntil())
+	if r.isSlow() {
+		time.Sleep(r.runner.config.RetryTime / drainShare) // No router reports when its writes in flight have ended.
+	}
+	r.refund(time.Since(r.began) - r.refunded)
 	tx.restart(c)
-	tx.newlyClaimed = first
+	tx.claimed, tx.newlyClaimed = r.claim.keys, first
 }
 
 // attempt runs the jobs and sends their commit. It returns a conflict if the jobs must run again.

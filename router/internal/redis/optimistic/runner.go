@@ -27,7 +27,9 @@ type Config struct {
 	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// ShardOf returns the shard that currently holds a key.
 	ShardOf func(key []byte) ident.ShardID
-	// Announce delivers a claim to Runner.Accept on every reachable router, including this one, and waits for them.
+	// Claims are the claims that this router has heard of. The default is an empty set.
+	Claims *Claims
+	// Announce delivers a claim to Claims.Accept on every reachable router, including this one, and waits for them.
 	Announce func(Claim)
 	// Budget is the router's memory budget. Each round charges it for the data that its Tx holds.
 	Budget *budget.Budget
@@ -70,7 +72,7 @@ type Runner struct {
 	// cache holds the records for speculative reads.
 	cache *readahead.Cache
 	// claims holds the current claims of all routers.
-	claims claims
+	claims *Claims
 	// idle hands a new queue to a goroutine that has emptied its previous one.
 	idle chan queueID
 
@@ -98,13 +100,16 @@ func New(c Config) *Runner {
 		config:    c,
 		scheduler: scheduler.New(runtime.GOMAXPROCS(0)).Join(c.Account),
 		cache:     readahead.NewCache(c.CacheBytes),
-		claims:    claims{byID: map[string]*heldClaim{}, byHash: map[partition.Hash][]*heldClaim{}},
+		claims:    cmp.Or(c.Claims, &Claims{}),
 		idle:      make(chan queueID),
 		assigned:  assignments{seed: maphash.MakeSeed(), byUser: map[userHash]assignment{}},
 		queues:    map[queueID][]*Job{},
 		parked:    map[pipeline][]*Job{},
 	}
 }
+
+// Claims returns the claims for which the Runner's rounds wait.
+func (r *Runner) Claims() *Claims { return r.claims }
 
 // Jobs returns the number of jobs that wait or run. A job with declared keys is counted and queued under one lock, so
 // Queued sees each such job that Jobs has counted.
@@ -125,7 +130,7 @@ func (r *Runner) Queued(user string, keys [][]byte) bool {
 
 // Submit starts a job. It does not block, and reports the outcome through Job.Done.
 func (r *Runner) Submit(j *Job) {
-	j.setDeadline(time.Now(), 2*r.config.RetryTime)
+	j.setDeadline(time.Now(), r.defaultTimeout())
 	located := len(j.Keys) > 0
 	if located {
 		j.declare()
@@ -147,6 +152,9 @@ func (r *Runner) Submit(j *Job) {
 		go r.locate(j)
 	}
 }
+
+// defaultTimeout is the time of a job that has no Deadline.
+func (r *Runner) defaultTimeout() time.Duration { return 2 * r.config.RetryTime }
 
 // admit counts a job in the scheduler, and returns an error if there are too many. The job must be finished in either
 // case.
@@ -224,11 +232,11 @@ func (r *Runner) work(id queueID) {
 // serve runs rounds until the queue is empty.
 func (r *Runner) serve(id queueID) {
 	for jobs := r.dequeue(id, nil); len(jobs) > 0; {
-		round := round{runner: r, claim: ownClaim{runner: r}}
+		round := round{runner: r, queue: id, claim: ownClaim{runner: r}}
 		round.jobs = round.claim.waitBeforeReading(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
 		round.run()
 		round.claim.end()
-		round.moveParkedJobs(id)
+		round.moveParkedJobs()
 		jobs = r.dequeue(id, round.postponed)
 	}
 }

@@ -41,6 +41,8 @@ type Tx struct {
 	unconfirmed bool
 	// restarted is true after the first attempt. Later attempts make no speculative reads.
 	restarted bool
+	// claimed holds the keys of the round's claim. It is nil without one, and does not change during a run.
+	claimed map[Fingerprint]bool
 	// newlyClaimed is true in the first attempt after a conflict has made the round claim its keys. Writes that were
 	// already in flight can defeat that attempt, so a long run keeps validating even reads that are consistent.
 	newlyClaimed bool

@@ -57,13 +57,20 @@ func (tx *Tx) validateFailure(failure error) error {
 
 // validateDuring watches a long run from another goroutine until ctx ends. It cancels the run with a conflict if a read
 // turns out to be stale, and with errLate when the attempt's time is over.
+//
+// A stale run goes on if it has read beyond its round's claim. It cannot commit, but it shows all the keys to claim for
+// the next attempt. Otherwise each attempt would get only a few keys further than the previous one.
 func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc) {
-	for {
+	for stale := false; ; {
 		if tx.runIsLate(ctx) {
 			cancel(errLate)
 		}
-		if err := tx.validateNewReads(ctx); isConflict(err) {
-			cancel(err)
+		if !stale {
+			err := tx.validateNewReads(ctx)
+			stale = isConflict(err)
+			if stale && !tx.runExceedsClaim(ctx) {
+				cancel(err)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -79,6 +86,13 @@ func (tx *Tx) runIsLate(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	return ctx.Err() == nil && tx.late()
+}
+
+// runExceedsClaim reports whether the round has claimed keys, and the watched run has read others.
+func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	return ctx.Err() == nil && tx.claimed != nil && len(tx.readsOutside(tx.claimed)) > 0
 }
 
 // validateNewReads compares the attempt's reads with the shards, unless they are known to be consistent. It runs

@@ -183,11 +183,12 @@ func (m *Mesh) broadcast(op *relaypb.Op) *Call {
 }
 
 // multicast runs an operation on those routers with a Redis port whose IDs are chosen, which may include this one.
+// A claim also goes to the routers without a Redis port, because it holds back the writes of all protocols.
 func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
 	for _, p := range m.peers {
-		if !p.servesRedis || !chosen(p.id) {
+		if !p.servesRedis && op.Verb != relaypb.Verb_VERB_CLAIM_TURN || !chosen(p.id) {
 			continue
 		}
 		if part, awaited := p.enqueue(op); awaited {

@@ -92,6 +92,8 @@ type Config struct {
 	Pipelines string
 	// Namespace is that of the connections whose user and token have none. Default: the root.
 	Namespace string
+	// Claims receives the claims of all routers' scripts, so that the Store can hold back writes. It may be nil.
+	Claims *optimistic.Claims
 	// RunTime bounds one run of a script, or of a command with several keys. Default 5 s.
 	RunTime time.Duration
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
@@ -233,7 +235,7 @@ func New(c Config) (*Server, error) {
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
 		Announce: func(claim optimistic.Claim) { eval.AnnounceClaim(c.Mesh, claim) },
 		Budget:   &s.budget, CacheBytes: caches.Records, RetryTime: c.RetryTime,
-		WideAfterKeys: c.WideAfterKeys, Account: c.Memory.Jobs,
+		WideAfterKeys: c.WideAfterKeys, Account: c.Memory.Jobs, Claims: c.Claims,
 	})
 	s.executor = execute.New(execute.Config{
 		Store: c.Store, Runner: s.runner, Sample: s.sampleInJob, RetryTime: c.RetryTime,

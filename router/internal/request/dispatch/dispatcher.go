@@ -31,6 +31,8 @@ type Config struct {
 	Stores Stores
 	// Local, if not nil, is the store in this process.
 	Local LocalStore
+	// Claims, if not nil, holds back the writes that would make a Redis script start again.
+	Claims Claims
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
 	MaxInflightBytes int64
@@ -78,6 +80,7 @@ type Dispatcher struct {
 	cache   *routes.Cache
 	pool    Stores
 	local   LocalStore       // may be nil
+	claims  Claims           // may be nil
 	session *session.Session // of writes whose clients have none
 
 	retries     *retry.Config
@@ -110,6 +113,7 @@ func New(c Config) *Dispatcher {
 		cache:       c.Routes,
 		pool:        c.Stores,
 		local:       c.Local,
+		claims:      c.Claims,
 		session:     session.New(rand.Uint64()),
 		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64}.WithDefaults(),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
@@ -220,7 +224,7 @@ func (d *Dispatcher) launch(f *flight) {
 		f.beginQuotaWait()
 		return
 	}
-	f.attemptWithPermit()
+	f.attemptAfterClaims()
 }
 
 // admit takes an admission slot. A part that inherits an unknown outcome always gets one, because

@@ -38,7 +38,7 @@ func (f *flight) awaitQuota() {
 		f.fail(denied)
 		return
 	}
-	f.attemptWithPermit()
+	f.attemptAfterClaims()
 }
 
 // authorizeBatch checks a whole batch, and passes the refusal or nil to next, possibly on another goroutine.

@@ -1,0 +1,54 @@
+package eval
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// AnnounceClaim asks all routers to hold back their writes to some keys and hashes, so that a job which keeps
+// losing conflicts can commit.
+//
+// The payload begins with the fingerprints of the keys, and the cursor says how many there are. An older router
+// takes each for two more hashes, which at worst delays a write needlessly.
+func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
+	op := &relaypb.Op{
+		Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]),
+		DurationUs: c.For.Microseconds(), Cursor: uint64(len(c.Keys)),
+	}
+	for _, key := range c.Keys {
+		op.Payload = binary.LittleEndian.AppendUint64(op.Payload, uint64(key))
+	}
+	for _, hash := range c.Hashes[1:] {
+		op.Payload = binary.LittleEndian.AppendUint32(op.Payload, uint32(hash))
+	}
+	mesh.Do(op)
+}
+
+// claimOf decodes the operation that AnnounceClaim has sent.
+func claimOf(op *relaypb.Op) optimistic.Claim {
+	c := optimistic.Claim{Hashes: []partition.Hash{partition.Hash(op.Hash)}, ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond}
+	rest := op.Payload
+	for ; len(rest) >= 8 && uint64(len(c.Keys)) < op.Cursor; rest = rest[8:] {
+		c.Keys = append(c.Keys, optimistic.Fingerprint(binary.LittleEndian.Uint64(rest)))
+	}
+	for ; len(rest) >= 4; rest = rest[4:] {
+		c.Hashes = append(c.Hashes, partition.Hash(binary.LittleEndian.Uint32(rest)))
+	}
+	return c
+}
+
+// ServeOnlyClaims returns the mesh's handler for a router without a Redis port. Such a router has no Evaluator,
+// but its writes must wait for the claims of the others.
+func ServeOnlyClaims(claims *optimistic.Claims) pubsub.Handler {
+	return func(op *relaypb.Op) *relaypb.Result {
+		if op.Verb == relaypb.Verb_VERB_CLAIM_TURN {
+			claims.Accept(claimOf(op))
+		}
+		return &relaypb.Result{}
+	}
+}
