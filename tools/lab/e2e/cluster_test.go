@@ -154,12 +154,12 @@ func (c *cluster) all() []*process {
 // start starts the process. It is killed when the test ends.
 func (p *process) start() {
 	p.t.Helper()
-	if p.child == nil {
-		p.t.Cleanup(p.cleanup)
-	}
 	child, err := proc.Start(p.spec)
 	if err != nil {
 		p.t.Fatal(err)
+	}
+	if p.child == nil { // the cleanup needs a child, so a failed start must not register it
+		p.t.Cleanup(p.cleanup)
 	}
 	p.child = child
 }
