@@ -19,6 +19,8 @@ type Cluster struct {
 	*client.Client
 	Redis  *redis.Client
 	Stores *routertest.Cluster
+	// Addr is the router's gRPC address.
+	Addr string
 }
 
 // New starts an empty cluster of two shards.
@@ -46,7 +48,7 @@ func New(t *testing.T) Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Cluster{kv, redis.NewClient(&redis.Options{Addr: r.RedisAddr(), Protocol: 2, ReadTimeout: time.Minute}), stores}
+	c := Cluster{kv, redis.NewClient(&redis.Options{Addr: r.RedisAddr(), Protocol: 2, ReadTimeout: time.Minute}), stores, r.Addr()}
 	t.Cleanup(func() {
 		kv.Close()
 		c.Redis.Close()

@@ -30,7 +30,8 @@
 // over all parts of a backup. Only the pieces of a collection share a key.
 //
 // The package reaches the cluster only through the Go client and the interfaces that it declares, and
-// treats files as untrusted input.
+// treats files as untrusted input. It never calls the placement driver. Package job does that: it runs whole
+// commands, with their settings, namespaces, users and confirmations.
 //
 //	to change                                  edit
 //	the defaults of a backup; the rate limit   create.go; create_scan.go
@@ -40,7 +41,7 @@
 //	the check of free space                    directory.go
 //	the batches of a restore                   restore_write.go
 //	its retries, and keys that exist already   restore_write.go, restore_compare.go
-//	which settings and users it applies        settings.go, users.go
+//	how settings and users are merged          settings.go, users.go
 //	what is encrypted                          encryption.go
 //	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go
 //	how it notices lost files                  follow_inventory.go
@@ -51,5 +52,6 @@
 //	a standby; its promotion                   standby.go; standby_switch.go
 //	how it loads a base, and passes a gap      standby_load.go
 //	how it changes collections in place        delta_edit.go, package replay
+//	the steps of a command; its exit code      package job
 //	flags, their defaults, and output          tools/miructl/cli/backup*.go
 package backup

@@ -1,10 +1,14 @@
-// Package bulk moves many records between a file and a cluster: Load writes
-// them, Verify compares.
+// Package bulk moves many records between a file and a cluster. Load writes them, and Verify compares them.
+// miructl kv load and kv verify use it directly, and restores and imports use its parts.
 //
-// Many calls are in flight at a time, in lanes; a key always takes the same
-// lane, so the records of one key are written in the order of the file and the
-// last one wins. It knows the cluster only through the methods it calls.
+// The records are divided among lanes, which call the cluster concurrently. A key always takes the same lane, so
+// its records are written in the order of the file, and the last one wins. The package reaches the cluster only
+// through the interfaces that it declares. The formats of the files are in package kvtext.
 //
-// The files collection_*.go have what restores and imports share: the writing of a collection in
-// pieces and of small ones in batches, their digest, and a temporary file for pieces.
+//	to change                                      edit
+//	writes and their retries; the comparison       load.go; verify.go
+//	the check of a file before the first write     input.go
+//	what a run that has stopped tells the user     resume.go
+//	how large collections are written; small ones  collection_load.go; collection_batch.go
+//	their digest; the temporary file for pieces    collection_digest.go; collection_spool.go
 package bulk

@@ -8,13 +8,13 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // changedView is the result of a change of users, roles or quotas.
@@ -42,9 +42,9 @@ func (e *env) editAccess(cmd *cobra.Command, result string, edit func(*pdpb.Acce
 
 // editWithSecret is editAccess for a change that may have generated a secret.
 func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pdpb.AccessPolicy) error) error {
-	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 		var staysOpen, changesCache bool
-		changed, err := e.changeAccess(ctx, pd, func(p *pdpb.AccessPolicy) error {
+		changed, err := e.ChangeAccess(ctx, pd, func(p *pdpb.AccessPolicy) error {
 			before := proto.CloneOf(p)
 			err := edit(p)
 			staysOpen, changesCache = awaitsEnabling(before, p), changesQuotaOfCache(before, p)
@@ -63,43 +63,10 @@ func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pd
 	})
 }
 
-// changeAccess changes the access policy, and gives a failure its exit code.
-func (e *env) changeAccess(ctx context.Context, pd *pdclient.Client, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
-	var invalid error
-	var sent bool
-	changed, err := pd.ChangeAccess(ctx, func(p *pdpb.AccessPolicy) error {
-		invalid = edit(p)
-		sent = true
-		return invalid
-	})
-	switch {
-	case invalid != nil:
-		return nil, invalid
-	case err != nil && sent:
-		return nil, explainSentChange(err)
-	case err != nil:
-		return nil, e.explain(err)
-	}
-	return changed, nil
-}
-
-// explainSentChange takes the error of a change whose credentials the previous call has accepted. The client
-// repeats a change whose reply is late or lost. If the first attempt has replaced the caller's own password or
-// token, the second fails to authenticate, so that refusal does not prove that nothing has changed.
-func explainSentChange(err error) error {
-	switch {
-	case status.Code(err) == codes.Unauthenticated:
-		return uncertain{fmt.Errorf("the change may have been made, because your credentials stopped working during it: %w", err)}
-	case pdclient.Refused(err):
-		return err
-	}
-	return uncertain{fmt.Errorf("the change may or may not have been made: %w", err)}
-}
-
 // showSecretIfUncertain returns the error of a change. It prints a generated secret that may be in force,
 // because its user would otherwise be locked out.
 func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err error) error {
-	if view.Secret == "" || !errors.As(err, new(uncertain)) {
+	if view.Secret == "" || !exit.IsUncertain(err) {
 		return err
 	}
 	view.Result = "the outcome is unknown, so try the new secret"
@@ -115,15 +82,15 @@ func awaitsEnabling(before, after *pdpb.AccessPolicy) bool {
 
 // setOwnPassword replaces the caller's passwords and prints the result.
 func (e *env) setOwnPassword(cmd *cobra.Command, view changedView, password *pdpb.Secret) error {
-	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 		// Router and driver each hash the old password at its first use. On a busy machine that can outlast
 		// an attempt, so it must happen in a call that is safe to repeat.
 		if _, err := pd.WhoAmI(ctx); err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		changed, err := pd.SetPassword(ctx, password)
 		if err != nil {
-			return e.showSecretIfUncertain(cmd, view, explainSentChange(err))
+			return e.showSecretIfUncertain(cmd, view, admin.ExplainSentChange(err))
 		}
 		return e.showChanged(cmd, view, changed.Unconfirmed)
 	})
@@ -151,10 +118,10 @@ func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.Acce
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				p, err := pd.GetAccess(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				return show(cmd, p)
 			})
@@ -166,29 +133,15 @@ func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.Acce
 	return cmd
 }
 
-// accessRevision counts the changes of users, roles, quotas and namespaces.
-func (e *env) accessRevision(ctx context.Context) (revision uint64, err error) {
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		p, err := pd.GetAccess(ctx)
-		revision = p.GetRevision()
-		return err
-	})
-	return revision, err
-}
-
 // onUser turns an edit of an existing user into an edit of the policy.
 func onUser(name string, edit func(*pdpb.User) error) func(*pdpb.AccessPolicy) error {
 	return func(p *pdpb.AccessPolicy) error {
 		u := access.Find(p.Users, name)
 		if u == nil {
-			return noSuch("user", name)
+			return admin.NoSuch("user", name)
 		}
 		return edit(u)
 	}
-}
-
-func noSuch(kind, name string) error {
-	return negative{fmt.Errorf("%s %q does not exist: see miructl %[1]s ls", kind, name)}
 }
 
 // remove deletes the items that match, and reports whether there were any.

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newAuth(e *env) *cobra.Command {
@@ -22,21 +22,11 @@ func newAuth(e *env) *cobra.Command {
 		newAuthStatus(e), newAuthEnable(e), newAuthDisable(e), newResetAdmin(e), newAuthExport(e), newAuthImport(e))
 }
 
-func (e *env) whoAmI(ctx context.Context) (me *pdpb.WhoAmIResponse, err error) {
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		if me, err = pd.WhoAmI(ctx); err != nil {
-			return e.explain(err)
-		}
-		return nil
-	})
-	return me, err
-}
-
 func newAuthStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Aliases: []string{"whoami"}, Short: "Show whether authentication is enabled, and your user and rights", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			me, err := e.whoAmI(cmd.Context())
+			me, err := e.WhoAmI(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -82,14 +72,14 @@ func newAuthEnable(e *env) *cobra.Command {
 credentials of an administrator, which proves that you will not be locked out.`,
 		Example: "  miructl user add admin --role admin\n  miructl auth enable --user admin",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			me, err := e.whoAmI(cmd.Context())
+			me, err := e.WhoAmI(cmd.Context())
 			if err != nil {
 				return err
 			}
 			return e.editAccess(cmd, "authentication is enabled", func(p *pdpb.AccessPolicy) error {
 				name := me.User.GetName()
 				if u := access.Compile(p).User(name); name != tlsconfig.NodeName && (u == nil || !u.Administers()) {
-					return misuse{errors.New("this would lock you out: run it with the valid credentials of an administrator, for example\n" + cmd.Example)}
+					return exit.Misuse(errors.New("this would lock you out: run it with the valid credentials of an administrator, for example\n" + cmd.Example))
 				}
 				p.Enabled = true
 				return nil
@@ -132,7 +122,7 @@ it on the machine of the placement driver.`,
 				return err
 			}
 			// The profile or the environment may name the file that was lost.
-			e.credentials = func() (access.Credentials, error) { return access.Credentials{}, nil }
+			e.Credentials = func() (access.Credentials, error) { return access.Credentials{}, nil }
 			cmd.SetContext(pdclient.OnBehalfOf(cmd.Context(), tlsconfig.NodeName, "reset-admin"))
 			err = e.editWithSecret(cmd, view, func(p *pdpb.AccessPolicy) error {
 				access.ResetAdministrator(p, secret)
@@ -140,7 +130,7 @@ it on the machine of the placement driver.`,
 			})
 			if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
 				cmd.PrintErrln("miructl: reset-admin needs a node certificate as --tls-cert and --tls-key")
-				return silentError{err}
+				return exit.Silent(err)
 			}
 			return err
 		},

@@ -15,6 +15,9 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/accessfile"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // maxExportBytes has room for the largest policy with indentation.
@@ -29,7 +32,7 @@ func newAuthExport(e *env) *cobra.Command {
 		for _, n := range p.Namespaces {
 			n.Id = 0 // each cluster draws its own
 		}
-		text, err := encodeExport(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota, Namespaces: p.Namespaces, KeyspaceEvents: p.KeyspaceEvents})
+		text, err := accessfile.Encode(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota, Namespaces: p.Namespaces, KeyspaceEvents: p.KeyspaceEvents})
 		if err != nil {
 			return err
 		}
@@ -65,8 +68,8 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 				for _, u := range from.Users {
 					old := access.Find(p.Users, u.Name)
 					if u.Namespace == "" && old.GetNamespace() != "" { // an export of an older release leaves it out
-						return negative{fmt.Errorf("nothing was imported: user %s is in namespace %s, and the file has it in the root: "+
-							`add "namespace": %[2]q, or first run miructl user set %[1]s --no-namespace`, u.Name, old.Namespace)}
+						return exit.Negative(fmt.Errorf("nothing was imported: user %s is in namespace %s, and the file has it in the root: "+
+							`add "namespace": %[2]q, or first run miructl user set %[1]s --no-namespace`, u.Name, old.Namespace))
 					}
 					u.Passwords, u.Tokens = old.GetPasswords(), old.GetTokens()
 				}
@@ -90,7 +93,7 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 
 // checkImportedNamespaces makes the checks of namespace create for those that the cluster lacks.
 func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Namespace) error {
-	listed, err := e.listNamespaces(ctx)
+	listed, err := e.ListNamespaces(ctx)
 	if err != nil {
 		return err
 	}
@@ -101,7 +104,7 @@ func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Name
 		if n.Removing || access.Find(imported[:i], n.Name) != nil {
 			return fmt.Errorf(`the file has namespace %s twice, or with "removing": correct it`, n.Name)
 		}
-		if findNamespace(listed, n.Name) != nil {
+		if admin.FindNamespace(listed, n.Name) != nil {
 			continue
 		}
 		if err := e.checkNamespaceUnused(ctx, n); err != nil {
@@ -116,11 +119,11 @@ func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 	for _, n := range imported {
 		switch old := access.Find(p.Namespaces, n.Name); {
 		case old == nil:
-			if err := addNamespace(n)(p); err != nil {
+			if err := admin.AddNamespace(n)(p); err != nil {
 				return err
 			}
 		case old.Removing:
-			return negative{beingRemoved(old)}
+			return exit.Negative(admin.BeingRemoved(old))
 		default:
 			old.Spread, old.OrderedPipelines, old.Quota = n.Spread, n.OrderedPipelines, n.Quota
 			old.RedisCluster = n.RedisCluster
@@ -140,7 +143,7 @@ func readExport(cmd *cobra.Command, path string) (*pdpb.AccessPolicy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := decodeExport(text, func(doubt string) { warnf(cmd, "%s", doubt) })
+	p, err := accessfile.Decode(text, func(doubt string) { warnf(cmd, "%s", doubt) })
 	if err != nil {
 		return nil, fmt.Errorf("%s: nothing was imported: %w", path, err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // Keys have the formats of age. No error quotes one, because a user may have confused the two kinds.
@@ -74,11 +75,11 @@ func (f *recipientFlags) read() (all backup.Recipients, err error) {
 
 func parseRecipients(source, text string) (backup.Recipients, error) {
 	if strings.Contains(text, secretKeyPrefix) {
-		return nil, misuse{fmt.Errorf("%s has a secret key, which the writer of a backup should not know: give the public key, which begins with age1", source)}
+		return nil, exit.Misuse(fmt.Errorf("%s has a secret key, which the writer of a backup should not know: give the public key, which begins with age1", source))
 	}
 	all, err := age.ParseRecipients(strings.NewReader(strings.TrimSpace(text)))
 	if err != nil {
-		return nil, misuse{fmt.Errorf("%s must have only public keys of age, which begin with age1: miructl backup keygen makes one", source)}
+		return nil, exit.Misuse(fmt.Errorf("%s must have only public keys of age, which begin with age1: miructl backup keygen makes one", source))
 	}
 	return all, nil
 }
@@ -103,7 +104,7 @@ func (f *identityFlag) read() (all backup.Identities, err error) {
 		}
 		some, err := age.ParseIdentities(strings.NewReader(text))
 		if err != nil {
-			return nil, misuse{fmt.Errorf("%s must have only secret keys of age, which begin with %s, and no passphrase", file, secretKeyPrefix)}
+			return nil, exit.Misuse(fmt.Errorf("%s must have only secret keys of age, which begin with %s, and no passphrase", file, secretKeyPrefix))
 		}
 		all = append(all, some...)
 	}
@@ -113,7 +114,7 @@ func (f *identityFlag) read() (all backup.Identities, err error) {
 // readKeyFile returns the lines of a file without a byte order mark, and without spaces around each.
 func readKeyFile(flag, path string) (string, error) {
 	if path == "" || strings.HasPrefix(path, secretKeyPrefix) {
-		return "", misuse{fmt.Errorf("%s takes the name of a file", flag)}
+		return "", exit.Misuse(fmt.Errorf("%s takes the name of a file", flag))
 	}
 	file, err := os.Open(path)
 	if err != nil {
@@ -125,7 +126,7 @@ func readKeyFile(flag, path string) (string, error) {
 		return "", fmt.Errorf("%s: %w", flag, err)
 	}
 	if bytes.IndexByte(text, 0) >= 0 || !utf8.Valid(text) {
-		return "", misuse{fmt.Errorf("%s is UTF-16, binary or in a legacy encoding: save it as UTF-8", path)}
+		return "", exit.Misuse(fmt.Errorf("%s is UTF-16, binary or in a legacy encoding: save it as UTF-8", path))
 	}
 	var lines []string
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
@@ -144,7 +145,7 @@ backups: without it they cannot be read.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "" || args[0] == "-" {
-				return misuse{errors.New("name a file for the secret key")}
+				return exit.Misuse(errors.New("name a file for the secret key"))
 			}
 			key, err := age.GenerateX25519Identity()
 			if err != nil {

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // locationHelp ends the help of each backup command.
@@ -33,29 +33,20 @@ func addS3Flags(cmd *cobra.Command) *s3.Options {
 // locate returns the location that an argument names.
 func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 	if name == "" {
-		return nil, misuse{errors.New("the location is empty: name a directory or s3://BUCKET/PREFIX; is a variable empty?")}
+		return nil, exit.Misuse(errors.New("the location is empty: name a directory or s3://BUCKET/PREFIX; is a variable empty?"))
 	}
 	if s3.Names(name) {
-		o.Timeout = e.timeout
+		o.Timeout = e.Timeout
 		prefix, err := s3.Open(name, o)
 		if err != nil {
-			return nil, misuse{err}
+			return nil, exit.Misuse(err)
 		}
 		return prefix, nil
 	}
 	if scheme := urlScheme.FindString(name); scheme != "" {
-		return nil, misuse{fmt.Errorf("a backup cannot be at %s: name a directory, or s3://BUCKET/PREFIX with --s3-endpoint", scheme)}
+		return nil, exit.Misuse(fmt.Errorf("a backup cannot be at %s: name a directory, or s3://BUCKET/PREFIX with --s3-endpoint", scheme))
 	}
 	return backup.Directory(name), nil
-}
-
-// isFollowed reports whether a location is that of backup follow, given the error of reading its manifest.
-func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool {
-	if !errors.Is(manifestErr, backup.ErrNoBackup) {
-		return false
-	}
-	followed, _ := backup.IsFollowed(ctx, at) // without the right to list, manifestErr says enough
-	return followed
 }
 
 // noPipe refuses "-", which elsewhere means standard input or output, unless it holds a backup.
@@ -67,17 +58,4 @@ func noPipe(cmd *cobra.Command, locations []string) error {
 		return nil
 	}
 	return errors.New("a backup is a directory and cannot pass through a pipe: name a directory, and pack it with tar")
-}
-
-// backupError gives the errors that scripts branch on their exit codes.
-func backupError(err error) error {
-	for _, no := range []error{backup.ErrDamaged, backup.ErrPruned, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict, backup.ErrUserConflict} {
-		if errors.Is(err, no) {
-			return negative{err}
-		}
-	}
-	if errors.Is(err, s3.ErrUnreachable) {
-		return unreachable{err}
-	}
-	return err
 }

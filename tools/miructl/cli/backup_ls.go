@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -13,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
-	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/backup/job"
 )
 
 func newBackupLs(e *env) *cobra.Command {
@@ -30,144 +27,32 @@ Exit code 7, with --verify: a continuous backup does not reach the present.` + l
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), noPipe),
 	}
 	s3, identities := addS3Flags(cmd), addIdentityFlag(cmd)
-	verify := cmd.Flags().Bool("verify", false, "read everything")
-	shortfalls := addShortfallFlag(cmd, "--verify finds that a continuous backup does not reach the present")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		view := backupsView{Backups: []backupView{}}
-		ids, err := identities.read()
-		if err != nil {
+	l := &job.List{Terminal: dialog{cmd}, Listing: job.Listing{Backups: []job.Summary{}}}
+	cmd.Flags().BoolVar(&l.Verify, "verify", false, "read everything")
+	l.Shortfalls = addShortfallFlag(cmd, "--verify finds that a continuous backup does not reach the present")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if l.Identities, err = identities.read(); err != nil {
 			return err
 		}
-		var failures []error
 		for _, name := range args {
 			at, err := e.locate(name, *s3)
 			if err != nil {
 				return err
 			}
-			err = view.add(cmd.Context(), cmd.ErrOrStderr(), at, ids, *verify)
+			l.Add(cmd.Context(), at)
 			if interrupted := cmd.Context().Err(); interrupted != nil {
 				return interrupted
 			}
-			failures = append(failures, err)
 		}
-		if err := e.show(cmd, view, view.show); err != nil {
+		if err := e.show(cmd, l.Listing, backupsView(l.Listing).show); err != nil {
 			return err
 		}
-		for _, c := range view.Chains {
-			if *verify && c.Behind != "" {
-				shortfalls.addf("%s %s", c.Dir, c.Behind)
-			}
-		}
-		return cmp.Or(backupError(errors.Join(failures...)), shortfalls.err("the files are intact, but do not reach the present"))
+		return l.Check()
 	}
 	return cmd
 }
 
-// maxVerifications bounds how often a verification begins, if pruning overtakes it.
-const maxVerifications = 3
-
-// add describes a location, also one that cannot be read.
-func (v *backupsView) add(ctx context.Context, progress io.Writer, at backup.Location, ids backup.Identities, verify bool) error {
-	m, err := backup.ReadManifest(ctx, at)
-	switch {
-	case isFollowed(ctx, at, err):
-		chains, err := describeChains(ctx, progress, at, ids, verify)
-		for attempt := 1; attempt < maxVerifications && errors.Is(err, backup.ErrPruned); attempt++ {
-			chains, err = describeChains(ctx, progress, at, ids, verify)
-		}
-		v.Chains = append(v.Chains, chains...)
-		return err
-	case err != nil:
-		v.Backups = append(v.Backups, backupView{Dir: at.String(), State: "unreadable", Error: err.Error()})
-		return err
-	}
-	m.Identities = ids
-	single, err := describeBackup(ctx, progress, at, m, verify)
-	v.Backups = append(v.Backups, single)
-	return err
-}
-
-func describeBackup(ctx context.Context, progress io.Writer, at backup.Location, m backup.Manifest, verify bool) (backupView, error) {
-	attached, err := m.Check(ctx, at)
-	v := viewBackup(at, m, attached)
-	if err != nil { // only the attachments tell these
-		v.Kind, v.Holds = "", nil
-	}
-	if err == nil && verify {
-		var p bulk.Progress
-		finish := draw(progress, m.Bytes, p.Bytes.Load)
-		err = m.Verify(ctx, at, &p)
-		finish()
-	}
-	v.State = stateAfter(err, verify)
-	if err != nil {
-		v.Error = err.Error()
-	}
-	return v, err
-}
-
-// stateAfter names the result of a check.
-func stateAfter(err error, verified bool) string {
-	switch {
-	case errors.Is(err, backup.ErrDamaged):
-		return "damaged"
-	case err != nil: // such as that of a disk or a network
-		return "unreadable"
-	case verified:
-		return "verified"
-	}
-	return "complete"
-}
-
-type backupsView struct {
-	Backups []backupView `json:"backups"`
-	Chains  []chainView  `json:"chains,omitempty"`
-}
-
-type backupView struct {
-	Dir      string    `json:"dir"`
-	State    string    `json:"state"` // complete, verified, damaged, unreadable
-	Error    string    `json:"error,omitempty"`
-	Cluster  string    `json:"cluster,omitempty"`
-	Shards   int       `json:"shards,omitempty"`
-	Started  time.Time `json:"started,omitzero"`
-	Ended    time.Time `json:"ended,omitzero"`
-	Keys     int64     `json:"keys"`
-	Expiring int64     `json:"expiring"`
-	Bytes    int64     `json:"bytes"`
-	Stored   int64     `json:"stored"`
-	Files    int       `json:"files"`
-	// Collections is how many of the keys are no strings.
-	Collections int64    `json:"collections,omitempty"`
-	Holds       []string `json:"holds,omitempty"` // keys or strings, settings, users
-
-	Encrypted bool            `json:"encrypted,omitempty"`
-	Excluded  backup.Excluded `json:"excluded_namespaces,omitempty"`
-
-	Kind string      `json:"kind,omitempty"` // cut, scan
-	Cut  *backup.Cut `json:"cut,omitempty"`
-}
-
-func viewBackup(at backup.Location, m backup.Manifest, attached backup.Attachments) backupView {
-	v := backupView{
-		Dir: at.String(), State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
-		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files), Collections: m.Collections,
-		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(), Encrypted: m.EncryptedFor != "", Excluded: m.Excluded,
-	}
-	for _, name := range attached.Names() {
-		switch name {
-		case backup.CutAttachment:
-		case backup.StringsAttachment:
-			v.Holds[0] = name
-		default:
-			v.Holds = append(v.Holds, name)
-		}
-	}
-	if v.Cut != nil {
-		v.Kind = "cut"
-	}
-	return v
-}
+type backupsView job.Listing
 
 func (v backupsView) show(out io.Writer) {
 	if len(v.Chains) > 0 {
@@ -191,5 +76,28 @@ func (v backupsView) show(out io.Writer) {
 		"took", "keys", "expiring", "size", "stored")
 	for _, b := range v.Backups {
 		showExcluded(out, b.Dir, b.Excluded)
+	}
+}
+
+func showChains(out io.Writer, chains []job.ChainSummary) {
+	var rows []table.Row
+	for _, c := range chains {
+		row := table.Row{c.Dir, c.State}
+		if !c.From.IsZero() {
+			row = append(row, c.Cluster, c.From.Format(backup.TimeFormat), c.To.Format(backup.TimeFormat), time.Since(c.To).Round(time.Second),
+				fmt.Sprint(c.Bases), fmt.Sprint(c.Deltas), fmt.Sprint(c.Keys))
+		}
+		rows = append(rows, row)
+	}
+	const keys = "keys in last base" // only a merge of the deltas would tell how many there are now
+	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", keys}, rows, "age", "bases", "deltas", keys)
+	for _, c := range chains {
+		if c.To.IsZero() {
+			continue
+		}
+		showExcluded(out, "The chain to "+c.To.Format(backup.TimeFormat), c.Excluded)
+		if c.EndedBy != "" {
+			fmt.Fprintln(out, escapeControls(fmt.Sprintf("The chain to %s has ended: %s", c.To.Format(backup.TimeFormat), c.EndedBy)))
+		}
 	}
 }

@@ -1,36 +1,21 @@
 package cli
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/text/plural"
-	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
-	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/backup/job"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
-
-// restoreRun is one run of backup restore. After all checks it applies the settings, so that the
-// keys are placed by them. The users come last, because their quotas would slow or stop the keys.
-type restoreRun struct {
-	env *env
-	cmd *cobra.Command
-
-	options                      backup.RestoreOptions
-	settings, users, noKeys, yes bool
-	scope                        restoreScope
-	shortfalls                   *shortfalls
-
-	from     backup.Location
-	source   restoreSource
-	attached backup.Attachments
-	view     restoredView
-}
 
 func newBackupRestore(e *env) *cobra.Command {
 	cmd := &cobra.Command{
@@ -58,202 +43,94 @@ fail, it holds a key or user of the backup.
 Exit code 7: something was not applied, or the backup has a gap at --at.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
-	r, s3 := &restoreRun{env: e, cmd: cmd}, addS3Flags(cmd)
-	r.source.identities = addIdentityFlag(cmd)
-	cmd.Flags().StringVar(&r.source.at, "at", "latest", "`time` to restore, "+momentExamples)
-	cmd.Flags().BoolVar(&r.source.shiftExpiries, "shift-expiries", false, "give keys the time to live that they had at --at")
-	cmd.Flags().BoolVar(&r.options.Merge, "merge", false, "allow a cluster that holds keys")
-	cmd.Flags().StringVar((*string)(&r.options.Existing), "existing", string(backup.Skip), "how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
-	cmd.Flags().BoolVar(&r.settings, "settings", false, "apply the backup's settings (default true, except with --merge, --no-keys or a part of the backup)")
-	cmd.Flags().BoolVar(&r.users, "users", false, "restore users, roles and quotas, with their passwords and tokens; needs the role admin")
-	cmd.Flags().BoolVar(&r.noKeys, "no-keys", false, "restore only what --settings and --users ask for")
-	cmd.Flags().BoolVar(&r.options.StringsOnly, "strings-only", false, "leave out the collections, which a cluster below feature level 7 cannot hold")
+	r := &job.Restore{Cluster: &e.Cluster, Terminal: dialog{cmd}}
+	s3, identities := addS3Flags(cmd), addIdentityFlag(cmd)
+	at := cmd.Flags().String("at", "latest", "`time` to restore, "+momentExamples)
+	cmd.Flags().BoolVar(&r.ShiftExpiries, "shift-expiries", false, "give keys the time to live that they had at --at")
+	cmd.Flags().BoolVar(&r.Options.Merge, "merge", false, "allow a cluster that holds keys")
+	cmd.Flags().StringVar((*string)(&r.Options.Existing), "existing", string(backup.Skip), "how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
+	r.Settings = cmd.Flags().Bool("settings", false, "apply the backup's settings (default true, except with --merge, --no-keys or a part of the backup)")
+	cmd.Flags().BoolVar(&r.Users, "users", false, "restore users, roles and quotas, with their passwords and tokens; needs the role admin")
+	cmd.Flags().BoolVar(&r.NoKeys, "no-keys", false, "restore only what --settings and --users ask for")
+	cmd.Flags().BoolVar(&r.Options.StringsOnly, "strings-only", false, "leave out the collections, which a cluster below feature level 7 cannot hold")
 	cmd.MarkFlagsMutuallyExclusive("no-keys", "strings-only")
-	cmd.Flags().BoolVar(&r.yes, "yes", false, "do not ask before existing keys or users are overwritten")
-	cmd.Flags().BoolVar(&r.options.DryRun, "dry-run", false, "check everything, and write nothing")
-	cmd.Flags().DurationVar(&r.options.Patience, "patience", time.Minute, "how long to retry one batch")
-	r.scope.addFlags(cmd)
-	r.shortfalls = addShortfallFlag(cmd, "something is not applied, or only a state from before a gap can be restored")
+	cmd.Flags().BoolVar(&r.Confirmed, "yes", false, "do not ask before existing keys or users are overwritten")
+	cmd.Flags().BoolVar(&r.Options.DryRun, "dry-run", false, "check everything, and write nothing")
+	cmd.Flags().DurationVar(&r.Options.Patience, "patience", time.Minute, "how long to retry one batch")
+	addScopeFlags(cmd, &r.Scope)
+	r.Shortfalls = addShortfallFlag(cmd, "something is not applied, or only a state from before a gap can be restored")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if err := r.completeFlags(); err != nil {
-			return misuse{err}
+		if err := completeRestoreFlags(cmd, r); err != nil {
+			return exit.Misuse(err)
 		}
-		if r.from, err = e.locate(args[0], *s3); err != nil {
+		if r.From, err = e.locate(args[0], *s3); err != nil {
 			return err
 		}
-		return r.run(cmd.Context())
+		r.Zone = localZone()
+		if r.At, err = parseMoment(*at, time.Now().In(r.Zone)); err != nil {
+			return exit.Misuse(fmt.Errorf("--at %.80q: %w", *at, err))
+		}
+		if r.Identities, err = identities.read(); err != nil {
+			return err
+		}
+		return e.runRestore(cmd, r)
 	}
 	return cmd
 }
 
-func (r *restoreRun) completeFlags() error {
-	switch r.options.Existing {
-	case backup.Skip, backup.Overwrite, backup.Fail:
-	default:
-		return fmt.Errorf("--existing %q: choose skip, overwrite or fail", r.options.Existing)
-	}
-	if err := r.scope.check(r.cmd); err != nil {
-		return err
-	}
-	if !r.cmd.Flags().Changed("settings") {
-		r.settings = !r.options.Merge && !r.noKeys && !r.scope.partial() // a cluster in use keeps its settings
-	}
-	if r.noKeys && !r.settings && !r.users {
-		return errors.New("--no-keys leaves nothing to restore: add --settings or --users")
-	}
-	return nil
+func addScopeFlags(cmd *cobra.Command, s *job.Scope) {
+	flags := cmd.Flags()
+	flags.StringVar(&s.Prefix, "prefix", "", "restore only the keys that begin with this `text`; with a namespace, in each of its databases")
+	flags.StringVar(&s.ToPrefix, "to-prefix", "", "replace --prefix in each key by this `text`")
+	addNamespaceFlag(cmd, &s.Namespace, "restore only the namespace with this `name`")
+	flags.Func("to-namespace", "restore --namespace, or else the root, into the namespace with this `name`, and create it if needed", func(name string) error {
+		s.ToNamespace = name
+		return keyspace.CheckName(name)
+	})
+	s.Spread = flags.Bool("spread", false, "the layout of a namespace that is created (default as in the backup)")
 }
 
-func (r *restoreRun) run(ctx context.Context) error {
-	defer r.source.close()
-	if err := r.prepare(ctx); err != nil {
-		return backupError(err)
+// completeRestoreFlags gives the flags that were left out their meaning, and checks the others.
+func completeRestoreFlags(cmd *cobra.Command, r *job.Restore) error {
+	s, changed := &r.Scope, cmd.Flags().Changed
+	if !changed("settings") {
+		r.Settings = nil
 	}
-	begin := time.Now()
-	r.view = restoredView{Dir: r.from.String(), At: r.source.moment(), DryRun: r.options.DryRun, Changes: []backup.Change{}, noKeys: r.noKeys}
-	r.view.Excluded = r.source.excluded
-	err := r.restore(ctx)
-	r.view.Seconds = time.Since(begin).Seconds()
-	if err != nil {
-		if anyApplied(r.view.Changes) && !r.options.DryRun {
-			r.view.showChanges(r.cmd.ErrOrStderr())
-		}
-		return afterEffect(err, !r.options.DryRun && (r.view.Written > 0 || anyApplied(r.view.Changes)))
+	if !changed("spread") {
+		s.Spread = nil
 	}
-	if err := r.env.show(r.cmd, r.view, r.view.show); err != nil {
-		return err
+	if !changed("to-prefix") {
+		s.ToPrefix = s.Prefix
 	}
-	return r.checkComplete()
-}
-
-func (r *restoreRun) checkComplete() error {
-	var lacking []string
-	for _, c := range r.view.Changes {
-		if c.Outcome == backup.NotApplied || c.Outcome == backup.Unknown {
-			lacking = append(lacking, c.What)
-		}
-	}
-	if len(lacking) == 1 {
-		r.shortfalls.addf("the restore lacks the %s", lacking[0])
-	} else if len(lacking) > 1 {
-		r.shortfalls.addf("the restore lacks the %s and %d more", lacking[0], len(lacking)-1)
-	}
-	if r.options.DryRun {
-		return r.shortfalls.err("not everything would be applied")
-	}
-	return r.shortfalls.err("not everything was applied")
-}
-
-// prepare reads what describes the backup, and asks for confirmation.
-func (r *restoreRun) prepare(ctx context.Context) (err error) {
-	if r.attached, err = r.source.open(ctx, r); err != nil {
-		return err
-	}
-	if err := r.planNamespaces(ctx); err != nil {
-		return err
-	}
-	if r.users {
-		if _, err := r.restoreUsers(ctx, false); err != nil {
-			return fmt.Errorf("nothing was restored: %w", err)
-		}
-	}
-	replacesKeys := r.options.Replaces() && !r.noKeys
-	replacesUsers := r.users && r.options.Existing == backup.Overwrite && !r.options.DryRun
+	s.ToNamespace = cmp.Or(s.ToNamespace, s.Namespace)
 	switch {
-	case r.yes:
-	case replacesKeys && replacesUsers:
-		return confirm(r.cmd, "overwrite existing keys and users")
-	case replacesKeys:
-		return confirm(r.cmd, "overwrite existing keys")
-	case replacesUsers:
-		return confirm(r.cmd, "overwrite existing users")
+	case !slices.Contains([]backup.Existing{backup.Skip, backup.Overwrite, backup.Fail}, r.Options.Existing):
+		return fmt.Errorf("--existing %q: choose skip, overwrite or fail", r.Options.Existing)
+	case changed("prefix") && s.Prefix == "":
+		return errors.New("--prefix is empty: give a value, or leave it out to restore all keys")
+	case changed("spread") && s.ToNamespace == "":
+		return errors.New("--spread needs --namespace or --to-namespace")
 	}
-	return nil
+	return r.Validate()
 }
 
-func (r *restoreRun) restore(ctx context.Context) (err error) {
-	if r.noKeys {
-		err = backupError(r.restoreSettings(ctx))
-	} else {
-		r.options.Checked = r.restoreSettings
-		err = r.env.withKV(ctx, r.restoreKeys)
-	}
+func (e *env) runRestore(cmd *cobra.Command, r *job.Restore) error {
+	restored, err := r.Run(cmd.Context())
+	view := restoredView{restored, r.NoKeys}
 	if err != nil {
+		if restored.HasApplied() {
+			view.showChanges(cmd.ErrOrStderr())
+		}
 		return err
 	}
-	r.planUnrecorded(ctx)
-	if err := r.restoreNamespaces(ctx); err != nil {
+	if err := e.show(cmd, restored, view.show); err != nil {
 		return err
 	}
-	r.restoreRootEvents(ctx)
-	if !r.users {
-		r.reportUsersLeftOut()
-		return nil
-	}
-	changes, err := r.restoreUsers(ctx, !r.options.DryRun)
-	if err != nil {
-		return fmt.Errorf("%w\nOnly the users are left to restore: use --no-keys --users.", backupError(err))
-	}
-	r.report(changes...)
-	return nil
-}
-
-func (r *restoreRun) restoreKeys(ctx context.Context, kv *client.Client) error {
-	var p bulk.Progress
-	var differing differingKeys
-	r.options.Differs = differing.add
-	finish := draw(r.cmd.ErrOrStderr(), r.source.bytes*r.options.Passes(), p.Bytes.Load)
-	restored, err := backup.Restore(ctx, backup.To(kv), r.source.contents, r.options, &p)
-	finish()
-	r.view.Restored, r.view.Retries = restored, p.Retries.Load()
-	r.view.differingView = differing.sorted()
-	err = causeOfStop(ctx, err)
-	if selected := restored.Written + restored.Existing + restored.Expired + restored.LeftOut; err == nil && selected == 0 {
-		err = r.checkNothingSelected()
-	}
-	if err == nil || restored.Written+restored.Unknown == 0 {
-		return backupError(err)
-	}
-	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, r.howToResume(err))
-	return withUnknown(backupError(err), restored.Unknown)
-}
-
-func (r *restoreRun) howToResume(cause error) string {
-	if errors.Is(cause, backup.ErrPruned) {
-		return "The written keys are of the pruned time: remove them, or add --merge --existing overwrite."
-	}
-	resume := backup.Skip // Fail would meet the keys of this run
-	if r.options.Existing == backup.Overwrite {
-		resume = backup.Overwrite
-	}
-	flags := "--merge --existing " + string(resume)
-	if r.options.StringsOnly {
-		flags += " --strings-only"
-	}
-	if at := r.source.moment(); !at.IsZero() { // a relative time would move
-		flags += " --at " + at.Format(backup.TimeFormat)
-	}
-	return resumeText(cause, flags)
-}
-
-func (r *restoreRun) report(changes ...backup.Change) {
-	r.view.Changes = append(r.view.Changes, changes...)
+	return r.CheckComplete()
 }
 
 type restoredView struct {
-	Dir    string `json:"dir"`
-	DryRun bool   `json:"dry_run"`
-	// At is the moment that a continuous backup has reached.
-	At time.Time `json:"at,omitzero"`
-	backup.Restored
-	differingView
-	Retries int64   `json:"retries"`
-	Seconds float64 `json:"seconds"`
-	// Changes are the differences in settings, users, roles and quotas.
-	Changes []backup.Change `json:"changes"`
-	// Excluded are the namespaces whose keys the backup lacks.
-	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
-
+	job.Restored
 	noKeys bool
 }
 
@@ -292,5 +169,21 @@ func (v restoredView) showChanges(out io.Writer) {
 			line += ": " + c.Note
 		}
 		fmt.Fprintln(out, escapeControls(line))
+	}
+}
+
+// maxDifferingShown bounds the differing keys in the text output of a restore.
+const maxDifferingShown = 20
+
+func (v restoredView) showDiffering(out io.Writer) {
+	if v.Differing == 0 {
+		return
+	}
+	fmt.Fprintf(out, "kept, and different in the backup: %s; --existing overwrite replaces them\n", plural.Of(v.Differing, "key"))
+	for _, key := range v.DifferingKeys[:min(v.Differing, maxDifferingShown)] {
+		fmt.Fprintf(out, "  %s\n", key)
+	}
+	if more := v.Differing - maxDifferingShown; more > 0 {
+		fmt.Fprintf(out, "  and %d more: --dry-run -o json lists up to %d\n", more, job.MaxDifferingListed)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/backup/job"
 )
 
 const momentExamples = `such as "10m ago", "14:05", "2030-01-31 14:05:30", "2030-01-31 14:05 UTC", 2030-01-31T14:05:30+01:00 or latest`
@@ -24,9 +25,6 @@ var (
 	spanTerm   = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-z]+) *`)
 )
 
-// latestMoment is after every delta.
-var latestMoment = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
-
 // parseMoment reads a time in the past as people write it. One without a zone is in that of now. A time in
 // the future is refused: it comes from a wrong zone, and would restore the mistake that it was to undo.
 func parseMoment(text string, now time.Time) (at time.Time, err error) {
@@ -34,13 +32,13 @@ func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	span, relative := strings.CutSuffix(strings.ToLower(text), " ago")
 	switch {
 	case span == "latest" || span == "now":
-		return latestMoment, nil
+		return job.Latest, nil
 	case relative:
 		d, err := parseSpan(span)
 		return now.Add(-d), err
 	case strings.HasPrefix(text, "@"):
 		seconds, err := strconv.ParseFloat(text[1:], 64)
-		if err != nil || !(seconds >= 0 && seconds < float64(latestMoment.Unix())) {
+		if err != nil || !(seconds >= 0 && seconds < float64(job.Latest.Unix())) {
 			return at, errors.New("write seconds since 1970 after the @")
 		}
 		at = time.UnixMicro(int64(seconds*1e6 + 0.5))

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // certs holds the flags that the commands for certificates share.
@@ -73,7 +74,7 @@ func (c *certs) newIssue() *cobra.Command {
 		RunE: func(cmd *cobra.Command, hosts []string) error {
 			template, err := authority.Node(hosts...)
 			if err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 			return c.issue(cmd, cmp.Or(name, "node"), template, days)
 		},
@@ -83,7 +84,7 @@ func (c *certs) newIssue() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			template, err := authority.Client(args[0])
 			if err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 			return c.issue(cmd, cmp.Or(name, args[0]), template, days)
 		},
@@ -109,7 +110,7 @@ func (c *certs) issue(cmd *cobra.Command, name string, template *x509.Certificat
 
 func validityOf(days int) (authority.Validity, error) {
 	if days < 1 || days > 36500 {
-		return authority.Validity{}, misuse{fmt.Errorf("--days %d: give 1 to 36500", days)}
+		return authority.Validity{}, exit.Misuse(fmt.Errorf("--days %d: give 1 to 36500", days))
 	}
 	return authority.Days(days), nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func (c *certs) newCheck() *cobra.Command {
@@ -38,7 +39,7 @@ Exits with 6 if a certificate is unusable or expires soon.`,
 				return err
 			}
 			if slices.ContainsFunc(view, func(v certificateView) bool { return len(v.Issues) > 0 }) {
-				return silentError{negative{errors.New("action required")}}
+				return exit.Silent(exit.Negative(errors.New("action required")))
 			}
 			return nil
 		},
@@ -59,7 +60,7 @@ func (c *certs) filesToCheck(cmd *cobra.Command, paths []string) (all []tlsconfi
 		if cert := given("tls-cert"); cert != "" {
 			paths = []string{cert}
 		} else if paths, err = certificatesIn(string(c.dir)); err != nil {
-			return nil, misuse{err}
+			return nil, exit.Misuse(err)
 		}
 	}
 	for _, path := range paths {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newClient(e *env) *cobra.Command {
@@ -34,7 +35,7 @@ func addClientFilter(cmd *cobra.Command) *loadpb.ClientFilter {
 func checkClientFilter(cmd *cobra.Command) error {
 	for _, name := range clientFilterFlags {
 		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
-			return misuse{fmt.Errorf("--%s is empty: give a value, or leave it out", name)}
+			return exit.Misuse(fmt.Errorf("--%s is empty: give a value, or leave it out", name))
 		}
 	}
 	return nil
@@ -102,9 +103,9 @@ func (e *env) killClients(cmd *cobra.Command, filter *loadpb.ClientFilter) error
 	}
 	switch {
 	case len(view.Missing) > 0:
-		return uncertain{fmt.Errorf("%s may still have such connections", plural.Of(len(view.Missing), "router"))}
+		return exit.Uncertain(fmt.Errorf("%s may still have such connections", plural.Of(len(view.Missing), "router")))
 	case r.Killed == 0:
-		return negative{errors.New("no connection matches: see miructl client ls")}
+		return exit.Negative(errors.New("no connection matches: see miructl client ls"))
 	}
 	return nil
 }

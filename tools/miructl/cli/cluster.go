@@ -14,6 +14,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newCluster(e *env) *cobra.Command {
@@ -22,10 +24,10 @@ func newCluster(e *env) *cobra.Command {
 		Short: "Show the cluster's status and issues",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.ClusterStatus(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := viewCluster(answer)
 				return e.show(cmd, view, view.show)
@@ -45,9 +47,9 @@ func newForgetRouter(e *env) *cobra.Command {
 		Short: "End the health issue of a router that is gone for good",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				if err := pd.Placement().ForgetRouter(ctx, args[0]); err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				return e.showStatement(cmd, "router "+args[0]+" is forgotten until it reports again")
 			})
@@ -63,11 +65,11 @@ func newAcceptDrivers(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			count, err := strconv.ParseUint(args[0], 10, 32)
 			if err != nil {
-				return misuse{fmt.Errorf("%q is no number: give the number of placement drivers that the cluster should have", args[0])}
+				return exit.Misuse(fmt.Errorf("%q is no number: give the number of placement drivers that the cluster should have", args[0]))
 			}
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				if err := pd.Placement().AcceptDrivers(ctx, uint32(count)); err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				return e.showStatement(cmd, "the cluster now expects "+plural.Of(count, "placement driver"))
 			})
@@ -121,14 +123,10 @@ func (v clusterView) show(out io.Writer) {
 	}
 }
 
-// takingOver is the phase of a placement driver that has not heard of all
-// stores yet.
-const takingOver = "taking over"
-
 // missing says how many stores are still waited for.
 func (v clusterView) missing() string {
 	switch {
-	case v.Phase == takingOver:
+	case v.Phase == admin.TakingOver:
 		return fmt.Sprintf("%d of %d have reported to this placement driver", v.StoresReported, v.StoresTotal)
 	case v.StoresTotal >= v.InitialStores:
 		return ""

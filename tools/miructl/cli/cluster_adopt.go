@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/rollout"
 )
 
@@ -28,11 +29,11 @@ Without --ssh, give a --description of each machine.`,
 	cmd.Flags().Var((*fileList)(&a.Files), "description", "`file` with the output of cluster describe-machine --secrets -o json; may be repeated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if !c.ssh && len(a.Files) == 0 && !c.dir.HasPlan() {
-			return misuse{errors.New("give --ssh, or a --description of each machine, which miructl cluster describe-machine --secrets -o json prints there")}
+			return exit.Misuse(errors.New("give --ssh, or a --description of each machine, which miructl cluster describe-machine --secrets -o json prints there"))
 		}
 		if len(args) > 0 {
 			if a.Host, err = bundle.ParseHost(args[0]); err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 		}
 		user, err := c.login("")
@@ -40,7 +41,7 @@ Without --ssh, give a --description of each machine.`,
 			return err
 		}
 		if user.User != "admin" {
-			return misuse{errors.New("the directory needs the password of the user admin: leave out --user and --token-file")}
+			return exit.Misuse(errors.New("the directory needs the password of the user admin: leave out --user and --token-file"))
 		}
 		a.Password, a.From = user.Secret, *from
 		o, err := c.rollout().Adopt(cmd.Context(), a)
@@ -64,7 +65,7 @@ func newDescribeMachine(e *env) *cobra.Command {
 	secrets := cmd.Flags().Bool("secrets", false, "with -o json, add what cluster adopt needs, including the administrator's password and the keys for S3")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *secrets && e.output != outputJSON {
-			return misuse{errors.New("--secrets needs -o json")}
+			return exit.Misuse(errors.New("--secrets needs -o json"))
 		}
 		machine, err := bundle.ThisMachine(cmd.Context())
 		if err != nil {

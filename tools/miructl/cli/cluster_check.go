@@ -14,6 +14,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/checklist"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // checkProgressInterval is how often the check repeats that it still waits for the same thing.
@@ -47,7 +48,7 @@ The checks: ` + strings.Join(checklist.Names(), ", ") + ".",
 	c.Flags().StringSliceVar(&r.accepted, "accept", nil, "`names` of checks that do not apply to this cluster, and need not pass")
 	c.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if err := r.validate(); err != nil {
-			return misuse{err}
+			return exit.Misuse(err)
 		}
 		if r.plan, err = findBackupPlan(*dir, cmd.Flags().Changed("dir"), keys); err != nil {
 			return err
@@ -60,7 +61,7 @@ The checks: ` + strings.Join(checklist.Names(), ", ") + ".",
 			return err
 		}
 		if !report.Passed {
-			return silentError{negative{errors.New("not fit for production")}}
+			return exit.Silent(exit.Negative(errors.New("not fit for production")))
 		}
 		return nil
 	}
@@ -90,10 +91,10 @@ func (e *env) awaitChecks(cmd *cobra.Command, r checkRequest) (checklist.Report,
 	var shownAt, reportsDue time.Time
 	for {
 		var report checklist.Report
-		err := e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+		err := e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 			facts, err := gatherFacts(ctx, pd)
 			if err != nil {
-				return e.explain(err)
+				return e.Explain(err)
 			}
 			if began == nil {
 				began, reportsDue = facts.Status, time.Now().Add(checklist.ReportPeriod)
@@ -141,7 +142,7 @@ func gatherFacts(ctx context.Context, pd *pdclient.Client) (checklist.Facts, err
 
 // awaited returns what is worth waiting for, and why. The subject is empty if nothing is.
 func awaited(report checklist.Report, err error) (subject, cause string) {
-	if errors.As(err, new(unreachable)) {
+	if exit.IsUnreachable(err) {
 		return "the cluster", err.Error()
 	}
 	for _, r := range report.Checks {

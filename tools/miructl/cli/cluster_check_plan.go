@@ -6,8 +6,10 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/miruvor/miruvor/tools/miructl/backup/job"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 	"github.com/miruvor/miruvor/tools/miructl/checklist"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // findBackupPlan returns what the backup is compared with. The flags come first, then the default directory, and
@@ -16,7 +18,7 @@ func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan che
 	keysGiven := len(keys.files) > 0
 	switch b, err := dir.Backup(); {
 	case dirGiven && err != nil:
-		return plan, misuse{fmt.Errorf("--dir must name the directory that miructl cluster init wrote: %w", err)}
+		return plan, exit.Misuse(fmt.Errorf("--dir must name the directory that miructl cluster init wrote: %w", err))
 	case !dirGiven && keysGiven:
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 		plan = checklist.BackupPlan{Source: "this machine's bundle", Recipient: keyID(bundle.InstalledRecipient())}
@@ -30,14 +32,14 @@ func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan che
 	}
 	plan = withSecretKeys(plan, keys)
 	if plan.Err == nil && len(plan.SecretKeys) == 0 {
-		return plan, misuse{errors.New("--identity is empty: name a file; is a variable empty?")}
+		return plan, exit.Misuse(errors.New("--identity is empty: name a file; is a variable empty?"))
 	}
 	return plan, plan.Err
 }
 
 // planOf completes a planned backup with the secret keys in the cluster's directory.
 func planOf(dir bundle.Dir, b *bundle.Backup) checklist.BackupPlan {
-	plan := checklist.BackupPlan{Source: "the plan in " + string(dir), Location: reportedName(b.Location), Recipient: keyID(b.Recipient)}
+	plan := checklist.BackupPlan{Source: "the plan in " + string(dir), Location: job.ReportedName(b.Location), Recipient: keyID(b.Recipient)}
 	plan = withSecretKeys(plan, &identityFlag{files: fileList{dir.BackupKey()}})
 	if errors.Is(plan.Err, fs.ErrNotExist) {
 		plan.Err = fmt.Errorf("%s is missing", dir.BackupKey())

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newClusterCombine(e *env) *cobra.Command {
@@ -34,7 +35,7 @@ func switchCommand(e *env, mode bundle.Mode, cmd *cobra.Command) *cobra.Command 
 	cmd.Long += "\nOne machine at a time restarts its store and router, once the cluster can spare it." + planChangeHelp
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) error {
 		if *all == (len(hosts) > 0) {
-			return misuse{errors.New("give either the hosts of the machines, or --all")}
+			return exit.Misuse(errors.New("give either the hosts of the machines, or --all"))
 		}
 		o, err := c.rollout().Switch(cmd.Context(), mode, hosts)
 		switch {

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newClusterInit(e *env) *cobra.Command {
@@ -40,11 +41,11 @@ and AWS_SECRET_ACCESS_KEY.`,
 	cmd.Flags().BoolVar(&o.Combined, "combined", false, "run each router in the process of its store: faster, but the two fail together")
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) (err error) {
 		if *s3Options != (s3.Options{}) && !s3.Names(*location) {
-			return misuse{errors.New("the flags for S3 need --backup s3://BUCKET/PREFIX")}
+			return exit.Misuse(errors.New("the flags for S3 need --backup s3://BUCKET/PREFIX"))
 		}
 		if cmd.Flags().Changed("backup") {
 			if o.Backup, err = bundledBackup(*location, *s3Options); err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 		}
 		result, err := c.rollout().Change(cmd.Context(), func() (bundle.Result, error) { return c.dir.Init(hosts, o) })
@@ -99,7 +100,7 @@ func addClusterDirFlag(cmd *cobra.Command) *bundle.Dir {
 	cmd.Flags().StringVar((*string)(dir), "dir", "miruvor-cluster", "`directory` of the cluster's plan, authority, secrets and bundles")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *dir == "" {
-			return misuse{errors.New("--dir is empty: name a directory; is a variable empty?")}
+			return exit.Misuse(errors.New("--dir is empty: name a directory; is a variable empty?"))
 		}
 		return nil
 	}
@@ -108,7 +109,7 @@ func addClusterDirFlag(cmd *cobra.Command) *bundle.Dir {
 
 func bundleError(err error) error {
 	if errors.As(err, new(bundle.InputError)) {
-		return misuse{err}
+		return exit.Misuse(err)
 	}
 	return err
 }

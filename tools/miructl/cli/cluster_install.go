@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newClusterInstall(e *env) *cobra.Command {
@@ -73,7 +74,7 @@ func readBundle(cmd *cobra.Command, path string) (*bundle.Bundle, error) {
 	}
 	defer file.Close()
 	if info, err := file.Stat(); err == nil && info.IsDir() {
-		return nil, misuse{fmt.Errorf("%s is a directory: give this machine's file HOST.bundle", path)}
+		return nil, exit.Misuse(fmt.Errorf("%s is a directory: give this machine's file HOST.bundle", path))
 	}
 	b, err := bundle.Read(file)
 	if err != nil {

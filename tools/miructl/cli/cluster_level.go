@@ -14,19 +14,20 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newLevel(e *env) *cobra.Command {
 	show := &cobra.Command{
 		Use: "level", Short: "Show the feature level, what blocks its raise, and whether a rollback is possible", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.showLevel(ctx, cmd, pd) })
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.showLevel(ctx, cmd, pd) })
 		},
 	}
 	show.AddCommand(&cobra.Command{
 		Use: "raise", Short: "Raise the feature level without the waiting time; this cannot be undone", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.raiseLevel(ctx, cmd, pd) })
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.raiseLevel(ctx, cmd, pd) })
 		},
 	})
 	return show
@@ -37,16 +38,16 @@ func newLevel(e *env) *cobra.Command {
 func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
 	status, err := pd.ClusterStatus(ctx)
 	if err != nil {
-		return e.explain(err)
+		return e.Explain(err)
 	}
 	if status.Level == nil {
 		return raiseBlocked(adminview.OldDriver(status))
 	}
 	if err := pd.Placement().RaiseLevel(ctx); err != nil {
-		return e.explain(err)
+		return e.Explain(err)
 	}
 	if status, err = pd.ClusterStatus(ctx); err != nil {
-		return e.explain(err)
+		return e.Explain(err)
 	}
 	view := viewLevel(status)
 	if err := e.show(cmd, view, view.show); err != nil || view.Level >= view.Newest {
@@ -56,13 +57,13 @@ func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.C
 }
 
 func raiseBlocked(why string) error {
-	return refusal{errors.New("the feature level cannot be raised: " + why)}
+	return exit.Refusal(errors.New("the feature level cannot be raised: " + why))
 }
 
 func (e *env) showLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
 	status, err := pd.ClusterStatus(ctx)
 	if err != nil {
-		return e.explain(err)
+		return e.Explain(err)
 	}
 	view := viewLevel(status)
 	return e.show(cmd, view, view.show)

@@ -16,6 +16,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/tools/internal/login"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/rollout"
 )
 
@@ -51,20 +52,20 @@ func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(a.CA))
 	if c.cmd.Flags().Changed("endpoints") {
-		a.Endpoints = c.env.endpoints
+		a.Endpoints = c.env.Endpoints
 	}
 	return rollout.Drivers(func(ctx context.Context, call func(context.Context, *pdclient.Client) error) error {
 		user, err := c.login(a.Password)
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(ctx, c.env.timeout)
+		ctx, cancel := context.WithTimeout(ctx, c.env.Timeout)
 		defer cancel()
 		pd, err := pdclient.Find(ctx, a.Endpoints, pdclient.Options{
-			Credentials: credentials.NewClientTLSFromCert(roots, ""), Dial: c.env.dial, User: user.User, Secret: user.Secret,
+			Credentials: credentials.NewClientTLSFromCert(roots, ""), Dial: c.env.Dial, User: user.User, Secret: user.Secret,
 		})
 		if err != nil && !pdclient.Refused(err) {
-			err = unreachable{fmt.Errorf("cannot reach the placement drivers: is a majority of them running? %w", err)}
+			err = exit.Unreachable(fmt.Errorf("cannot reach the placement drivers: is a majority of them running? %w", err))
 		}
 		if err != nil {
 			return err
@@ -77,7 +78,7 @@ func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 // login prefers the flags to the administrator's password in the plan.
 func (c *planChange) login(password string) (access.Credentials, error) {
 	if c.env.login != (login.Source{}) {
-		return c.env.credentials()
+		return c.env.Credentials()
 	}
 	return access.Credentials{User: "admin", Secret: password}, nil
 }

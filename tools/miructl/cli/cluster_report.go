@@ -14,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/address"
 	"github.com/miruvor/miruvor/proto/diagpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/report"
 )
 
@@ -44,16 +45,16 @@ summary.txt says what is missing.`,
 
 func (e *env) completeReport(cmd *cobra.Command, c *report.Config) (err error) {
 	if d := c.CPUProfile; d < 0 || d > diagpb.MaxProfileSeconds*time.Second || d%time.Second != 0 {
-		return misuse{fmt.Errorf("--profile-time %v: choose whole seconds up to %ds, or 0", d, diagpb.MaxProfileSeconds)}
+		return exit.Misuse(fmt.Errorf("--profile-time %v: choose whole seconds up to %ds, or 0", d, diagpb.MaxProfileSeconds))
 	}
 	c.MetricsAddrs, err = address.Usable(address.Dial, "--metrics-addrs", c.MetricsAddrs, func(err error) { warnf(cmd, "ignoring %v", err) })
 	if err != nil {
-		return misuse{err}
+		return exit.Misuse(err)
 	}
-	c.Endpoints, c.TLS = e.endpoints, e.tls
-	c.ContactTimeout, c.Timeout = min(e.findTimeout(), e.timeout), e.timeout
+	c.Endpoints, c.TLS = e.Endpoints, e.TLS
+	c.ContactTimeout, c.Timeout = min(e.FindTimeout(), e.Timeout), e.Timeout
 	c.Progress = func(line string) { cmd.PrintErrln(line) }
-	c.Login, err = e.credentials()
+	c.Login, err = e.Credentials()
 	return err
 }
 
@@ -63,7 +64,7 @@ func (e *env) writeReport(cmd *cobra.Command, file string, config report.Config)
 	case file != "-":
 		view.Summary, err = writeReportFile(cmd.Context(), file, config)
 	case isTerminal:
-		return misuse{errors.New("the archive is not text: redirect standard output, or name a file")}
+		return exit.Misuse(errors.New("the archive is not text: redirect standard output, or name a file"))
 	default:
 		view.Summary, err = report.Write(cmd.Context(), dataOutput(cmd), config)
 		cmd.SetOut(cmd.ErrOrStderr())
@@ -75,7 +76,7 @@ func (e *env) writeReport(cmd *cobra.Command, file string, config report.Config)
 		return err
 	}
 	if !view.Complete() {
-		return silentError{incomplete{errors.New("the report is incomplete")}}
+		return exit.Silent(exit.Incomplete(errors.New("the report is incomplete")))
 	}
 	return nil
 }
@@ -85,7 +86,7 @@ func writeReportFile(ctx context.Context, name string, config report.Config) (re
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return report.Summary{}, misuse{fmt.Errorf("%s exists: name a new file", name)}
+		return report.Summary{}, exit.Misuse(fmt.Errorf("%s exists: name a new file", name))
 	case err != nil:
 		return report.Summary{}, fmt.Errorf("%w: name another file, or - for standard output", err)
 	}

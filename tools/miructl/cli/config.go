@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/spf13/cobra"
@@ -14,16 +13,18 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newConfig(e *env) *cobra.Command {
 	get := &cobra.Command{
 		Use: "get [NAME]", Short: "Show the settings of the cluster, or one of them", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().GetConfig(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := configView{Settings: []settingView{}}
 				for _, s := range answer.Settings {
@@ -32,7 +33,7 @@ func newConfig(e *env) *cobra.Command {
 					}
 				}
 				if len(view.Settings) == 0 {
-					return negative{fmt.Errorf("there is no setting %q: miructl config get lists them", args[0])}
+					return exit.Negative(fmt.Errorf("there is no setting %q: miructl config get lists them", args[0]))
 				}
 				return e.show(cmd, view, view.show)
 			})
@@ -47,20 +48,20 @@ func newConfigSet(e *env) *cobra.Command {
 		Use: "set NAME VALUE", Short: "Change a setting; an empty VALUE means the default", Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &pdpb.SetConfigRequest{Name: args[0], Value: args[1]}
-			consequence, words := riskOf(req)
+			consequence, words := admin.RiskOf(req)
 			req.Confirmed = consequence != "" && (dry || yes || !e.isHarmless(cmd.Context(), req))
 			if req.Confirmed && !dry && !yes {
 				if err := confirmRisk(cmd, consequence, words); err != nil {
 					return err
 				}
 			}
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				if dry {
 					return e.planSetting(ctx, cmd, pd, req)
 				}
 				answer, err := pd.Placement().ChangeSetting(ctx, req)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				if len(answer.Statement) == 0 { // an older placement driver
 					return e.showStatement(cmd, req.Name+" is now "+cmp.Or(req.Value, "its default"))
@@ -74,21 +75,6 @@ func newConfigSet(e *env) *cobra.Command {
 	return set
 }
 
-// riskOf returns the consequence of a change that needs a confirmation, and the words to type.
-func riskOf(req *pdpb.SetConfigRequest) (consequence, words string) {
-	switch n, _ := strconv.Atoi(req.Value); {
-	case req.Name == "placement.replicas" && n == 1:
-		return "With one replica, the loss of any store loses its keys.", "keep one replica"
-	case req.Name == "split.auto" && req.Value == "on":
-		return pdpb.SplitConsequence + "\nSplits cannot be undone.", "split automatically"
-	case req.Name == "txn.sync" && req.Value == "off":
-		return pdpb.TxnSyncConsequence, "risk half a transaction"
-	case req.Name == "wal.sync" && (req.Value == "interval" || req.Value == "never"), req.Name == "raft.log" && cmp.Or(req.Value, "memory") == "memory":
-		return pdpb.DurabilityConsequence, "risk losing writes"
-	}
-	return "", ""
-}
-
 // isHarmless reports whether a change that can be risky has no risk in this cluster. The default of
 // split.auto depends on the feature level, and one setting of the durability can make up for the other.
 func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bool) {
@@ -96,7 +82,7 @@ func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bo
 	if req.Name != "split.auto" && !isDurability {
 		return false
 	}
-	err := e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+	err := e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		answer, err := pd.Placement().GetConfig(ctx)
 		if isDurability {
 			is = addsNoLoss(answer.GetSettings(), durability, req.Value)
@@ -124,7 +110,7 @@ func addsNoLoss(settings []*pdpb.Setting, changed pdpb.DurabilitySetting, value 
 func (e *env) planSetting(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, s *pdpb.SetConfigRequest) error {
 	plan, err := pd.Placement().PlanBalance(ctx, &pdpb.PlanBalanceRequest{Supposed: s})
 	if err != nil {
-		return e.explain(err)
+		return e.Explain(err)
 	}
 	view := viewPlan(plan)
 	return e.show(cmd, view, view.show)

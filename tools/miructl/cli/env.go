@@ -2,67 +2,46 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
 
-	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/net/address"
-	"github.com/miruvor/miruvor/internal/net/dial"
-	"github.com/miruvor/miruvor/internal/security/access"
-	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 )
 
 const defaultEndpoint = "localhost:7400"
 
-// env holds the endpoints and output options that all commands share.
+// env holds what all commands share: the way to the cluster, and the output format.
 type env struct {
-	endpoints []string
-	timeout   time.Duration
-	output    string
-	tls       tlsconfig.Files
-	dial      dial.Func
+	admin.Cluster
 
+	output              string
 	login, profileLogin login.Source
-	// credentials reads or prompts once, when a command first needs the cluster. Only a token file is read each time.
-	credentials func() (access.Credentials, error)
-	// selection is the keyspace of the kv commands. Nil means full keys.
-	selection *plainkeys.Selection
-	// found is set once the placement drivers are discovered.
-	found bool
-	// drivers are their addresses. A command that polls asks them if its only endpoint has gone.
-	drivers atomic.Pointer[[]string]
-	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as
-	// a placement driver that has started again with an empty directory.
-	cluster atomic.Uint64
-	// warnings, if not nil, is told of the outages that a client of the routers outlasts.
-	warnings io.Writer
 }
 
 func (e *env) addFlags(flags *pflag.FlagSet) {
-	flags.StringSliceVar(&e.endpoints, "endpoints", nil,
+	flags.StringSliceVar(&e.Endpoints, "endpoints", nil,
 		"routers or placement drivers, host:port (default $MIRUVOR_ENDPOINTS, else those of the profile, else "+defaultEndpoint+")")
 	e.login.AddFlags(flags)
-	flags.DurationVar(&e.timeout, "timeout", 10*time.Second, "timeout of one request")
+	flags.DurationVar(&e.Timeout, "timeout", 10*time.Second, "timeout of one request")
 	flags.StringVarP(&e.output, "output", "o", outputTable, "output format: table, json or yaml")
-	flags.StringVar(&e.tls.CA, "tls-ca", "", "PEM `file` of the CAs that sign the certificates of servers")
-	flags.StringVar(&e.tls.Cert, "tls-cert", "", "PEM `file` of the client's certificate")
-	flags.StringVar(&e.tls.Key, "tls-key", "", "PEM `file` of its key")
+	flags.StringVar(&e.TLS.CA, "tls-ca", "", "PEM `file` of the CAs that sign the certificates of servers")
+	flags.StringVar(&e.TLS.Cert, "tls-cert", "", "PEM `file` of the client's certificate")
+	flags.StringVar(&e.TLS.Key, "tls-key", "", "PEM `file` of its key")
 }
 
 // validate completes and checks the flags.
 func (e *env) validate(warn func(string)) error {
 	source := "--endpoints"
-	if len(e.endpoints) == 0 {
+	if len(e.Endpoints) == 0 {
 		source = "MIRUVOR_ENDPOINTS"
-		e.endpoints = strings.FieldsFunc(os.Getenv("MIRUVOR_ENDPOINTS"), func(r rune) bool { return r == ',' || r == ' ' })
+		e.Endpoints = strings.FieldsFunc(os.Getenv("MIRUVOR_ENDPOINTS"), func(r rune) bool { return r == ',' || r == ' ' })
 	}
-	if len(e.endpoints) == 0 {
+	if len(e.Endpoints) == 0 {
 		source = "the profile's endpoint"
 	}
 	p, err := readProfile(warn)
@@ -71,14 +50,14 @@ func (e *env) validate(warn func(string)) error {
 	}
 	e.complete(p, warn)
 	ignore := func(err error) { warn("ignoring " + err.Error()) }
-	if e.endpoints, err = address.Usable(address.GRPC, source, e.endpoints, ignore); err != nil {
+	if e.Endpoints, err = address.Usable(address.GRPC, source, e.Endpoints, ignore); err != nil {
 		return err
 	}
-	if len(e.endpoints) == 0 {
-		e.endpoints = []string{localEndpoint()}
+	if len(e.Endpoints) == 0 {
+		e.Endpoints = []string{localEndpoint()}
 	}
-	if e.timeout <= 0 {
-		return fmt.Errorf("--timeout %v: choose a positive duration, such as 10s", e.timeout)
+	if e.Timeout <= 0 {
+		return fmt.Errorf("--timeout %v: choose a positive duration, such as 10s", e.Timeout)
 	}
 	switch e.output {
 	case outputTable, outputJSON, outputYAML:

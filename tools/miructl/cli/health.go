@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newHealth(e *env) *cobra.Command {
@@ -21,17 +22,17 @@ required, or some keys cannot be read or written. Transient issues are listed
 with exit code 0, and so are notes and warnings about an open cluster.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.ClusterStatus(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := healthView(adminview.HealthOf(answer))
 				if err := e.show(cmd, view, view.show); err != nil {
 					return err
 				}
 				if view.Health == adminview.Unavailable || view.Health == adminview.ActionRequired {
-					return silentError{negative{errors.New(view.Health)}}
+					return exit.Silent(exit.Negative(errors.New(view.Health)))
 				}
 				return nil
 			})

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newHot(e *env) *cobra.Command {
@@ -21,7 +22,7 @@ func newHot(e *env) *cobra.Command {
 		Use: "hot", Short: "Show the shards and stores with the most traffic", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 0 || span <= 0 {
-				return misuse{fmt.Errorf("--limit %d, --span %v: the limit cannot be negative, and the span must be positive", limit, span)}
+				return exit.Misuse(fmt.Errorf("--limit %d, --span %v: the limit cannot be negative, and the span must be positive", limit, span))
 			}
 			before, err := e.listShards(cmd.Context())
 			if err != nil {
@@ -47,10 +48,10 @@ func newHot(e *env) *cobra.Command {
 }
 
 func (e *env) listShards(ctx context.Context) (shards []*pdpb.ShardStatus, err error) {
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+	err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		answer, err := pd.ListShards(ctx)
 		if err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		shards = answer.Shards
 		return nil

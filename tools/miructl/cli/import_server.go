@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
@@ -40,7 +41,7 @@ func addServerFlags(cmd *cobra.Command, role string) *serverFlags {
 }
 
 func (s *serverFlags) connection(e *env, cmd *cobra.Command, addrs []string) (c importer.Connection, err error) {
-	c = importer.Connection{Addrs: addrs, User: s.user, Timeout: e.timeout}
+	c = importer.Connection{Addrs: addrs, User: s.user, Timeout: e.Timeout}
 	if c.TLS, err = s.tls.ClientConfig(); err != nil {
 		return c, fmt.Errorf("the --%s-tls flags: %w", s.role, err)
 	}
@@ -54,7 +55,7 @@ func (s *serverFlags) connection(e *env, cmd *cobra.Command, addrs []string) (c 
 		c.Password, err = promptOf(cmd).Ask(cmd.Context(), "Password of "+s.user+" at the "+s.role)
 	}
 	if errors.Is(err, login.ErrNoTerminal) {
-		err = misuse{fmt.Errorf("%w: use --%s-password-file", err, s.role)}
+		err = exit.Misuse(fmt.Errorf("%w: use --%s-password-file", err, s.role))
 	}
 	return c, err
 }

@@ -1,19 +1,16 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/internal/security/access"
-	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
@@ -33,8 +30,8 @@ which must be installed, and needs memory for all of the file's data.` + importH
 	cmd.Flags().StringVar(&file.Path, "rdb", "", "read this RDB `file` instead of a server")
 	cmd.Flags().StringVar(&file.Program, "redis-server", "redis-server", "the `program` that loads --rdb")
 	cmd.Flags().IntVar(&database.Number, "db", 0, "copy only the database of this `number` (default all, each under its own number)")
-	cmd.Flags().IntVar(&run.into.DB, "to-db", 0, "copy --db into the database of this `number`")
-	addNamespaceFlag(cmd, &run.into.Namespace.Name, "copy into the namespace with this `name` (default the root)")
+	cmd.Flags().IntVar(&run.Into.DB, "to-db", 0, "copy --db into the database of this `number`")
+	addNamespaceFlag(cmd, &run.Into.Namespace.Name, "copy into the namespace with this `name` (default the root)")
 	for _, suffix := range serverFlagSuffixes {
 		cmd.MarkFlagsMutuallyExclusive("rdb", "source"+suffix)
 	}
@@ -43,21 +40,21 @@ which must be installed, and needs memory for all of the file's data.` + importH
 		database.Chosen = cmd.Flags().Changed("db")
 		switch {
 		case database.Number < 0:
-			return misuse{errors.New("--db is negative: databases count from 0")}
-		case run.into.DB < 0 || run.into.DB >= keyspace.Databases:
-			return misuse{fmt.Errorf("--to-db is %d: give 0 to %d", run.into.DB, keyspace.Databases-1)}
+			return exit.Misuse(errors.New("--db is negative: databases count from 0"))
+		case run.Into.DB < 0 || run.Into.DB >= keyspace.Databases:
+			return exit.Misuse(fmt.Errorf("--to-db is %d: give 0 to %d", run.Into.DB, keyspace.Databases-1))
 		case cmd.Flags().Changed("to-db") && !database.Chosen:
-			return misuse{errors.New("--to-db needs --db")}
+			return exit.Misuse(errors.New("--to-db needs --db"))
 		case (len(args) == 0) == (file.Path == ""):
-			return misuse{errors.New("name one source: a server as HOST:PORT, or --rdb FILE")}
+			return exit.Misuse(errors.New("name one source: a server as HOST:PORT, or --rdb FILE"))
 		case file.Path == "" && !isServerAddress(args[0]):
-			return misuse{errors.New("give the server as HOST:PORT, or a file with --rdb" + addressHint("source"))}
+			return exit.Misuse(errors.New("give the server as HOST:PORT, or a file with --rdb" + addressHint("source")))
 		}
-		if err := run.findKeyspace(&database); err != nil {
+		if err := run.FindKeyspace(cmd.Context(), &database); err != nil {
 			return err
 		}
 		if file.Path != "" {
-			file.Database, file.Timeout = database, e.timeout
+			file.Database, file.Timeout = database, e.Timeout
 			return run.run(file)
 		}
 		connection, err := source.connection(e, cmd, args)
@@ -67,49 +64,6 @@ which must be installed, and needs memory for all of the file's data.` + importH
 		return run.run(importer.NewRedis(connection, database))
 	}
 	return cmd
-}
-
-// findKeyspace completes the target. An import of database 0 into the root needs no placement driver.
-func (r *importRun) findKeyspace(database *importer.Database) error {
-	ctx := r.cmd.Context()
-	checkDatabases := sync.OnceValue(func() error {
-		listed, err := r.env.listNamespaces(ctx)
-		if err == nil && listed.Obstacle != "" {
-			return refusal{errors.New(listed.Obstacle)}
-		}
-		return err
-	})
-	database.HasDatabases = sync.OnceValue(func() bool {
-		err := checkDatabases()
-		if err != nil {
-			warnf(r.cmd, "only database 0 can be copied: %v", err)
-		}
-		return err == nil
-	})
-	if r.into != (keyspace.Keyspace{}) {
-		if err := checkDatabases(); err != nil {
-			return err
-		}
-	}
-	status, err := r.env.copiedNamespace(ctx, r.into.Namespace.Name)
-	if err != nil {
-		return err
-	}
-	r.into.Namespace = access.NamespaceOf(status.Namespace)
-	database.Into = r.into
-	return nil
-}
-
-// copiedNamespace looks up the namespace of an import or export. The root has no name and an empty status.
-func (e *env) copiedNamespace(ctx context.Context, name string) (*pdpb.NamespaceStatus, error) {
-	if name == "" {
-		return &pdpb.NamespaceStatus{Namespace: &pdpb.Namespace{}}, nil
-	}
-	status, err := e.namespaceStatus(ctx, name)
-	if err == nil && status.Namespace.Removing {
-		return nil, negative{beingRemoved(status.Namespace)}
-	}
-	return status, err
 }
 
 func newImportEtcd(e *env) *cobra.Command {
@@ -129,10 +83,10 @@ expires after the lease's remaining time, because nothing renews it.` + importHe
 			members[i] = strings.TrimPrefix(addr, "http://")
 		}
 		if slices.ContainsFunc(members, func(addr string) bool { return !isServerAddress(addr) }) {
-			return misuse{errors.New("give each member as HOST:PORT" + addressHint("source"))}
+			return exit.Misuse(errors.New("give each member as HOST:PORT" + addressHint("source")))
 		}
 		if source.user == "" && source.passwordFile != "" {
-			return misuse{errors.New("etcd needs --source-user with a password")}
+			return exit.Misuse(errors.New("etcd needs --source-user with a password"))
 		}
 		connection, err := source.connection(e, cmd, members)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
@@ -42,7 +43,7 @@ func (v importView) show(out io.Writer) {
 		case d.Has == d.Want:
 			fmt.Fprintf(out, "%s expires %s, in the source %s\n", d.Key, d.HasExpires, d.WantExpires)
 		default:
-			fmt.Fprintf(out, "%s holds %s, in the source %s\n", d.Key, shorten(d.Has), shorten(d.Want))
+			fmt.Fprintf(out, "%s holds %s, in the source %s\n", d.Key, kvtext.Shorten(d.Has), kvtext.Shorten(d.Want))
 		}
 	}
 	if more := v.Differences - len(v.Shown); more > 0 {

@@ -14,6 +14,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newKept(e *env) *cobra.Command {
@@ -30,7 +31,7 @@ exists that the cluster has all their writes. Such a copy never serves, and stay
 until it is discarded.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				view, err := listKept(ctx, e, pd)
 				if err != nil {
 					return err
@@ -65,7 +66,7 @@ unless miructl kept backup has saved them.`,
 		}
 		for i, c := range copies {
 			if err := discardKept(e, cmd, c); err != nil {
-				return afterEffect(fmt.Errorf("discard %s: %w", c.Name, err), i > 0)
+				return exit.AfterEffect(fmt.Errorf("discard %s: %w", c.Name, err), i > 0)
 			}
 		}
 		return e.show(cmd, map[string][]keptCopyView{"discarded": copies}, func(out io.Writer) {
@@ -83,12 +84,12 @@ func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		if !discarded {
 			if err := pd.Placement().DiscardKeptCopy(ctx, &pdpb.DiscardKeptCopyRequest{Store: c.Store, Name: c.Name}); err != nil {
-				return false, e.explain(err)
+				return false, e.Explain(err)
 			}
 			discarded = true
 		}
 		view, err := listKept(ctx, e, pd)
-		return view.index(c.Store, c.Name) < 0, afterEffect(err, true)
+		return view.index(c.Store, c.Name) < 0, exit.AfterEffect(err, true)
 	})
 }
 
@@ -99,7 +100,7 @@ func findKept(ctx context.Context, e *env, store string, names ...string) (found
 		return nil, err
 	}
 	var view keptView
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+	err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
 		view, err = listKept(ctx, e, pd)
 		return err
 	})
@@ -109,7 +110,7 @@ func findKept(ctx context.Context, e *env, store string, names ...string) (found
 	for _, name := range names {
 		i := view.index(id, name)
 		if i < 0 {
-			return nil, refusal{fmt.Errorf("store %d has reported no kept copy %q: see miructl kept ls", id, name)}
+			return nil, exit.Refusal(fmt.Errorf("store %d has reported no kept copy %q: see miructl kept ls", id, name))
 		}
 		found = append(found, view.Copies[i])
 	}
@@ -120,7 +121,7 @@ func listKept(ctx context.Context, e *env, pd *pdclient.Client) (keptView, error
 	view := keptView{Copies: []keptCopyView{}, Unreported: []uint64{}}
 	answer, err := pd.ListStores(ctx)
 	if err != nil {
-		return view, e.explain(err)
+		return view, e.Explain(err)
 	}
 	for _, s := range answer.Stores {
 		if s.Store.State == metapb.StoreState_STORE_STATE_REMOVED {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/security/authority"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/kubesecrets"
 )
 
@@ -32,15 +33,15 @@ After a success it deletes the role binding that $MIRUVOR_ROLE_BINDING names, if
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, hosts []string) (err error) {
 			if r.certificate.Template, err = authority.Node(hosts...); err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 			if r.certificate.Days < 1 {
-				return misuse{fmt.Errorf("--days %d: give at least 1", r.certificate.Days)}
+				return exit.Misuse(fmt.Errorf("--days %d: give at least 1", r.certificate.Days))
 			}
 			if r.passwordSecret == "" && r.certificate.Secret == "" {
-				return misuse{errors.New("name a secret with --admin-secret or --certificate-secret")}
+				return exit.Misuse(errors.New("name a secret with --admin-secret or --certificate-secret"))
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), e.timeout)
+			ctx, cancel := context.WithTimeout(cmd.Context(), e.Timeout)
 			defer cancel()
 			done, err := r.ensure(ctx)
 			if err != nil {

@@ -5,18 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
-	"github.com/miruvor/miruvor/internal/net/dial"
-	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newKV(e *env) *cobra.Command {
@@ -30,12 +27,12 @@ func newKV(e *env) *cobra.Command {
 func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
 	var selection plainkeys.Selection
 	flags.Func("namespace", "use the plain keys of the namespace with this `name` (default full keys)", func(given string) error {
-		e.selection = &selection
+		e.Selection = &selection
 		selection.Namespace = given
 		return keyspace.CheckName(given)
 	})
 	flags.Func("database", "use the plain keys of the database with this `number` (default 0 with --namespace)", func(given string) (err error) {
-		e.selection = &selection
+		e.Selection = &selection
 		selection.Database, err = plainkeys.ParseDatabase(given)
 		return err
 	})
@@ -78,18 +75,18 @@ Exit code 6: there is no such key.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if raw && e.output != outputTable {
-				return misuse{fmt.Errorf("--raw prints the value alone: leave out -o %s", e.output)}
+				return exit.Misuse(fmt.Errorf("--raw prints the value alone: leave out -o %s", e.output))
 			}
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				record, found, err := kv.Get(ctx, []byte(args[0]), client.WithTypes())
 				if err != nil {
 					return err
 				}
 				if !found {
-					return negative{fmt.Errorf("there is no key %s", kvtext.Escape([]byte(args[0])))}
+					return exit.Negative(fmt.Errorf("there is no key %s", kvtext.Escape([]byte(args[0]))))
 				}
 				if record.Type != client.TypeString && raw {
-					return refusal{fmt.Errorf("%s holds a %v, which has no single value: leave out --raw", kvtext.Escape([]byte(args[0])), record.Type)}
+					return exit.Refusal(fmt.Errorf("%s holds a %v, which has no single value: leave out --raw", kvtext.Escape([]byte(args[0])), record.Type))
 				}
 				if record.Type != client.TypeString {
 					return e.printCollection(ctx, cmd, kv, []byte(args[0]))
@@ -130,7 +127,7 @@ func newKVDel(e *env) *cobra.Command {
 			if cmd.Flags().Changed("if-version") {
 				options = append(options, client.IfVersion(version))
 			}
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				w, err := kv.Delete(ctx, []byte(args[0]), options...)
 				if err != nil {
 					return err
@@ -159,12 +156,12 @@ func (e *env) showWrite(cmd *cobra.Command, view writeView, said string) error {
 		return nil
 	}
 	if p := view.Previous; p != nil && p.Value == nil {
-		return negative{fmt.Errorf("not written: the key holds a %s, version %d", p.Type, p.Version)}
+		return exit.Negative(fmt.Errorf("not written: the key holds a %s, version %d", p.Type, p.Version))
 	}
 	if p := view.Previous; p != nil {
-		return negative{fmt.Errorf("not written: the key holds %q, version %d", *p.Value, p.Version)}
+		return exit.Negative(fmt.Errorf("not written: the key holds %q, version %d", *p.Value, p.Version))
 	}
-	return negative{errors.New("not written: there is no such key")}
+	return exit.Negative(errors.New("not written: there is no such key"))
 }
 
 func viewPrevious(w client.Write) *recordView {
@@ -173,44 +170,4 @@ func viewPrevious(w client.Write) *recordView {
 	}
 	v := viewRecord(*w.Previous)
 	return &v
-}
-
-// withKV calls fn with a client of the routers. The context carries no
-// deadline; a call without one is bounded by --timeout.
-func (e *env) withKV(ctx context.Context, fn func(context.Context, *client.Client) error) error {
-	user, err := e.credentials()
-	if err != nil {
-		return err
-	}
-	_, routers, err := e.findRouters(ctx)
-	if err != nil {
-		return err
-	}
-	credentials, err := e.tls.Client()
-	if err != nil {
-		return err
-	}
-	options := client.Options{Timeout: e.timeout, Credentials: credentials, User: user.User, Password: user.Secret}
-	if user.User == "" && access.IsToken(user.Secret) { // a source cannot name the user that the token must belong to
-		options.Password = ""
-		options.TokenSource = client.TokenFunc(func(context.Context) (string, error) {
-			current, err := e.credentials()
-			return current.Secret, err
-		})
-	}
-	if e.selection != nil {
-		options.Namespace, options.Database, options.PlainKeys = e.selection.Namespace, e.selection.Database, true
-	}
-	if e.warnings != nil {
-		options.Log = slog.New(slog.NewTextHandler(e.warnings, nil))
-	}
-	kv, err := client.Open(ctx, strings.Join(routers, ","), options)
-	if errors.Is(err, client.ErrRefused) && !errors.Is(err, client.ErrTemporary) {
-		return err
-	}
-	if err != nil {
-		return unreachable{errors.New(dial.Explain(err.Error()))}
-	}
-	defer kv.Close()
-	return fn(ctx, kv)
 }

@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"io"
 	"time"
-	"unicode/utf8"
 
-	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newKVLoad(e *env) *cobra.Command {
@@ -39,7 +38,7 @@ The file is checked before the first write, unless it is a pipe. A load that end
 early names the line to resume from.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Timeout = e.timeout
+			o.Timeout = e.Timeout
 			return e.bulk(cmd, args[0], text, func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
 				return bulkView{}, bulk.Load(ctx, kv, file, o, p)
 			})
@@ -61,7 +60,7 @@ cluster or hold another value or expiry. Keys that are not in the file are ignor
 Exit code 6: there are differences.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.Timeout = e.timeout
+			o.Timeout = e.Timeout
 			return e.bulk(cmd, args[0], text, func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
 				found, err := bulk.Verify(ctx, kv, file, o, p)
 				return viewDifferences(found, most), err
@@ -115,94 +114,33 @@ type bulkRun func(context.Context, *client.Client, *kvtext.Reader, *bulk.Progres
 // bulk runs over the records of a file and says how it went.
 func (e *env) bulk(cmd *cobra.Command, path string, text kvtext.Options, run bulkRun) error {
 	if err := text.Validate(kvtext.Auto, kvtext.Escaped, kvtext.CSV, kvtext.JSONL, kvtext.TSV, kvtext.Keys, kvtext.Bytes); err != nil {
-		return misuse{err}
+		return exit.Misuse(err)
 	}
-	file, err := openRecords(cmd, path, text)
+	text.Warn = func(message string) { warnf(cmd, "%s", message) }
+	file, err := bulk.OpenInput(cmd.Context(), path, cmd.InOrStdin(), text)
 	if err != nil {
 		return err
 	}
-	defer file.close()
-	return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+	defer file.Close()
+	return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 		var p bulk.Progress
 		begin := time.Now()
-		finish := draw(cmd.ErrOrStderr(), file.size, p.Bytes.Load)
-		view, err := run(ctx, kv, file.records, &p)
+		finish := draw(cmd.ErrOrStderr(), file.Size, p.Bytes.Load)
+		view, err := run(ctx, kv, file.Records, &p)
 		finish()
 		view.Records, view.Bytes, view.Retries = p.Records.Load(), p.Bytes.Load(), p.Retries.Load()
 		view.Expired, view.Seconds = p.Expired.Load(), time.Since(begin).Seconds()
 		if err != nil {
-			return explainStop(view.Records, file.records.Format(), err)
+			return bulk.ExplainStop(view.Records, file.Records.Format(), err)
 		}
 		if err := e.show(cmd, view, view.show); err != nil {
 			return err
 		}
 		if view.Differences > 0 {
-			return negative{errors.New(plural.Of(view.Differences, "difference"))}
+			return exit.Negative(errors.New(plural.Of(view.Differences, "difference")))
 		}
 		return nil
 	})
-}
-
-// explainStop says what a run that ended early has done, and how to resume a load.
-func explainStop(records int64, format kvtext.Format, err error) error {
-	err = fmt.Errorf("stopped after %s: %w", plural.Of(records, "record"), err)
-	var stopped *bulk.Stopped
-	if !errors.As(err, &stopped) {
-		return err
-	}
-	flags := fmt.Sprint("--from-line ", stopped.Line)
-	if format == kvtext.CSV { // a later row may not be recognized as CSV
-		flags += " --format csv"
-	}
-	err = fmt.Errorf("%w\nAll records before line %d are written: resume with %s.", err, stopped.Line, flags)
-	return withUnknown(err, int64(stopped.Unknown))
-}
-
-// inKeys has a bar count keys, not bytes.
-var inKeys = []progressbar.Option{
-	progressbar.OptionShowBytes(false), progressbar.OptionShowCount(),
-	progressbar.OptionShowIts(), progressbar.OptionSetItsString("keys"),
-}
-
-// draw shows a bar on a terminal, with an estimate if the size is known, until
-// the returned function is called. done says how many bytes are, unless options
-// say otherwise.
-func draw(to io.Writer, size int64, done func() int64, options ...progressbar.Option) (finish func()) {
-	terminal, ok := terminalOf(to)
-	if !ok {
-		return func() {}
-	}
-	bar := progressbar.NewOptions64(size, append([]progressbar.Option{
-		progressbar.OptionSetWriter(terminal),
-		progressbar.OptionShowBytes(true),
-		progressbar.OptionSetPredictTime(true),
-		progressbar.OptionSetWidth(40),
-		progressbar.OptionClearOnFinish(),
-	}, options...)...)
-	stop, stopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(stopped)
-		look := time.NewTicker(100 * time.Millisecond)
-		defer look.Stop()
-		for {
-			select {
-			case <-look.C:
-				n := done()
-				if size >= 0 && n > size { // it was an estimate
-					size = n + n/10 + 1
-					bar.ChangeMax64(size)
-				}
-				_ = bar.Set64(n)
-			case <-stop:
-				_ = bar.Finish()
-				return
-			}
-		}
-	}()
-	return func() {
-		close(stop)
-		<-stopped
-	}
 }
 
 func viewDifferences(found []bulk.Difference, most int) bulkView {
@@ -225,7 +163,7 @@ func (v bulkView) show(out io.Writer) {
 		case d.Found && d.Has == d.Want:
 			fmt.Fprintf(out, "line %d: %s expires %s, the file says %s\n", d.Line, d.Key, d.HasExpires, d.WantExpires)
 		case d.Found:
-			fmt.Fprintf(out, "line %d: %s holds %s, the file says %s\n", d.Line, d.Key, shorten(d.Has), shorten(d.Want))
+			fmt.Fprintf(out, "line %d: %s holds %s, the file says %s\n", d.Line, d.Key, kvtext.Shorten(d.Has), kvtext.Shorten(d.Want))
 		default:
 			fmt.Fprintf(out, "line %d: %s is missing\n", d.Line, d.Key)
 		}
@@ -242,14 +180,4 @@ func (v bulkView) show(out io.Writer) {
 		fmt.Fprintf(out, ", %s tried again", plural.Of(v.Retries, "call"))
 	}
 	fmt.Fprintln(out)
-}
-
-// shorten keeps a long value from filling the screen.
-func shorten(text string) string {
-	const most = 80
-	length := utf8.RuneCountInString(text)
-	if length <= most {
-		return text
-	}
-	return fmt.Sprintf("%.*s... (%d characters)", most, text, length)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // typeText is empty for a string, so that views of strings have no field for it.
@@ -68,8 +69,8 @@ func (e *env) printCollection(ctx context.Context, cmd *cobra.Command, kv *clien
 		}
 	}
 	if !found {
-		return negative{fmt.Errorf("%s has just been deleted, or a restore or an import has loaded only a part of it: resume that with --merge",
-			kvtext.Escape(key))}
+		return exit.Negative(fmt.Errorf("%s has just been deleted, or a restore or an import has loaded only a part of it: resume that with --merge",
+			kvtext.Escape(key)))
 	}
 	return nil
 }
@@ -84,7 +85,7 @@ func (l *leftOut) add(r client.Record) {
 	const maxExamples = 3
 	l.count++
 	if l.count <= maxExamples {
-		l.examples = append(l.examples, fmt.Sprintf("%s (%v)", shorten(kvtext.Escape(r.Key)), r.Type))
+		l.examples = append(l.examples, fmt.Sprintf("%s (%v)", kvtext.Shorten(kvtext.Escape(r.Key)), r.Type))
 	}
 }
 

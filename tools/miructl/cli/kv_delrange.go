@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // rangeDeletion is one run of kv del-range.
@@ -38,10 +39,10 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := d.validate(cmd); err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 			if !d.yes && !d.dryRun {
-				if err := confirmRisk(cmd, "This removes "+d.scope(e.selection)+", and cannot be undone.", "delete"); err != nil {
+				if err := confirmRisk(cmd, "This removes "+d.scope(e.Selection)+", and cannot be undone.", "delete"); err != nil {
 					return err
 				}
 			}
@@ -49,7 +50,7 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 			if d.dryRun {
 				run, verb = d.count, "would remove"
 			}
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				finish := draw(cmd.ErrOrStderr(), -1, d.keys.Load, inKeys...)
 				err := run(ctx, kv)
 				finish()

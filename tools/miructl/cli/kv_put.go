@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newKVPut(e *env) *cobra.Command {
@@ -68,7 +71,7 @@ func (e *env) put(cmd *cobra.Command, p *putFlags, key, value string, condition 
 	if err != nil {
 		return err
 	}
-	return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+	return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 		w, err := kv.Put(ctx, []byte(key), values[value], append(expiry, condition...)...)
 		if err != nil {
 			return err
@@ -110,7 +113,7 @@ func (p *putFlags) expiry(cmd *cobra.Command) ([]client.WriteOption, error) {
 	case !cmd.Flags().Changed("ttl"):
 		return nil, nil
 	case p.ttl < time.Millisecond:
-		return nil, misuse{fmt.Errorf("--ttl %v: give at least 1ms, or leave it out for no expiry", p.ttl)}
+		return nil, exit.Misuse(fmt.Errorf("--ttl %v: give at least 1ms, or leave it out for no expiry", p.ttl))
 	}
 	return []client.WriteOption{client.TTL(p.ttl)}, nil
 }
@@ -123,7 +126,7 @@ func (p *putFlags) values(cmd *cobra.Command, args ...string) (values map[string
 	}
 	switch _, hasDash := values["-"]; {
 	case p.stdin && !hasDash:
-		err = misuse{errors.New("--stdin reads the new value from standard input: give - in its place")}
+		err = exit.Misuse(errors.New("--stdin reads the new value from standard input: give - in its place"))
 	case p.literal, !hasDash:
 	case p.stdin, p.dashIsStdin:
 		values["-"], err = readValue(cmd)
@@ -131,4 +134,15 @@ func (p *putFlags) values(cmd *cobra.Command, args ...string) (values map[string
 		warnf(cmd, "the value - is stored as a dash: give --stdin to read standard input, or --literal")
 	}
 	return values, err
+}
+
+// readValue reads all of standard input as a value.
+func readValue(cmd *cobra.Command) ([]byte, error) {
+	in, stop := bulk.Interruptible(cmd.Context(), cmd.InOrStdin())
+	defer stop()
+	value, err := io.ReadAll(in)
+	if err != nil {
+		return nil, fmt.Errorf("read the value from standard input: %w", err)
+	}
+	return value, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newKVScan(e *env) *cobra.Command {
@@ -36,16 +37,16 @@ list the keys of every type.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if e.output == outputYAML {
-				return misuse{errors.New("a scan is printed as text or, with -o json, as one object per line")}
+				return exit.Misuse(errors.New("a scan is printed as text or, with -o json, as one object per line"))
 			}
 			if err := text.Validate(kvtext.Escaped, kvtext.CSV, kvtext.JSONL); err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 			if e.output == outputJSON && cmd.Flags().Changed("format") {
-				return misuse{errors.New("give either --format or -o json")}
+				return exit.Misuse(errors.New("give either --format or -o json"))
 			}
 			r.Prefix = []byte(prefix)
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				return e.scan(cmd, kv.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
 			})
 		},

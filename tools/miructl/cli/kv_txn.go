@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newKVTxn(e *env) *cobra.Command {
@@ -32,7 +33,7 @@ Exit code 6: a comparison does not hold.`,
 			if err != nil {
 				return err
 			}
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				result, err := kv.Txn(ctx, txn)
 				if err != nil {
 					return err
@@ -142,7 +143,7 @@ func (e *env) showTxn(cmd *cobra.Command, result client.TxnResult) error {
 		}
 	})
 	if err == nil && !result.Succeeded {
-		return negative{errors.New("a comparison does not hold")}
+		return exit.Negative(errors.New("a comparison does not hold"))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newKVWatch(e *env) *cobra.Command {
@@ -34,20 +35,20 @@ With --report-outages it also prints the lines "interrupted" and "caught_up".`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if e.output == outputYAML {
-				return misuse{errors.New("changes are printed as text or, with -o json, as one object per line")}
+				return exit.Misuse(errors.New("changes are printed as text or, with -o json, as one object per line"))
 			}
 			if len(args) == 1 {
 				if args[0] == "" || prefix+start+end != "" {
-					return misuse{errors.New("give a key that is not empty, or --prefix, or --start and --end")}
+					return exit.Misuse(errors.New("give a key that is not empty, or --prefix, or --start and --end"))
 				}
 				w.Key = []byte(args[0])
 			}
 			w.Prefix, w.Start, w.End = []byte(prefix), []byte(start), []byte(end)
 			if w.ResumeToken, err = base64.RawURLEncoding.DecodeString(token); err != nil {
-				return misuse{errors.New("--resume-token is malformed: pass a token that -o json has printed, unchanged")}
+				return exit.Misuse(errors.New("--resume-token is malformed: pass a token that -o json has printed, unchanged"))
 			}
-			e.warnings = cmd.ErrOrStderr()
-			return e.withKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
+			e.Warnings = cmd.ErrOrStderr()
+			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				return e.printChanges(ctx, cmd, kv, w, limit)
 			})
 		},
@@ -104,7 +105,7 @@ func (e *env) printChanges(ctx context.Context, cmd *cobra.Command, kv *client.C
 	printed := uint64(0)
 	for event, err := range kv.Watch(ctx, w) {
 		if err != nil && ctx.Err() != nil {
-			return silentError{err} // an interrupt is how a watch ends
+			return exit.Silent(err) // an interrupt is how a watch ends
 		}
 		if err != nil {
 			return err

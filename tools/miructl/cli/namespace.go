@@ -3,15 +3,15 @@ package cli
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // The values of --pipelines, as in the router's --redis-pipelines.
@@ -43,7 +43,7 @@ outgrow a shard. The layout cannot be changed later.`,
 		Example: "  miructl namespace create shop\n  miructl user add shop --namespace shop --role readwrite",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := keyspace.CheckName(args[0]); err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 			n := &pdpb.Namespace{Name: args[0], Spread: spread}
 			if err := setPipelines(n, pipelines); err != nil {
@@ -61,7 +61,7 @@ outgrow a shard. The layout cannot be changed later.`,
 			if ownShard {
 				return e.createInOwnShard(cmd, n)
 			}
-			if err := e.editAccess(cmd, "created namespace "+n.Name, addNamespace(n)); err != nil {
+			if err := e.editAccess(cmd, "created namespace "+n.Name, admin.AddNamespace(n)); err != nil {
 				return err
 			}
 			e.sayNeighbours(cmd, n.Name)
@@ -86,7 +86,7 @@ func newNamespaceSet(e *env) *cobra.Command {
 			if events == "default" {
 				classes = nil
 			} else if err := access.CheckKeyspaceEvents(events); err != nil {
-				return misuse{err}
+				return exit.Misuse(err)
 			}
 			return e.editAccess(cmd, "changed namespace "+args[0], onNamespace(args[0], func(n *pdpb.Namespace) error {
 				if cmd.Flags().Changed("keyspace-events") {
@@ -118,9 +118,9 @@ func addPipelinesFlag(cmd *cobra.Command, mode *string) {
 func setPipelines(n *pdpb.Namespace, mode string) error {
 	switch {
 	case mode != "" && mode != pipelinesOrdered && mode != pipelinesConcurrent:
-		return misuse{fmt.Errorf("--pipelines is %q: give %s or %s", mode, pipelinesOrdered, pipelinesConcurrent)}
+		return exit.Misuse(fmt.Errorf("--pipelines is %q: give %s or %s", mode, pipelinesOrdered, pipelinesConcurrent))
 	case mode == pipelinesConcurrent && !n.Spread:
-		return misuse{fmt.Errorf("--pipelines=%s needs a spread namespace: one shard always keeps the order", mode)}
+		return exit.Misuse(fmt.Errorf("--pipelines=%s needs a spread namespace: one shard always keeps the order", mode))
 	}
 	n.OrderedPipelines = mode == pipelinesOrdered
 	return nil
@@ -130,7 +130,7 @@ const redisModeUsage = "`mode` that Redis clients see: standalone, or cluster, w
 
 func setRedisMode(n *pdpb.Namespace, mode string) error {
 	if mode != redisStandalone && mode != redisCluster {
-		return misuse{fmt.Errorf("--redis-mode is %q: give %s or %s", mode, redisStandalone, redisCluster)}
+		return exit.Misuse(fmt.Errorf("--redis-mode is %q: give %s or %s", mode, redisStandalone, redisCluster))
 	}
 	n.RedisCluster = mode == redisCluster
 	return nil
@@ -138,49 +138,26 @@ func setRedisMode(n *pdpb.Namespace, mode string) error {
 
 // checkNamespaceUnused refuses a new namespace that would inherit keys.
 func (e *env) checkNamespaceUnused(ctx context.Context, n *pdpb.Namespace) error {
-	listed, err := e.listNamespaces(ctx)
+	listed, err := e.ListNamespaces(ctx)
 	if err != nil {
 		return err
 	}
 	if listed.Obstacle != "" {
-		return refusal{fmt.Errorf("%s", listed.Obstacle)}
+		return exit.Refusal(fmt.Errorf("%s", listed.Obstacle))
 	}
-	if old := findNamespace(listed, n.Name); old != nil {
-		return namespaceExists(old.Namespace)
+	if old := admin.FindNamespace(listed, n.Name); old != nil {
+		return admin.NamespaceExists(old.Namespace)
 	}
 	prefix := access.NamespaceOf(n).Prefix()
-	return e.withKV(ctx, func(ctx context.Context, kv *client.Client) error {
+	return e.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		for record, err := range kv.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true, Limit: 1}) {
 			if err != nil {
 				return err
 			}
-			return negative{fmt.Errorf("namespace %s would inherit keys such as %.64q: remove them with miructl kv del-range --prefix '%s'", n.Name, record.Key, prefix)}
+			return exit.Negative(fmt.Errorf("namespace %s would inherit keys such as %.64q: remove them with miructl kv del-range --prefix '%s'", n.Name, record.Key, prefix))
 		}
 		return nil
 	})
-}
-
-// addNamespace returns the edit that adds a namespace under a new ID.
-func addNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
-	n.Id = max(1, rand.Uint64())
-	return func(p *pdpb.AccessPolicy) error {
-		if old := access.Find(p.Namespaces, n.Name); old != nil {
-			return namespaceExists(old)
-		}
-		p.Namespaces = append(p.Namespaces, n)
-		return nil
-	}
-}
-
-func namespaceExists(n *pdpb.Namespace) error {
-	if n.Removing {
-		return negative{beingRemoved(n)}
-	}
-	return negative{fmt.Errorf("namespace %q exists already", n.Name)}
-}
-
-func beingRemoved(n *pdpb.Namespace) error {
-	return fmt.Errorf("namespace %q is being removed: finish with miructl namespace rm %[1]s", n.Name)
 }
 
 // onNamespace turns an edit of an existing namespace into an edit of the policy.
@@ -188,7 +165,7 @@ func onNamespace(name string, edit func(*pdpb.Namespace) error) func(*pdpb.Acces
 	return func(p *pdpb.AccessPolicy) error {
 		n := access.Find(p.Namespaces, name)
 		if n == nil {
-			return noSuch("namespace", name)
+			return admin.NoSuch("namespace", name)
 		}
 		return edit(n)
 	}
@@ -201,35 +178,4 @@ func addNamespaceFlag(cmd *cobra.Command, name *string, usage string) {
 		*name = given
 		return keyspace.CheckName(given)
 	})
-}
-
-func (e *env) listNamespaces(ctx context.Context) (listed *pdpb.ListNamespacesResponse, err error) {
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		if listed, err = pd.ListNamespaces(ctx); err != nil {
-			return e.explain(err)
-		}
-		return nil
-	})
-	return listed, err
-}
-
-// namespaceStatus returns a namespace that the caller may see.
-func (e *env) namespaceStatus(ctx context.Context, name string) (*pdpb.NamespaceStatus, error) {
-	listed, err := e.listNamespaces(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if found := findNamespace(listed, name); found != nil {
-		return found, nil
-	}
-	return nil, noSuch("namespace", name)
-}
-
-func findNamespace(listed *pdpb.ListNamespacesResponse, name string) *pdpb.NamespaceStatus {
-	for _, n := range listed.Namespaces {
-		if n.Namespace.GetName() == name {
-			return n
-		}
-	}
-	return nil
 }

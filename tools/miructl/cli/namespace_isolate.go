@@ -13,6 +13,8 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // maxIsolationWait bounds the wait for a split to begin. Its stores may first have to copy another shard.
@@ -27,13 +29,13 @@ other namespaces. This takes up to two splits of its shard, during which the
 cluster serves. Shards never merge. If the command ends early, run it again.`,
 		Example: "  miructl namespace isolate shop --dry-run\n  miructl namespace isolate shop",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := e.namespaceStatus(cmd.Context(), args[0]); err != nil {
+			if _, err := e.NamespaceStatus(cmd.Context(), args[0]); err != nil {
 				return err
 			}
 			run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: args[0], DryRun: dry}}
 			view, err := run.complete()
 			if err != nil {
-				return afterEffect(err, run.splits > 0)
+				return exit.AfterEffect(err, run.splits > 0)
 			}
 			return e.show(cmd, view, view.show)
 		},
@@ -95,11 +97,11 @@ func (i *isolation) nextSplit() (answer *pdpb.IsolateNamespaceResponse, err erro
 		answer, err = pd.Placement().IsolateNamespace(ctx, i.request)
 		switch {
 		case err != nil:
-			return false, i.env.explain(err)
+			return false, i.env.Explain(err)
 		case answer.Waits == "", i.request.DryRun:
 			return true, nil
 		case time.Since(began) > maxIsolationWait:
-			return false, refusal{fmt.Errorf("no split could begin for %v: %s", maxIsolationWait, answer.Waits)}
+			return false, exit.Refusal(fmt.Errorf("no split could begin for %v: %s", maxIsolationWait, answer.Waits))
 		}
 		say("waiting: " + answer.Waits)
 		return false, nil
@@ -128,9 +130,9 @@ func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
 	run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: n.Name, BeforeCreation: true}}
 	view, err := run.complete()
 	if err == nil {
-		err = e.editAccess(cmd, fmt.Sprintf("created namespace %s, alone in shard %d", n.Name, view.Shard), addNamespace(n))
+		err = e.editAccess(cmd, fmt.Sprintf("created namespace %s, alone in shard %d", n.Name, view.Shard), admin.AddNamespace(n))
 	}
-	return afterEffect(err, run.splits > 0)
+	return exit.AfterEffect(err, run.splits > 0)
 }
 
 // checkIsolationsKept refuses a new namespace whose hash lies in the shard of an isolated one. That shard
@@ -139,15 +141,15 @@ func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error 
 	if n.Spread {
 		return nil
 	}
-	listed, err := e.listNamespaces(ctx)
+	listed, err := e.ListNamespaces(ctx)
 	if err != nil {
 		return err
 	}
 	hash := uint32(partition.Of(access.NamespaceOf(n).Prefix()))
 	for _, other := range listed.Namespaces {
 		if r := other.IsolatedIn; r != nil && r.First <= hash && hash <= r.Last {
-			return refusal{fmt.Errorf("the name %s hashes into shard %d, which namespace %s has to itself, and no split could separate them: choose another name",
-				n.Name, other.Shard, other.Namespace.Name)}
+			return exit.Refusal(fmt.Errorf("the name %s hashes into shard %d, which namespace %s has to itself, and no split could separate them: choose another name",
+				n.Name, other.Shard, other.Namespace.Name))
 		}
 	}
 	return nil
@@ -155,12 +157,12 @@ func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error 
 
 // sayNeighbours tells with which namespaces a new one shares its shard.
 func (e *env) sayNeighbours(cmd *cobra.Command, name string) {
-	listed, err := e.listNamespaces(cmd.Context())
+	listed, err := e.ListNamespaces(cmd.Context())
 	if err != nil {
 		warnf(cmd, "cannot tell whether it shares its shard: %v", err)
 		return
 	}
-	created := findNamespace(listed, name)
+	created := admin.FindNamespace(listed, name)
 	if names := neighboursOf(listed, created); len(names) > 0 {
 		cmd.PrintErrf("It shares shard %d with %s, and they wait for each other's large commits. `miructl namespace isolate %s` gives it a shard of its own.\n",
 			created.Shard, plural.List(names), name)

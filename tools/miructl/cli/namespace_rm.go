@@ -15,6 +15,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 const (
@@ -52,7 +53,7 @@ func newNamespaceRemove(e *env) *cobra.Command {
 		Long: `Remove a namespace with its keys, users and tokens, after a confirmation. If the
 command ends early, the namespace stays closed to clients: run it again.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			status, err := e.namespaceStatus(cmd.Context(), args[0])
+			status, err := e.NamespaceStatus(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -63,7 +64,7 @@ command ends early, the namespace stays closed to clients: run it again.`,
 			}
 			removal := &namespaceRemoval{env: e, cmd: cmd, namespace: status.Namespace}
 			err = removal.run(cmd.Context())
-			return afterEffect(err, removal.marked)
+			return exit.AfterEffect(err, removal.marked)
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
@@ -93,10 +94,10 @@ func (r *namespaceRemoval) run(ctx context.Context) error {
 		return fmt.Errorf("namespace %s is closed and may still have keys; run the command again: %w", name, err)
 	}
 	if len(unconfirmed) > 0 {
-		return incomplete{fmt.Errorf("the keys of namespace %s are deleted, but %s: run the command again when miructl cluster health names no such router",
+		return exit.Incomplete(fmt.Errorf("the keys of namespace %s are deleted, but %s: run the command again when miructl cluster health names no such router",
 			name, strings.Join(viewEach(unconfirmed, func(u *pdpb.UnconfirmedRouter) string {
 				return fmt.Sprintf("router %s may still serve it (%s)", u.Addr, u.Why)
-			}), ", and "))}
+			}), ", and ")))
 	}
 	_, err = r.change(ctx, func(p *pdpb.AccessPolicy) error {
 		remove(&p.Namespaces, func(n *pdpb.Namespace) bool { return n.Id == r.namespace.Id })
@@ -117,7 +118,7 @@ func (r *namespaceRemoval) mark(ctx context.Context) (unconfirmed []*pdpb.Unconf
 		unconfirmed, err = r.change(ctx, func(p *pdpb.AccessPolicy) error {
 			n := access.Find(p.Namespaces, name)
 			if n.GetId() != r.namespace.Id {
-				return negative{fmt.Errorf("another administrator has removed namespace %s meanwhile", name)}
+				return exit.Negative(fmt.Errorf("another administrator has removed namespace %s meanwhile", name))
 			}
 			n.Removing = true
 			remove(&p.Users, func(u *pdpb.User) bool { return u.Namespace == name })
@@ -136,7 +137,7 @@ func (r *namespaceRemoval) mark(ctx context.Context) (unconfirmed []*pdpb.Unconf
 
 func (r *namespaceRemoval) deleteKeys(ctx context.Context) error {
 	prefix := access.NamespaceOf(r.namespace).Prefix()
-	return r.env.withKV(ctx, func(ctx context.Context, kv *client.Client) error {
+	return r.env.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		defer draw(r.cmd.ErrOrStderr(), -1, r.keys.Load, inKeys...)()
 		for range maxSweeps {
 			before := r.keys.Load()
@@ -150,8 +151,8 @@ func (r *namespaceRemoval) deleteKeys(ctx context.Context) error {
 }
 
 func (r *namespaceRemoval) change(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (unconfirmed []*pdpb.UnconfirmedRouter, err error) {
-	err = r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		changed, err := r.env.changeAccess(ctx, pd, edit)
+	err = r.env.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		changed, err := r.env.ChangeAccess(ctx, pd, edit)
 		unconfirmed = changed.GetUnconfirmed()
 		return err
 	})

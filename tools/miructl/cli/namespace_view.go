@@ -61,7 +61,7 @@ func newNamespaceLs(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Aliases: []string{"list"}, Short: "List the namespaces with their size and load", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			listed, err := e.listNamespaces(cmd.Context())
+			listed, err := e.ListNamespaces(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -82,7 +82,7 @@ func newNamespaceShow(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: "Count the keys of a namespace, and show its load and quota", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			status, err := e.namespaceStatus(cmd.Context(), args[0])
+			status, err := e.NamespaceStatus(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}

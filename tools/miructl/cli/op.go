@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // historyShown is the default number of finished operations to list.
@@ -34,10 +35,10 @@ func newOp(e *env) *cobra.Command {
 }
 
 func (e *env) showOperators(cmd *cobra.Command, history uint32) error {
-	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 		answer, err := pd.Placement().ListOperators(ctx, history)
 		if err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		view := viewOperators(answer)
 		if history > 0 {
@@ -55,20 +56,20 @@ func cancelOp(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			req := &pdpb.CancelOperatorRequest{Shard: shard}
 			if (len(args) == 1) == (shard != 0) {
-				return misuse{fmt.Errorf("name an operation by its number (miructl op ls), or --shard")}
+				return exit.Misuse(fmt.Errorf("name an operation by its number (miructl op ls), or --shard"))
 			}
 			if len(args) == 1 {
 				if req.Number, err = idOf(args[0], "op"); err != nil {
 					return err
 				}
 			}
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				if err := pd.Placement().CancelOperator(ctx, req); err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				after, err := pd.Placement().ListOperators(ctx, 0)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				if racing := cancelledSplit(after.Running, req); racing != "" {
 					return e.showStatement(cmd, racing)
@@ -94,7 +95,7 @@ func watchOps(e *env) *cobra.Command {
 			return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 				answer, err := pd.Placement().ListOperators(ctx, historyShown)
 				if err != nil {
-					return false, e.explain(err)
+					return false, e.Explain(err)
 				}
 				for _, op := range answer.Running {
 					if now := viewOperator(op).progress(); shown[op.Number] != now {

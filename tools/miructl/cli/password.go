@@ -11,6 +11,8 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // newPassword holds the flags that say where a new password comes from.
@@ -42,7 +44,7 @@ func (n *newPassword) read(cmd *cobra.Command) (password string, err error) {
 	case n.generate:
 		password = rand.Text()
 	case n.file == "-":
-		in, stop := interruptible(cmd.Context(), cmd.InOrStdin())
+		in, stop := bulk.Interruptible(cmd.Context(), cmd.InOrStdin())
 		defer stop()
 		password, err = access.ReadSecret(in, "standard input")
 	case n.file != "":
@@ -62,14 +64,14 @@ func (n *newPassword) read(cmd *cobra.Command) (password string, err error) {
 func askTwice(cmd *cobra.Command) (string, error) {
 	password, err := promptOf(cmd).Ask(cmd.Context(), "New password")
 	if errors.Is(err, login.ErrNoTerminal) {
-		return "", misuse{fmt.Errorf("%w: use --new-password-file or --generate-password", err)}
+		return "", exit.Misuse(fmt.Errorf("%w: use --new-password-file or --generate-password", err))
 	}
 	if err != nil {
 		return "", err
 	}
 	again, err := promptOf(cmd).Ask(cmd.Context(), "Repeat it")
 	if err == nil && again != password {
-		err = misuse{errors.New("the passwords differ; nothing was changed")}
+		err = exit.Misuse(errors.New("the passwords differ; nothing was changed"))
 	}
 	return password, err
 }

@@ -35,10 +35,10 @@ type removedDriverView struct {
 }
 
 func (e *env) removeDriver(cmd *cobra.Command, request *pdpb.RemoveDriverRequest) error {
-	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 		resp, err := pd.Placement().RemoveDriver(ctx, request)
 		if err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		return e.show(cmd, removedDriverView{request.Name, resp.Remaining, resp.Join}, func(out io.Writer) {
 			fmt.Fprintf(out, "removed %s; the cluster has %s\n", request.Name, strings.Join(resp.Remaining, ", "))

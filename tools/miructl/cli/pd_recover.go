@@ -10,6 +10,7 @@ import (
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // driverRecovery is one run of pd recover.
@@ -66,7 +67,7 @@ func (r *driverRecovery) run(cmd *cobra.Command) error {
 		return err
 	}
 	if len(view.Obstacles) > 0 {
-		return negative{fmt.Errorf("nothing was changed:\n  %s", strings.Join(view.Obstacles, "\n  "))}
+		return exit.Negative(fmt.Errorf("nothing was changed:\n  %s", strings.Join(view.Obstacles, "\n  ")))
 	}
 	return nil
 }
@@ -76,10 +77,10 @@ func (r *driverRecovery) ask(ctx context.Context, commit bool) (view driverRecov
 	for _, store := range r.dead {
 		request.DeadStores = append(request.DeadStores, uint64(store))
 	}
-	err = r.env.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+	err = r.env.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		resp, err := pd.Placement().RecoverDrivers(ctx, request)
 		if err != nil {
-			return r.env.explain(err)
+			return r.env.Explain(err)
 		}
 		view = driverRecoveryView{append([]string{}, resp.Statement...), append([]string{}, resp.Obstacles...), resp.Open, resp.Committed}
 		return nil

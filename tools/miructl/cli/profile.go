@@ -109,17 +109,17 @@ func pathOf(e input.Entry, warn func(string)) (string, error) {
 
 // complete fills in what flags and the environment left unset.
 func (e *env) complete(p profile, warn func(string)) {
-	if len(e.endpoints) == 0 {
-		e.endpoints = p.endpoints
+	if len(e.Endpoints) == 0 {
+		e.Endpoints = p.endpoints
 	}
 	e.profileLogin = p.login
 	switch {
-	case !e.tls.Enabled():
-		e.tls = p.tls
-	case e.tls.Cert != "":
-		e.tls.CA = cmp.Or(e.tls.CA, p.tls.CA)
+	case !e.TLS.Enabled():
+		e.TLS = p.tls
+	case e.TLS.Cert != "":
+		e.TLS.CA = cmp.Or(e.TLS.CA, p.tls.CA)
 		// Servers prefer a secret to a certificate, so the profile's would decide who acts.
-		if e.tls.Cert != p.tls.Cert && e.login == (login.Source{}) {
+		if e.TLS.Cert != p.tls.Cert && e.login == (login.Source{}) {
 			e.profileLogin = login.BesideCertificate(p.login, warn)
 		}
 	}

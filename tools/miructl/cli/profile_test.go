@@ -41,7 +41,7 @@ func TestProfilesAreReadAsPeopleWriteThem(t *testing.T) {
 		"---\n# comment\n---\n" + crlf, crlf + "user:",
 		"endpoints: a:1, b:2\ntls_ca: ~/ca", "endpoints: ['a:1,b:2']\ntls-ca: ${HOME}/ca",
 	} {
-		if e, err := withProfile(t, text, ""); err != nil || e.tls.CA != "./ca" || strings.Join(e.endpoints, " ") != "a:1 b:2" {
+		if e, err := withProfile(t, text, ""); err != nil || e.TLS.CA != "./ca" || strings.Join(e.Endpoints, " ") != "a:1 b:2" {
 			t.Errorf("%q: %+v, %v", text, e, err)
 		}
 	}
@@ -70,7 +70,7 @@ func TestACertificateOnTheCommandLineReplacesTheIdentityOfTheProfile(t *testing.
 			t.Fatal(err)
 		}
 		c, err := login.Find(t.Context(), e.login, e.profileLogin, login.Prompt{Out: io.Discard})
-		if got := e.tls.CA + " " + e.tls.Cert + " " + c.User; err != nil || got != want {
+		if got := e.TLS.CA + " " + e.TLS.Cert + " " + c.User; err != nil || got != want {
 			t.Errorf("%q: got %q (%v), want %q", args, got, err, want)
 		}
 	}

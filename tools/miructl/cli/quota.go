@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newQuota(e *env) *cobra.Command {
@@ -27,10 +28,10 @@ func newQuotaSet(e *env) *cobra.Command {
 		Use: "set [USER]", Short: "Change a quota; 0 removes a limit", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (cluster || namespace != "") == (len(args) == 1) {
-				return misuse{errors.New("give either a user, --namespace or --cluster")}
+				return exit.Misuse(errors.New("give either a user, --namespace or --cluster"))
 			}
 			if eviction.given && namespace == "" {
-				return misuse{errors.New("--evict needs --namespace: only a namespace can be a cache")}
+				return exit.Misuse(errors.New("--evict needs --namespace: only a namespace can be a cache"))
 			}
 			choose := func(flag string, given, old uint64) uint64 {
 				if cmd.Flags().Changed(flag) {

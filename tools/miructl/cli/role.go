@@ -13,6 +13,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newRole(e *env) *cobra.Command {
@@ -27,7 +29,7 @@ func newRoleAdd(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.editAccess(cmd, "added role "+args[0], func(p *pdpb.AccessPolicy) error {
 				if access.Find(allRoles(p), args[0]) != nil {
-					return negative{fmt.Errorf("role %q exists already", args[0])}
+					return exit.Negative(fmt.Errorf("role %q exists already", args[0]))
 				}
 				p.Roles = append(p.Roles, &pdpb.AccessRole{Name: args[0]})
 				return nil
@@ -47,7 +49,7 @@ func newRoleRemove(e *env) *cobra.Command {
 				}
 				for _, u := range p.Users {
 					if slices.Contains(u.Roles, role.Name) {
-						return negative{fmt.Errorf("the role is in use: first run miructl user revoke %s %s", u.Name, role.Name)}
+						return exit.Negative(fmt.Errorf("the role is in use: first run miructl user revoke %s %s", u.Name, role.Name))
 					}
 				}
 				remove(&p.Roles, func(r *pdpb.AccessRole) bool { return r == role })
@@ -140,11 +142,11 @@ func narrowGrant(role *pdpb.AccessRole, g *pdpb.Grant) error {
 	old := grantFor(role, g)
 	switch {
 	case old == nil:
-		return negative{fmt.Errorf("role %s has no grant with exactly this prefix: see miructl role ls", role.Name)}
+		return exit.Negative(fmt.Errorf("role %s has no grant with exactly this prefix: see miructl role ls", role.Name))
 	case old.Admin && !g.Admin:
-		return negative{errors.New("the grant has admin, which includes read and write: revoke admin too")}
+		return exit.Negative(errors.New("the grant has admin, which includes read and write: revoke admin too"))
 	case !givesAny(old, g):
-		return negative{fmt.Errorf("the grant with this prefix gives only %v; nothing was changed", access.RightsOf(old))}
+		return exit.Negative(fmt.Errorf("the grant with this prefix gives only %v; nothing was changed", access.RightsOf(old)))
 	}
 	old.Read, old.Write, old.Admin = old.Read && !g.Read, old.Write && !g.Write, false
 	remove(&role.Grants, func(g *pdpb.Grant) bool { return access.RightsOf(g) == 0 })
@@ -176,9 +178,9 @@ func customRole(p *pdpb.AccessPolicy, name string) (*pdpb.AccessRole, error) {
 		return role, nil
 	}
 	if access.Find(access.BuiltinRoles(), name) != nil {
-		return nil, misuse{fmt.Errorf("role %s is built in and cannot be changed: add your own with miructl role add", name)}
+		return nil, exit.Misuse(fmt.Errorf("role %s is built in and cannot be changed: add your own with miructl role add", name))
 	}
-	return nil, noSuch("role", name)
+	return nil, admin.NoSuch("role", name)
 }
 
 func allRoles(p *pdpb.AccessPolicy) []*pdpb.AccessRole {

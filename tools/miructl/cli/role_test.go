@@ -1,13 +1,13 @@
 package cli
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func TestARevocationFailsOrWarnsWhileTheRightRemains(t *testing.T) {
@@ -34,7 +34,7 @@ func TestARevocationFailsOrWarnsWhileTheRightRemains(t *testing.T) {
 		parseGrant(g, c.rights, c.prefix, false)
 		err := revokeRights(cmd, role, g)
 		remains := strings.TrimSpace(strings.TrimPrefix(said.String(), "miructl: warning: role w still has"))
-		if errors.As(err, new(negative)) != c.fails || remains != c.remains {
+		if exit.IsNegative(err) != c.fails || remains != c.remains {
 			t.Errorf("%+v: %v, %q", c, err, said)
 		}
 	}

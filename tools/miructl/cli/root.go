@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os/signal"
@@ -17,6 +16,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/input"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // Run runs one command line and returns the exit code. SIGINT and SIGTERM end
@@ -39,10 +40,9 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 	root.SetContext(ctx)
 	cmd, err := execute(root)
 	if err == nil {
-		return codeOK
+		return exit.CodeOK
 	}
-	var silent silentError
-	if !errors.As(err, &silent) {
+	if !exit.IsSilent(err) {
 		fmt.Fprintf(errOut, "miructl: %v\n", err)
 		if strings.Contains(err.Error(), access.ErrNoCredentials.Error()) {
 			fmt.Fprintln(errOut, "Use --user, --password-file or --token-file.")
@@ -52,15 +52,15 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 		if line, ok := withDashes(cmd, args); ok {
 			fmt.Fprintf(errOut, "Arguments that begin with a dash must follow --:\n    %s\n", line)
 		}
-		return codeUsage
+		return exit.CodeUsage
 	}
-	return codeOf(ctx, err)
+	return exit.CodeOf(ctx, err)
 }
 
 // newRoot builds the command tree. began becomes true once the flags and
 // arguments of a command were accepted: an error before is one of usage.
 func newRoot(began *bool, network dial.Func) *cobra.Command {
-	e := env{dial: network}
+	e := env{Cluster: admin.Cluster{Dial: network}}
 	root := &cobra.Command{
 		Use:   "miructl",
 		Short: "Manage a Miruvor cluster, read and write its keys, or run one locally",
@@ -79,7 +79,7 @@ address of one router is enough for every command, also through a tunnel.`,
 			findLogin := sync.OnceValues(func() (login.Login, error) {
 				return login.Find(cmd.Context(), e.login, e.profileLogin, promptOf(cmd))
 			})
-			e.credentials = func() (access.Credentials, error) {
+			e.Credentials = func() (access.Credentials, error) {
 				found, err := findLogin()
 				return found.Current(), err
 			}

@@ -12,16 +12,17 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newScheduler(e *env) *cobra.Command {
 	ls := &cobra.Command{
 		Use: "ls", Short: "List the schedulers and what each is for", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().ListSchedulers(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := viewSchedulers(answer)
 				return e.show(cmd, view, view.show)
@@ -51,12 +52,12 @@ func newScheduler(e *env) *cobra.Command {
 			case "store":
 				req.Store = id
 			default:
-				return misuse{fmt.Errorf("%q: ask about a shard or a store", args[0])}
+				return exit.Misuse(fmt.Errorf("%q: ask about a shard or a store", args[0]))
 			}
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().Why(ctx, req)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := whyView(adminview.WhyOf(answer))
 				return e.show(cmd, view, view.show)
@@ -88,7 +89,7 @@ func addDurationFlag(c *cobra.Command, after *time.Duration, about string) {
 	c.Flags().DurationVar(after, "for", 0, about)
 	c.PreRunE = func(*cobra.Command, []string) error {
 		if c.Flags().Changed("for") && *after < time.Second {
-			return misuse{fmt.Errorf("--for %v: at least 1s; without it the pause has no end", *after)}
+			return exit.Misuse(fmt.Errorf("--for %v: at least 1s; without it the pause has no end", *after))
 		}
 		return nil
 	}
@@ -105,10 +106,10 @@ func steerScheduler(e *env, use, short string, request func(name string) *pdpb.S
 		if len(args) == 1 {
 			name = args[0]
 		}
-		return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+		return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 			req := request(name)
 			if err := pd.Placement().SteerScheduler(ctx, req); err != nil {
-				return e.explain(err)
+				return e.Explain(err)
 			}
 			return e.showStatement(cmd, confirmSchedulerChange(req))
 		})

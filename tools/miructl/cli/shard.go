@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newShard(e *env) *cobra.Command {
@@ -22,10 +23,10 @@ func newShard(e *env) *cobra.Command {
 		Short: "List the shards",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.ListShards(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := viewShards(answer.Shards)
 				return e.show(cmd, view, view.show)
@@ -37,7 +38,7 @@ func newShard(e *env) *cobra.Command {
 		Short: "Show the shard and the leader for a key",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				shard, err := e.findShard(ctx, pd, args[0], nil)
 				if err != nil {
 					return err
@@ -59,7 +60,7 @@ func newShard(e *env) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				shard, err := e.findShard(ctx, pd, key, args)
 				if err != nil {
 					return err
@@ -80,13 +81,13 @@ func (e *env) findShard(ctx context.Context, pd *pdclient.Client, key string, ar
 	if len(args) == 1 {
 		id, err := strconv.ParseUint(args[0], 10, 64)
 		if err != nil || id == 0 {
-			return nil, misuse{fmt.Errorf("%q is no shard id: miructl shard ls shows them, and --key finds one by a key", args[0])}
+			return nil, exit.Misuse(fmt.Errorf("%q is no shard id: miructl shard ls shows them, and --key finds one by a key", args[0]))
 		}
 		ids = append(ids, ident.ShardID(id))
 	}
 	answer, err := pd.ListShards(ctx, ids...)
 	if err != nil {
-		return nil, e.explain(err)
+		return nil, e.Explain(err)
 	}
 	hash := partition.Of([]byte(key))
 	for _, s := range answer.Shards {
@@ -95,9 +96,9 @@ func (e *env) findShard(ctx context.Context, pd *pdclient.Client, key string, ar
 		}
 	}
 	if len(ids) > 0 {
-		return nil, negative{fmt.Errorf("there is no shard %d", ids[0])}
+		return nil, exit.Negative(fmt.Errorf("there is no shard %d", ids[0]))
 	}
-	return nil, negative{fmt.Errorf("no shard holds %q (hash %08x) yet: miructl cluster status says what the cluster waits for", key, uint32(hash))}
+	return nil, exit.Negative(fmt.Errorf("no shard holds %q (hash %08x) yet: miructl cluster status says what the cluster waits for", key, uint32(hash)))
 }
 
 // placeView is where a key lives.

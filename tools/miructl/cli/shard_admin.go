@@ -16,6 +16,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // shardAdminCommands are the verbs that change who replicates or leads a shard.
@@ -42,13 +43,13 @@ func changeShard(e *env, action pdpb.ShardAction, use, short string) *cobra.Comm
 				return err
 			}
 			if needsFrom && req.From == 0 {
-				return misuse{fmt.Errorf("name the source store with --from")}
+				return exit.Misuse(fmt.Errorf("name the source store with --from"))
 			}
 			var view operatorView
-			err = e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			err = e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().ChangeShard(ctx, req)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view = viewOperator(answer.Operator)
 				view.Statement, view.DryRun = answer.Statement, req.DryRun
@@ -84,10 +85,10 @@ remaining work, resumes them if they are paused, and waits until they finish.
 With --dry-run it only shows the plan and the balance before and after.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			err := e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			err := e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				plan, err := pd.Placement().PlanBalance(ctx, &pdpb.PlanBalanceRequest{})
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := viewPlan(plan)
 				if err := e.show(cmd, view, view.show); err != nil || dry {
@@ -95,7 +96,7 @@ With --dry-run it only shows the plan and the balance before and after.`,
 				}
 				for _, name := range balancers {
 					if err := pd.Placement().SteerScheduler(ctx, &pdpb.SteerSchedulerRequest{Name: name}); err != nil {
-						return e.explain(err)
+						return e.Explain(err)
 					}
 				}
 				return nil
@@ -119,7 +120,7 @@ func (e *env) poll(cmd *cobra.Command, look func(context.Context, *pdclient.Clie
 	defer tick.Stop()
 	for {
 		enough := false
-		err := e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) (err error) {
+		err := e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) (err error) {
 			enough, err = look(ctx, pd)
 			return err
 		})
@@ -152,7 +153,7 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.Placement().ListOperators(ctx, historyShown)
 		if err != nil {
-			return false, e.explain(err)
+			return false, e.Explain(err)
 		}
 		ours := func(op *pdpb.Operator) bool { return op.Shard == begun.Shard && op.By == begun.By }
 		same := func(op *pdpb.Operator) bool { return ours(op) && op.Number == begun.Number }
@@ -178,7 +179,7 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, begun operatorView) (known bool, err error) {
 	answer, err := pd.ListShards(ctx, ident.ShardID(begun.Shard))
 	if err != nil {
-		return false, e.explain(err)
+		return false, e.Explain(err)
 	}
 	var route *pdpb.Route
 	if len(answer.Shards) > 0 {
@@ -219,11 +220,11 @@ func (e *env) awaitBalance(cmd *cobra.Command) error {
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		plan, err := pd.Placement().PlanBalance(ctx, &pdpb.PlanBalanceRequest{})
 		if err != nil {
-			return false, e.explain(err)
+			return false, e.Explain(err)
 		}
 		ops, err := pd.Placement().ListOperators(ctx, 0)
 		if err != nil {
-			return false, e.explain(err)
+			return false, e.Explain(err)
 		}
 		if n := len(plan.Moves) + len(ops.Running); n != left {
 			left = n
@@ -231,10 +232,10 @@ func (e *env) awaitBalance(cmd *cobra.Command) error {
 		}
 		schedulers, err := pd.Placement().ListSchedulers(ctx)
 		if err != nil {
-			return false, e.explain(err)
+			return false, e.Explain(err)
 		}
 		if why := balanceBlocker(schedulers); why != "" && len(plan.Moves) > 0 {
-			return false, negative{fmt.Errorf("balancing has stopped: %s", why)}
+			return false, exit.Negative(fmt.Errorf("balancing has stopped: %s", why))
 		}
 		return left == 0, nil
 	})

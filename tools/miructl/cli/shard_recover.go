@@ -13,6 +13,7 @@ import (
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // recoverOptions holds the flags of `shard recover`.
@@ -40,7 +41,7 @@ discards the writes that only it had.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil || id == 0 {
-				return misuse{fmt.Errorf("%q is no shard id: miructl shard ls shows them", args[0])}
+				return exit.Misuse(fmt.Errorf("%q is no shard id: miructl shard ls shows them", args[0]))
 			}
 			return e.recoverShard(cmd, id, r)
 		},
@@ -62,7 +63,7 @@ func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recoverOptions) erro
 	}
 	view := viewRecovery(said, r)
 	if said.Obstacle != "" {
-		return negative{fmt.Errorf("shard %d is not recovered: %s", id, said.Obstacle)}
+		return exit.Negative(fmt.Errorf("shard %d is not recovered: %s", id, said.Obstacle))
 	}
 	if !r.commit {
 		return e.show(cmd, view, view.showDryRun)
@@ -78,7 +79,7 @@ func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recoverOptions) erro
 		return err
 	}
 	if !said.Committed {
-		return negative{fmt.Errorf("shard %d is not recovered: %s", id, said.Obstacle)}
+		return exit.Negative(fmt.Errorf("shard %d is not recovered: %s", id, said.Obstacle))
 	}
 	view = viewRecovery(said, r)
 	return e.show(cmd, view, func(out io.Writer) {
@@ -87,9 +88,9 @@ func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recoverOptions) erro
 }
 
 func (e *env) askToRecover(ctx context.Context, request *pdpb.RecoverShardRequest) (said *pdpb.RecoverShardResponse, err error) {
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+	err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		if said, err = pd.RecoverShard(ctx, request); err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		return nil
 	})
@@ -108,7 +109,7 @@ func (r *recoverOptions) confirmed(in io.Reader, ask io.Writer, sentence string)
 		typed = strings.TrimSpace(line)
 	}
 	if typed != sentence {
-		return misuse{fmt.Errorf("nothing was done: the sentence is %q", sentence)}
+		return exit.Misuse(fmt.Errorf("nothing was done: the sentence is %q", sentence))
 	}
 	return nil
 }

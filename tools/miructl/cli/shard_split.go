@@ -16,6 +16,7 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newShardSplit(e *env) *cobra.Command {
@@ -70,13 +71,13 @@ func (e *env) confirmSplit(cmd *cobra.Command, id uint64) (confirmed bool, err e
 }
 
 func (e *env) askToSplit(ctx context.Context, req *pdpb.SplitShardRequest) (view splitView, err error) {
-	err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+	err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		answer, err := pd.Placement().SplitShard(ctx, req)
 		if status.Code(err) == codes.Unimplemented {
-			return refusal{errors.New("the placement driver's release cannot split shards: upgrade the cluster")}
+			return exit.Refusal(errors.New("the placement driver's release cannot split shards: upgrade the cluster"))
 		}
 		if err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		view = splitView{viewOperator(answer.Operator), answer.Consequence}
 		view.Statement, view.DryRun = answer.Statement, req.DryRun
@@ -92,7 +93,7 @@ func (e *env) awaitSplit(cmd *cobra.Command, id uint64, children []uint64) error
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.ListShards(ctx, ident.ShardID(id))
 		if err != nil {
-			return false, e.explain(err)
+			return false, e.Explain(err)
 		}
 		if len(answer.Shards) == 0 {
 			return false, nil // a new leading placement driver has yet to read the records

@@ -37,14 +37,6 @@ func viewShards(all []*pdpb.ShardStatus) shardsView {
 	return v
 }
 
-// keys is about how many there are.
-func (v shardsView) keys() (n int64) {
-	for i := range v.Shards {
-		n += int64(v.Shards[i].Keys)
-	}
-	return n
-}
-
 func hashesOf(s *pdpb.ShardStatus) partition.Range {
 	r := s.GetShard().GetRange()
 	return partition.Range{First: partition.Hash(r.GetFirst()), Last: partition.Hash(r.GetLast())}

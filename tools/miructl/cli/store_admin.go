@@ -14,6 +14,7 @@ import (
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // storeAdminCommands are the verbs that change a store.
@@ -53,10 +54,10 @@ func storeAdminCommands(e *env) []*cobra.Command {
 					return err
 				}
 			}
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().SteerStore(ctx, req)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := statementView{DryRun: dry, Statement: list(answer.Statement)}
 				return e.show(cmd, view, view.show)
@@ -78,13 +79,13 @@ func steerRequest(action pdpb.StoreAction, args []string) (*pdpb.SteerStoreReque
 		for _, pair := range args[1:] {
 			name, value, ok := strings.Cut(pair, "=")
 			if !ok || name == "" {
-				return nil, misuse{fmt.Errorf("%q is no label: write name=value, such as zone=a", pair)}
+				return nil, exit.Misuse(fmt.Errorf("%q is no label: write name=value, such as zone=a", pair))
 			}
 			req.Labels[name] = value
 		}
 	case pdpb.StoreAction_STORE_ACTION_WEIGH:
 		if req.Weight, err = strconv.ParseFloat(args[1], 64); err != nil {
-			return nil, misuse{fmt.Errorf("%q is no weight: choose a number, 1 is usual", args[1])}
+			return nil, exit.Misuse(fmt.Errorf("%q is no weight: choose a number, 1 is usual", args[1]))
 		}
 	default: // no arguments
 	}
@@ -96,7 +97,7 @@ func storeID(text string) (uint64, error) { return idOf(text, "store") }
 func idOf(text, what string) (uint64, error) {
 	id, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || id == 0 {
-		return 0, misuse{fmt.Errorf("%q is no %s id: miructl %s ls shows them", text, what, what)}
+		return 0, exit.Misuse(fmt.Errorf("%q is no %s id: miructl %s ls shows them", text, what, what))
 	}
 	return id, nil
 }
@@ -111,7 +112,7 @@ func confirmRisk(cmd *cobra.Command, consequence, words string) error {
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %q to go on: ", consequence, words)
 	typed, err := readLine(cmd.InOrStdin())
 	if err != nil || typed != words {
-		return misuse{fmt.Errorf("not confirmed, nothing was done; use --yes in scripts")}
+		return exit.Misuse(fmt.Errorf("not confirmed, nothing was done; use --yes in scripts"))
 	}
 	return nil
 }
@@ -160,18 +161,18 @@ func getStore(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				stores, err := pd.ListStores(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				i := slices.IndexFunc(stores.Stores, func(s *pdpb.StoreStatus) bool { return s.Store.Id == id })
 				if i < 0 {
-					return negative{fmt.Errorf("there is no store %d", id)}
+					return exit.Negative(fmt.Errorf("there is no store %d", id))
 				}
 				shards, err := pd.ListShards(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := oneStoreView{storeView: viewStore(stores.Stores[i]), Shards: []shardView{}}
 				for _, s := range viewShards(shards.Shards).Shards {

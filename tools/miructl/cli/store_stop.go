@@ -13,6 +13,7 @@ import (
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // stoppable starts the placement driver's remark about a store that may stop, in every release.
@@ -29,10 +30,10 @@ started again or for 5 minutes. Asking again for the same store renews it.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if wait < 0 {
-				return misuse{fmt.Errorf("--wait %v: choose a positive duration, such as 5m", wait)}
+				return exit.Misuse(fmt.Errorf("--wait %v: choose a positive duration, such as 5m", wait))
 			}
 			if release && (dryRun || wait > 0) {
-				return misuse{errors.New("--release checks nothing: leave out --dry-run and --wait")}
+				return exit.Misuse(errors.New("--release checks nothing: leave out --dry-run and --wait"))
 			}
 			if release {
 				return e.releaseStop(cmd, args[0])
@@ -60,13 +61,13 @@ func (e *env) awaitStoppable(cmd *cobra.Command, wait time.Duration, try func(co
 	began := time.Now()
 	answered, shown := began, ""
 	for {
-		err := e.askPD(cmd.Context(), try)
+		err := e.AskPD(cmd.Context(), try)
 		switch {
 		case time.Since(began) >= wait:
 			return err
-		case errors.As(err, new(negative)):
+		case exit.IsNegative(err):
 			answered = time.Now()
-		case !errors.As(err, new(unreachable)), time.Since(answered) >= e.timeout:
+		case !exit.IsUnreachable(err), time.Since(answered) >= e.Timeout:
 			return err
 		}
 		if err.Error() != shown {
@@ -96,7 +97,7 @@ func (e *env) tryStop(ctx context.Context, cmd *cobra.Command, pd *pdclient.Clie
 func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64) error {
 	answer, err := pd.Placement().Why(ctx, &pdpb.WhyRequest{Store: id})
 	if err != nil {
-		return e.explain(err)
+		return e.Explain(err)
 	}
 	for _, r := range answer.Remarks {
 		if r.Scheduler != "stop" {
@@ -105,7 +106,7 @@ func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64
 		if strings.HasPrefix(r.Text, stoppable) {
 			return nil
 		}
-		return negative{fmt.Errorf("store %d: %s", id, r.Text)}
+		return exit.Negative(fmt.Errorf("store %d: %s", id, r.Text))
 	}
 	return errors.New("the placement driver did not say whether the store can stop: use the miructl of its release")
 }
@@ -118,9 +119,9 @@ func (e *env) takeStopGrant(ctx context.Context, cmd *cobra.Command, pd *pdclien
 	case code == codes.Unimplemented, code == codes.PermissionDenied:
 		cmd.PrintErrf("warning: no grant was taken, so make sure that no other store stops meanwhile: %v\n", err)
 	case err != nil:
-		return e.explain(err)
+		return e.Explain(err)
 	case grant.Obstacle != "":
-		return negative{fmt.Errorf("store %d: it must not be stopped now: %s", id, grant.Obstacle)}
+		return exit.Negative(fmt.Errorf("store %d: it must not be stopped now: %s", id, grant.Obstacle))
 	case grant.ForMs > 0:
 		cmd.PrintErrf("No other store may stop until store %d is back, for at most %v.\n", id, time.Duration(grant.ForMs)*time.Millisecond)
 	}
@@ -128,13 +129,13 @@ func (e *env) takeStopGrant(ctx context.Context, cmd *cobra.Command, pd *pdclien
 }
 
 func (e *env) releaseStop(cmd *cobra.Command, store string) error {
-	return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 		id, err := e.resolveStore(ctx, pd, store)
 		if err != nil {
 			return err
 		}
 		if err := pd.Placement().ReleaseStop(ctx, id); err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		return e.showStatement(cmd, "store "+store+" holds no grant to stop")
 	})
@@ -148,7 +149,7 @@ func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store strin
 	}
 	answer, err := pd.ListStores(ctx)
 	if err != nil {
-		return 0, e.explain(err)
+		return 0, e.Explain(err)
 	}
 	var last *pdpb.StoreStatus
 	for _, s := range answer.Stores { // by ascending ID
@@ -158,7 +159,7 @@ func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store strin
 	}
 	id := last.GetStore().GetId()
 	if id == 0 {
-		return 0, misuse{fmt.Errorf("no store has the address %s: miructl store ls shows them", store)}
+		return 0, exit.Misuse(fmt.Errorf("no store has the address %s: miructl store ls shows them", store))
 	}
 	return id, nil
 }

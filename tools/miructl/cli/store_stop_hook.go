@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // minVotersToStop is the smallest group that keeps a majority without one of its members.
@@ -38,7 +39,7 @@ cloud cuts the power of a machine that takes too long.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, storeFlags []string) error {
 			if wait < 0 {
-				return misuse{fmt.Errorf("--wait %v: choose a positive duration, such as 5m, or 0", wait)}
+				return exit.Misuse(fmt.Errorf("--wait %v: choose a positive duration, such as 5m, or 0", wait))
 			}
 			ctx, cancel := whileStoreRuns(cmd.Context())
 			defer cancel()
@@ -96,16 +97,16 @@ func (e *env) awaitOwnStore(cmd *cobra.Command, storeFlags []string, wait time.D
 	if err != nil {
 		return fmt.Errorf("read its configuration: %w", err)
 	}
-	e.endpoints, e.tls = store.drivers, store.tls
+	e.Endpoints, e.TLS = store.drivers, store.tls
 	cmd.PrintErrf("asking whether the store at %s can stop, for up to %v\n", store.addr, wait)
 	return e.awaitStoppable(cmd, wait, func(ctx context.Context, pd *pdclient.Client) error {
 		obstacle := e.tryStop(ctx, cmd, pd, store.addr, false)
-		if !errors.As(obstacle, new(negative)) {
+		if !exit.IsNegative(obstacle) {
 			return obstacle
 		}
 		status, err := pd.ClusterStatus(ctx)
 		if err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		if voters := min(status.ReplicasWanted, status.StoresTotal); voters < minVotersToStop {
 			return fmt.Errorf("with %s of each shard, no wait keeps the shards available", plural.Of(voters, "replica"))

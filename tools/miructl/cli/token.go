@@ -11,6 +11,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newToken(e *env) *cobra.Command {
@@ -28,7 +30,7 @@ func newTokenCreate(e *env) *cobra.Command {
 			if ttl > 0 {
 				secret.ExpiresAtMs = time.Now().Add(ttl).UnixMilli()
 			} else if cmd.Flags().Changed("ttl") {
-				return misuse{errors.New("--ttl must be positive, such as 720h")}
+				return exit.Misuse(errors.New("--ttl must be positive, such as 720h"))
 			}
 			return e.editWithSecret(cmd, changedView{"created token " + args[1], token}, onUser(args[0], func(u *pdpb.User) error {
 				if namespace != u.Namespace {
@@ -50,7 +52,7 @@ func newTokenRevoke(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.editAccess(cmd, "revoked token "+args[1], onUser(args[0], func(u *pdpb.User) error {
 				if !remove(&u.Tokens, func(s *pdpb.Secret) bool { return s.Id == args[1] }) {
-					return noSuch("token", args[1])
+					return admin.NoSuch("token", args[1])
 				}
 				return nil
 			}))

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/hedge"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // askRouter makes a call at the first router that can answer it, which asks the others. It warns of
@@ -22,15 +23,15 @@ import (
 func askRouter[Resp any](cmd *cobra.Command, e *env,
 	call func(context.Context, loadpb.LoadClient) (Resp, error),
 ) (response Resp, err error) {
-	user, err := e.credentials()
+	user, err := e.Credentials()
 	if err != nil {
 		return response, err
 	}
-	credentials, err := e.tls.Client()
+	credentials, err := e.TLS.Client()
 	if err != nil {
 		return response, err
 	}
-	_, routers, err := e.findRouters(cmd.Context())
+	_, routers, err := e.FindRouters(cmd.Context())
 	if err != nil {
 		return response, err
 	}
@@ -41,7 +42,7 @@ func askRouter[Resp any](cmd *cobra.Command, e *env,
 			return err
 		}
 		defer conn.Close()
-		ctx, cancel := context.WithTimeout(cmd.Context(), e.timeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), e.Timeout)
 		defer cancel()
 		response, err = call(ctx, loadpb.NewLoadClient(conn))
 		return err
@@ -58,7 +59,7 @@ func askRouter[Resp any](cmd *cobra.Command, e *env,
 		}
 		causes = append(causes, fmt.Sprintf("router %s: %s", addr, routerCause(err)))
 	}
-	return response, unreachable{fmt.Errorf("no router answered:\n%s", strings.Join(causes, "\n"))}
+	return response, exit.Unreachable(fmt.Errorf("no router answered:\n%s", strings.Join(causes, "\n")))
 }
 
 func warnOfMissing(cmd *cobra.Command, response any) {
@@ -73,9 +74,9 @@ func warnOfMissing(cmd *cobra.Command, response any) {
 func finalRouterError(err error) error {
 	switch d := kvpb.DetailOf(err); d.GetReason() {
 	case kvpb.Reason_REASON_INVALID_ARGUMENT:
-		return misuse{errors.New(d.Message)}
+		return exit.Misuse(errors.New(d.Message))
 	case kvpb.Reason_REASON_UNAUTHENTICATED, kvpb.Reason_REASON_PERMISSION_DENIED:
-		return refusal{errors.New(d.Message)}
+		return exit.Refusal(errors.New(d.Message))
 	}
 	return nil
 }
@@ -89,7 +90,7 @@ func routerCause(err error) string {
 
 func checkLimit(limit uint32) error {
 	if limit == 0 {
-		return misuse{errors.New("--limit is 0: give a positive number")}
+		return exit.Misuse(errors.New("--limit is 0: give a positive number"))
 	}
 	return nil
 }

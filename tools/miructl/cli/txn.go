@@ -24,10 +24,10 @@ reports, and the rates are averages over about ten seconds.
 A conflict makes a transaction start again. A lock wait delays another request.
 "miructl top" shows the busiest keys, and "miructl kv txn" runs a transaction.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.askPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
+			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.Placement().ListTransactions(ctx)
 				if err != nil {
-					return e.explain(err)
+					return e.Explain(err)
 				}
 				view := transactionsView(adminview.TransactionsOf(answer))
 				return e.show(cmd, view, view.show)

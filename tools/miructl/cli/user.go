@@ -11,6 +11,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newUser(e *env) *cobra.Command {
@@ -36,7 +38,7 @@ func newUserAdd(e *env) *cobra.Command {
 			}
 			return e.editWithSecret(cmd, view, func(p *pdpb.AccessPolicy) error {
 				if access.Find(p.Users, u.Name) != nil {
-					return negative{fmt.Errorf("user %q exists already", u.Name)}
+					return exit.Negative(fmt.Errorf("user %q exists already", u.Name))
 				}
 				p.Users = append(p.Users, u)
 				return nil
@@ -95,7 +97,7 @@ func newUserPasswd(e *env) *cobra.Command {
 		Use: "passwd [USER]", Short: "Change a user's password, or your own", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if keepOld && len(args) == 0 {
-				return misuse{errors.New("--keep-old needs the name of the user")}
+				return exit.Misuse(errors.New("--keep-old needs the name of the user"))
 			}
 			view := changedView{Result: "changed the password"}
 			secret, err := password.hash(cmd, &view)
@@ -145,12 +147,12 @@ func newUserRevoke(e *env) *cobra.Command {
 func revokeRoles(cmd *cobra.Command, p *pdpb.AccessPolicy, name string, roles []string) error {
 	u := access.Find(p.Users, name)
 	if u == nil {
-		return noSuch("user", name)
+		return admin.NoSuch("user", name)
 	}
 	var revoked []*pdpb.Grant
 	for _, role := range roles {
 		if !remove(&u.Roles, func(r string) bool { return r == role }) {
-			return negative{fmt.Errorf("user %s does not have the role %q; nothing was changed", name, role)}
+			return exit.Negative(fmt.Errorf("user %s does not have the role %q; nothing was changed", name, role))
 		}
 		revoked = append(revoked, access.Find(allRoles(p), role).GetGrants()...)
 	}
@@ -164,7 +166,7 @@ func newUserRemove(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.editAccess(cmd, "removed user "+args[0], func(p *pdpb.AccessPolicy) error {
 				if !remove(&p.Users, func(u *pdpb.User) bool { return u.Name == args[0] }) {
-					return noSuch("user", args[0])
+					return admin.NoSuch("user", args[0])
 				}
 				return nil
 			})

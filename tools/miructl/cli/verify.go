@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newClusterVerify(e *env) *cobra.Command {
@@ -65,9 +66,9 @@ func awaitVerification(e *env, cmd *cobra.Command, req *pdpb.VerifyShardsRequest
 
 func explainVerification(e *env, err error) error {
 	if status.Code(err) == codes.Unimplemented {
-		return refusal{errors.New("the cluster's release cannot verify or rebuild replicas: upgrade it")}
+		return exit.Refusal(errors.New("the cluster's release cannot verify or rebuild replicas: upgrade it"))
 	}
-	return e.explain(err)
+	return e.Explain(err)
 }
 
 // verificationView sums up the shards that are done.
@@ -117,11 +118,11 @@ func (v verificationView) show(out io.Writer) {
 func (v verificationView) outcome() error {
 	for _, p := range v.Problems {
 		if p.Verdict != pdpb.VerifyVerdict_VERIFY_VERDICT_UNCHECKED.Word() {
-			return negative{errors.New("a replica is damaged or differs: `miructl cluster health` shows whether action is required")}
+			return exit.Negative(errors.New("a replica is damaged or differs: `miructl cluster health` shows whether action is required"))
 		}
 	}
 	if len(v.Problems) > 0 {
-		return incomplete{fmt.Errorf("%s could not be checked: repeat this when the cluster is healthy", plural.Of(len(v.Problems), "replica"))}
+		return exit.Incomplete(fmt.Errorf("%s could not be checked: repeat this when the cluster is healthy", plural.Of(len(v.Problems), "replica")))
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newShardRebuild(e *env) *cobra.Command {
@@ -45,7 +46,7 @@ func awaitRebuild(e *env, cmd *cobra.Command, req *pdpb.RebuildReplicaRequest) e
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.Placement().RebuildReplica(ctx, req)
 		if err != nil {
-			return false, afterEffect(explainVerification(e, err), req.Copy != 0)
+			return false, exit.AfterEffect(explainVerification(e, err), req.Copy != 0)
 		}
 		req.Copy = answer.Copy
 		say("waiting for a snapshot of another replica")

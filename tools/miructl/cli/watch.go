@@ -12,6 +12,7 @@ import (
 
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 func newWatch(e *env) *cobra.Command {
@@ -24,7 +25,7 @@ terminal, or with -o json or yaml, the cluster is shown once.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if interval < 100*time.Millisecond {
-				return misuse{fmt.Errorf("--interval %v: at least 100ms", interval)}
+				return exit.Misuse(fmt.Errorf("--interval %v: at least 100ms", interval))
 			}
 			out, live := terminalOf(cmd.OutOrStdout())
 			if e.output != outputTable || !live {
@@ -35,7 +36,7 @@ terminal, or with -o json or yaml, the cluster is shown once.`,
 				view := seen.view()
 				return e.show(cmd, view, func(w io.Writer) { fmt.Fprint(w, seen.render(true, 0)) })
 			}
-			if _, err := e.credentials(); err != nil { // prompt before the screen takes the terminal
+			if _, err := e.Credentials(); err != nil { // prompt before the screen takes the terminal
 				return err
 			}
 			screen := &watchScreen{env: e, ctx: cmd.Context(), interval: interval}
@@ -129,20 +130,20 @@ type snapshot struct {
 // look fetches a snapshot. Traffic is counted since the previous one.
 func (e *env) look(ctx context.Context, before *snapshot) *snapshot {
 	s := &snapshot{at: time.Now()}
-	s.err = e.askPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+	s.err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		stores, err := pd.ListStores(ctx)
 		if err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		shards, err := pd.ListShards(ctx)
 		if err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		if s.status, err = pd.ClusterStatus(ctx); err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		if s.ops, err = pd.Placement().ListOperators(ctx, 0); err != nil {
-			return e.explain(err)
+			return e.Explain(err)
 		}
 		s.stores, s.shards = stores.Stores, shards.Shards
 		return nil

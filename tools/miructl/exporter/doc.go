@@ -8,6 +8,7 @@
 // The cluster is only read. All state belongs to the calling goroutine. The package must not import cli.
 //
 //	to change                                      edit
+//	the steps of an export; what it refuses        export.go
 //	a limit; the names of temporary keys           limits.go
 //	which servers are refused; their errors        target.go
 //	how the cluster is read; what is left out      reader.go

@@ -6,9 +6,10 @@
 //
 // A Mirror compares a running Redis with a copy that another tool has made, and repairs that copy.
 //
-// A source is only read.
+// Import and MirrorCheck run the whole commands, whose flags and output are in package cli. A source is only read.
 //
 //	to change                                    edit
+//	the steps of an import; what it refuses      import.go, copy_options.go
 //	what is read from Redis; from a file; etcd   redis.go; rdb.go; etcd.go, etcd_pages.go
 //	how collections are read from Redis          redis_collections.go, redis_streams.go
 //	their limits; their writing and comparison   collection_snapshot.go; collection_target.go
@@ -16,4 +17,5 @@
 //	what is left out, and its list               snapshot.go, omissions.go
 //	existing keys, the comparison                target.go
 //	the comparison of another tool's copy        mirror.go, mirror_page.go
+//	the steps of import compare; its key list    mirror_check.go; mirror_list.go
 package importer

@@ -145,3 +145,13 @@ func ParseRecord(line []byte) (Record, error) {
 	}
 	return r, nil
 }
+
+// Shorten keeps a long value from filling the screen.
+func Shorten(text string) string {
+	const most = 80
+	length := utf8.RuneCountInString(text)
+	if length <= most {
+		return text
+	}
+	return fmt.Sprintf("%.*s... (%d characters)", most, text, length)
+}

@@ -1,0 +1,174 @@
+// Package accessfile reads and writes an export: the JSON form of users, roles, namespaces and quotas.
+// miructl auth export prints one, auth import reads one, and a backup stores its users and namespaces as exports.
+// The package only converts. Whether a policy is valid is decided by internal/security/access.
+package accessfile
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	strictjson "sigs.k8s.io/json"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// An export is protobuf's JSON of an AccessPolicy. There a prefix is base64, and a missing one
+// means everything, so a slip would grant other keys or all. Each grant therefore also states its
+// scope in one of two further fields.
+const (
+	fieldPrefix     = "prefix"
+	fieldPrefixText = "prefixText"
+	fieldAll        = "all"
+)
+
+// protoPosition matches a position in an error of protojson, which does not see the file's own text.
+var protoPosition = regexp.MustCompile(`^proto.*?\(line \d+:\d+\): `)
+
+type jsonObject = map[string]any
+
+// Encode returns the export of a policy.
+func Encode(p *pdpb.AccessPolicy) ([]byte, error) {
+	text, err := protojson.Marshal(p)
+	if err != nil {
+		return nil, err
+	}
+	return rewriteGrants(text, func(_ string, grant jsonObject) error {
+		prefix, err := encodedPrefix(grant)
+		if len(prefix) == 0 {
+			grant[fieldAll] = true
+		} else if readable(prefix) {
+			grant[fieldPrefixText] = string(prefix)
+		}
+		return err
+	})
+}
+
+// Decode parses an export, and calls warn for each grant that may not mean what its author intended.
+// It refuses a grant that states no scope, except in an export of release 0.2.
+func Decode(text []byte, warn func(string)) (*pdpb.AccessPolicy, error) {
+	if bytes.IndexByte(text, 0) >= 0 || !utf8.Valid(text) {
+		return nil, errors.New("the file is UTF-16 or in another encoding: save it as UTF-8")
+	}
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	scopeOptional := isPlainExport(text)
+	text, err := rewriteGrants(text, func(holder string, grant jsonObject) error {
+		prefix, err := scopeOf(grant, scopeOptional, func(doubt string) { warn(holder + ": " + doubt) })
+		delete(grant, fieldPrefixText)
+		delete(grant, fieldAll)
+		grant[fieldPrefix] = prefix
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	p := &pdpb.AccessPolicy{}
+	if err := protojson.Unmarshal(text, p); err != nil {
+		return nil, notAnExport(errors.New(protoPosition.ReplaceAllString(err.Error(), "")))
+	}
+	return p, nil
+}
+
+// isPlainExport reports whether a file is as release 0.2 printed it, which left out the prefix of a grant on
+// all keys. Such a file has no version, so only its fields, their order and its indentation tell it from a slip.
+func isPlainExport(text []byte) bool {
+	p := &pdpb.AccessPolicy{}
+	if protojson.Unmarshal(text, p) != nil {
+		return false
+	}
+	plain, err := protojson.Marshal(p)
+	var printed bytes.Buffer
+	if err != nil || json.Indent(&printed, plain, "", "  ") != nil {
+		return false
+	}
+	return printed.String() == strings.TrimSpace(strings.ReplaceAll(string(text), "\r\n", "\n"))
+}
+
+// rewriteGrants edits the grants of all roles and users. It leaves wrong types for protojson to
+// refuse.
+func rewriteGrants(text []byte, edit func(holder string, grant jsonObject) error) ([]byte, error) {
+	var policy jsonObject
+	duplicates, err := strictjson.UnmarshalStrict(text, &policy)
+	if err := errors.Join(append(duplicates, err)...); err != nil {
+		return nil, notAnExport(err)
+	}
+	for _, kind := range []string{"role", "user"} {
+		for _, holder := range objectsIn(policy[kind+"s"]) {
+			name := fmt.Sprintf("%s %v", kind, holder["name"])
+			for _, grant := range objectsIn(holder["grants"]) {
+				if err := edit(name, grant); err != nil {
+					return nil, fmt.Errorf("%s: %w", name, err)
+				}
+			}
+		}
+	}
+	return json.Marshal(policy)
+}
+
+func objectsIn(list any) (objects []jsonObject) {
+	items, _ := list.([]any)
+	for _, item := range items {
+		if object, ok := item.(jsonObject); ok {
+			objects = append(objects, object)
+		}
+	}
+	return objects
+}
+
+// scopeOf returns the prefix of an imported grant. A doubtful form gets only a warning if a release
+// exports it.
+func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error) {
+	for _, field := range []string{fieldPrefix, fieldPrefixText} {
+		value, given := grant[field]
+		if s, _ := value.(string); given && strings.Trim(s, "\r\n") == "" {
+			return nil, fmt.Errorf(`%q is empty or not a string: give a prefix in "prefixText", or "all": true`, field)
+		}
+	}
+	prefix, err := encodedPrefix(grant)
+	if err != nil {
+		return nil, err
+	}
+	text, _ := grant[fieldPrefixText].(string)
+	all, allGiven := grant[fieldAll]
+	unbounded := text == "" && len(prefix) == 0
+	switch {
+	case allGiven && all != unbounded:
+		return nil, errors.New(`give either a prefix in "prefixText", or "all": true`)
+	case text != "" && len(prefix) > 0 && text != string(prefix):
+		return nil, fmt.Errorf(`"prefixText" is %q, but "prefix" is the base64 of %q: remove one`, text, prefix)
+	case text != "":
+		return []byte(text), nil
+	case unbounded && !allGiven && !optional:
+		return nil, errors.New(`a grant names no keys or channels: give a prefix in "prefixText", or "all": true`)
+	case unbounded && !allGiven:
+		warn(`a grant without a prefix covers all keys or channels: write "all": true if that is meant`)
+	case !readable(prefix):
+		warn(fmt.Sprintf(`"prefix" is base64, so %q means %q: give text in "prefixText"`, grant[fieldPrefix], prefix))
+	}
+	return prefix, nil
+}
+
+// encodedPrefix decodes the field prefix. Exports use padded standard base64. Protobuf accepts other
+// dialects too, but one that decodes to unreadable bytes is far more likely typed text.
+func encodedPrefix(grant jsonObject) ([]byte, error) {
+	encoded, _ := grant[fieldPrefix].(string)
+	for _, dialect := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding, base64.RawURLEncoding} {
+		if prefix, err := dialect.Strict().DecodeString(encoded); err == nil && (dialect == base64.StdEncoding || readable(prefix)) {
+			return prefix, nil
+		}
+	}
+	return nil, fmt.Errorf(`"prefix" must be base64: for text, write "prefixText": %q`, encoded)
+}
+
+func readable(b []byte) bool { return utf8.Valid(b) && !bytes.ContainsFunc(b, unicode.IsControl) }
+
+func notAnExport(cause error) error {
+	return fmt.Errorf("not the output of miructl auth export: %w", cause)
+}

@@ -1,0 +1,209 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Cluster says how one command reaches the cluster, and remembers which servers have answered. It holds no
+// connection: AskPD and WithKV open a client for each call.
+type Cluster struct {
+	// Endpoints are addresses of routers or placement drivers.
+	Endpoints []string
+	// Timeout bounds one request.
+	Timeout time.Duration
+	TLS     tlsconfig.Files
+	// Dial, if set, replaces the network to the placement drivers. The simulator uses it.
+	Dial dial.Func
+	// Credentials returns the caller's login. It is called before each connection, and may prompt at the first call.
+	Credentials func() (access.Credentials, error)
+	// Selection is the keyspace of the kv commands. Nil means full keys.
+	Selection *plainkeys.Selection
+	// Warnings, if set, receives the log of the routers' client, which reports the outages that it waits out.
+	Warnings io.Writer
+
+	// found is set once the placement drivers are discovered.
+	found bool
+	// drivers are their addresses. A command that polls asks them if its only endpoint has gone.
+	drivers atomic.Pointer[[]string]
+	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as
+	// a placement driver that has started again with an empty directory.
+	cluster atomic.Uint64
+}
+
+// AskPD calls fn with a client of the placement drivers.
+func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.Client) error) error {
+	if _, err := c.Credentials(); err != nil { // a prompt must not use up the timeout
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, takeoverTimeouts*c.Timeout)) // the product may overflow
+	defer cancel()
+	pd, err := c.FindPD(ctx)
+	if err != nil {
+		return err
+	}
+	defer pd.Close()
+	pd.SetTimeout(c.Timeout)
+	return fn(ctx, pd)
+}
+
+// takeoverTimeouts is how many times --timeout a command waits while a new leader of the placement drivers asks
+// for time. An election takes 5 s, and the leader then waits up to 15 s for a store that has died too.
+const takeoverTimeouts = 3
+
+// TakingOver is the phase of a placement driver that has not heard of all
+// stores yet.
+const TakingOver = "taking over"
+
+// FindTimeout bounds the first contact with the cluster. It is short, because often
+// no server runs at all, and grows with --timeout for slow links.
+func (c *Cluster) FindTimeout() time.Duration { return max(3*time.Second, c.Timeout/3) }
+
+// FindPD opens a client of the placement drivers.
+func (c *Cluster) FindPD(ctx context.Context) (*pdclient.Client, error) {
+	user, err := c.Credentials()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(c.FindTimeout(), c.Timeout))
+	defer cancel()
+	credentials, err := c.TLS.Client()
+	if err != nil {
+		return nil, err
+	}
+	endpoints := c.Endpoints
+	if known := c.drivers.Load(); known != nil && len(endpoints) == 1 {
+		endpoints = slices.Concat(endpoints, *known)
+	}
+	pd, err := pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: c.clusterID(), Credentials: credentials, Dial: c.Dial, User: user.User, Secret: user.Secret})
+	if err != nil {
+		return nil, c.Explain(err)
+	}
+	c.found = true
+	c.drivers.Store(new(pd.Endpoints()))
+	c.cluster.CompareAndSwap(0, uint64(pd.Cluster()))
+	return pd, nil
+}
+
+func (c *Cluster) clusterID() ident.ClusterID { return ident.ClusterID(c.cluster.Load()) }
+
+// WithKV calls fn with a client of the routers. The context carries no
+// deadline; a call without one is bounded by --timeout.
+func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.Client) error) error {
+	user, err := c.Credentials()
+	if err != nil {
+		return err
+	}
+	_, routers, err := c.FindRouters(ctx)
+	if err != nil {
+		return err
+	}
+	credentials, err := c.TLS.Client()
+	if err != nil {
+		return err
+	}
+	options := client.Options{Timeout: c.Timeout, Credentials: credentials, User: user.User, Password: user.Secret}
+	if user.User == "" && access.IsToken(user.Secret) { // a source cannot name the user that the token must belong to
+		options.Password = ""
+		options.TokenSource = client.TokenFunc(func(context.Context) (string, error) {
+			current, err := c.Credentials()
+			return current.Secret, err
+		})
+	}
+	if c.Selection != nil {
+		options.Namespace, options.Database, options.PlainKeys = c.Selection.Namespace, c.Selection.Database, true
+	}
+	if c.Warnings != nil {
+		options.Log = slog.New(slog.NewTextHandler(c.Warnings, nil))
+	}
+	kv, err := client.Open(ctx, strings.Join(routers, ","), options)
+	if errors.Is(err, client.ErrRefused) && !errors.Is(err, client.ErrTemporary) {
+		return err
+	}
+	if err != nil {
+		return exit.Unreachable(errors.New(dial.Explain(err.Error())))
+	}
+	defer kv.Close()
+	return fn(ctx, kv)
+}
+
+// FindRouters returns the cluster's ID and the routers to use. It needs no placement driver if a
+// router is among the endpoints.
+// The ID is the one that names the cluster in backups.
+func (c *Cluster) FindRouters(ctx context.Context) (ident.ClusterID, []string, error) {
+	credentials, err := c.TLS.Client()
+	if err != nil {
+		return 0, nil, err
+	}
+	find := func() (pdclient.ClusterIDs, []string, error) {
+		ctx, cancel := context.WithTimeout(ctx, min(c.FindTimeout(), c.Timeout))
+		defer cancel()
+		return pdclient.FindRouters(ctx, c.Endpoints, pdclient.Options{Cluster: c.clusterID(), Credentials: credentials, Dial: c.Dial})
+	}
+	began := time.Now()
+	ids, routers, err := find()
+	for ctx.Err() == nil && c.expectsRouters(ctx, err, time.Since(began)) {
+		ids, routers, err = find()
+	}
+	switch {
+	case err == nil:
+		c.cluster.CompareAndSwap(0, uint64(ids.Cluster))
+		return ids.Backup, routers, nil
+	case errors.Is(err, pdclient.ErrNoRouter):
+		return 0, nil, exit.Unreachable(errors.New("the cluster knows no router: start one with miruvor-router --pd HOST:PORT"))
+	case pdclient.Answered(err):
+		return 0, nil, fmt.Errorf("%w\nRunning routers keep serving without them: name one with --endpoints ROUTER:7400", c.Explain(err))
+	}
+	return 0, nil, c.Explain(err)
+}
+
+// expectsRouters reports whether a search may have failed only because the leading placement driver is changing.
+func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time.Duration) (expected bool) {
+	if pdclient.Answered(failure) {
+		return waited < c.Timeout
+	}
+	if !errors.Is(failure, pdclient.ErrNoRouter) || waited/takeoverTimeouts >= c.Timeout {
+		return false
+	}
+	// Without the status, the first failure stands.
+	_ = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		status, err := pd.ClusterStatus(ctx)
+		expected = status.GetPhase() == TakingOver || len(status.GetRouters()) > 0
+		return err
+	})
+	return expected
+}
+
+// Explain adds a remedy to a connection error.
+func (c *Cluster) Explain(err error) error {
+	if pdclient.Refused(err) || errors.Is(err, context.Canceled) {
+		return err
+	}
+	if pdclient.TakingOver(err) {
+		return exit.Unreachable(fmt.Errorf("a new leader of the placement drivers waits for the stores: try again, or raise --timeout. %w", err))
+	}
+	if pdclient.Answered(err) {
+		return exit.Unreachable(fmt.Errorf("the placement drivers have no leader: is a majority of them running? %w", err))
+	}
+	if c.found {
+		return exit.Unreachable(fmt.Errorf("no placement driver answers; the rest of the cluster keeps serving: is miruvor-pd running? %w", err))
+	}
+	return exit.Unreachable(fmt.Errorf("cannot reach the cluster at %s: is it running (miructl playground starts one), and is --endpoints right? %w",
+		strings.Join(c.Endpoints, ", "), err))
+}

@@ -1,0 +1,82 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// ListNamespaces returns the namespaces that the caller may see.
+func (c *Cluster) ListNamespaces(ctx context.Context) (listed *pdpb.ListNamespacesResponse, err error) {
+	err = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		if listed, err = pd.ListNamespaces(ctx); err != nil {
+			return c.Explain(err)
+		}
+		return nil
+	})
+	return listed, err
+}
+
+// NamespaceStatus returns a namespace that the caller may see.
+func (c *Cluster) NamespaceStatus(ctx context.Context, name string) (*pdpb.NamespaceStatus, error) {
+	listed, err := c.ListNamespaces(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if found := FindNamespace(listed, name); found != nil {
+		return found, nil
+	}
+	return nil, NoSuch("namespace", name)
+}
+
+// CopiedNamespace looks up the namespace of an import or export. The root has no name and an empty status.
+func (c *Cluster) CopiedNamespace(ctx context.Context, name string) (*pdpb.NamespaceStatus, error) {
+	if name == "" {
+		return &pdpb.NamespaceStatus{Namespace: &pdpb.Namespace{}}, nil
+	}
+	status, err := c.NamespaceStatus(ctx, name)
+	if err == nil && status.Namespace.Removing {
+		return nil, exit.Negative(BeingRemoved(status.Namespace))
+	}
+	return status, err
+}
+
+// FindNamespace returns the listed namespace with a name, or nil.
+func FindNamespace(listed *pdpb.ListNamespacesResponse, name string) *pdpb.NamespaceStatus {
+	for _, n := range listed.Namespaces {
+		if n.Namespace.GetName() == name {
+			return n
+		}
+	}
+	return nil
+}
+
+// AddNamespace returns the edit that adds a namespace under a new ID.
+func AddNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
+	n.Id = max(1, rand.Uint64())
+	return func(p *pdpb.AccessPolicy) error {
+		if old := access.Find(p.Namespaces, n.Name); old != nil {
+			return NamespaceExists(old)
+		}
+		p.Namespaces = append(p.Namespaces, n)
+		return nil
+	}
+}
+
+// NamespaceExists returns the error for an attempt to create a namespace that has the name of n.
+func NamespaceExists(n *pdpb.Namespace) error {
+	if n.Removing {
+		return exit.Negative(BeingRemoved(n))
+	}
+	return exit.Negative(fmt.Errorf("namespace %q exists already", n.Name))
+}
+
+// BeingRemoved returns the error for a use of a namespace whose removal has begun.
+func BeingRemoved(n *pdpb.Namespace) error {
+	return fmt.Errorf("namespace %q is being removed: finish with miructl namespace rm %[1]s", n.Name)
+}

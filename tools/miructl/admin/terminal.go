@@ -1,0 +1,19 @@
+package admin
+
+// Terminal is how a long command talks to its user while it runs. Package cli implements it on standard input and
+// standard error. The command's result does not go here: it is returned, so that cli can print it in any format.
+type Terminal interface {
+	// Notef prints a line about what the command is doing.
+	Notef(format string, args ...any)
+	// Warnf prints a warning.
+	Warnf(format string, args ...any)
+	// Confirm announces an action that cannot be undone, and fails unless the user types the words.
+	Confirm(words string) error
+
+	// ShowBytes shows a progress bar until finish is called. Another goroutine polls done. A total of -1 is unknown.
+	ShowBytes(total int64, done func() int64) (finish func())
+	// ShowKeys is like ShowBytes, but counts keys. The label of the bar may be empty.
+	ShowKeys(label string, total int64, done func() int64) (finish func())
+	// BeginStep prints the name of a step, and then shows a bar that counts keys and elements.
+	BeginStep(step string, total int64, done func() int64) (finish func())
+}

@@ -1,0 +1,38 @@
+package job
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// pagesAndShop has a cache and a durable namespace.
+func pagesAndShop() *pdpb.AccessPolicy {
+	return &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{
+		{Name: "pages", Quota: &pdpb.Quota{Keys: 5, Eviction: pdpb.Eviction_EVICTION_ALLKEYS_LRU}}, {Name: "shop"},
+	}}
+}
+
+func TestAClusterWithoutEvictionGetsACacheWithOnlyItsLimits(t *testing.T) {
+	policies := []*pdpb.AccessPolicy{pagesAndShop(), pagesAndShop()}
+	dropped := dropEviction(policies)
+	if len(dropped) != 1 || dropped[0].What != "eviction of namespace pages" || dropped[0].Outcome != backup.NotApplied {
+		t.Errorf("it reports %v", dropped)
+	}
+	if slices.ContainsFunc(policies, access.HasCache) || policies[0].Namespaces[0].Quota.Keys != 5 {
+		t.Errorf("it leaves %v", policies)
+	}
+}
+
+func TestOnlyAnExcludedNamespaceThatIsNoCacheIsALoss(t *testing.T) {
+	listed := &pdpb.ListNamespacesResponse{}
+	for _, n := range pagesAndShop().Namespaces {
+		listed.Namespaces = append(listed.Namespaces, &pdpb.NamespaceStatus{Namespace: n})
+	}
+	if got := durableAmong(listed, backup.Excluded{"absent", "pages", "shop"}); !slices.Equal(got, []string{"shop"}) {
+		t.Errorf("got %q", got)
+	}
+}

@@ -1,0 +1,99 @@
+package job
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// keptPageTimeout is how long one page is retried. It outlasts a failover of the placement driver.
+const keptPageTimeout = time.Minute
+
+// SaveKept is one run of kept backup. It turns a copy of a replica, which a store has set aside, into a backup.
+type SaveKept struct {
+	Cluster  *admin.Cluster
+	Terminal admin.Terminal
+
+	// Store and Name identify the kept copy.
+	Store uint64
+	Name  string
+	To    backup.Location
+	// Options has the user's choices and the number of shards. Run adds the cluster's ID and its namespaces.
+	Options backup.Options
+
+	pd         *pdclient.Client
+	incomplete bool
+}
+
+// Run writes the backup.
+func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
+	if err := b.describeOrigin(ctx); err != nil {
+		return Created{}, err
+	}
+	if b.pd, err = b.Cluster.FindPD(ctx); err != nil {
+		return Created{}, err
+	}
+	defer b.pd.Close()
+	var p bulk.Progress
+	begin := time.Now()
+	finish := b.Terminal.ShowKeys("", -1, p.Records.Load)
+	records := func(yield func(*kvpb.Record, error) bool) { b.records(ctx, yield) }
+	m, err := backup.CreateFrom(ctx, records, b.To, b.Options, &p)
+	finish()
+	if err != nil {
+		return Created{}, noBackupMade(&p, err)
+	}
+	return Created{Summary: summarize(b.To, m, b.Options.Attachments), Seconds: time.Since(begin).Seconds()}, nil
+}
+
+// Incomplete reports whether Run has left out parts of the copy that were unreadable.
+func (b *SaveKept) Incomplete() bool { return b.incomplete }
+
+// describeOrigin completes the options with what a backup holds beside the keys.
+func (b *SaveKept) describeOrigin(ctx context.Context) error {
+	namespaces, err := saveNamespaces(ctx, b.Cluster)
+	if err != nil {
+		return err
+	}
+	if namespaces != nil {
+		b.Options.Attachments = backup.Attachments{backup.NamespacesAttachment: namespaces}
+	}
+	return b.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		status, err := pd.ClusterStatus(ctx)
+		if err != nil {
+			return b.Cluster.Explain(err)
+		}
+		b.Options.Cluster = ident.ClusterID(status.Cluster).String()
+		return nil
+	})
+}
+
+// records yields the records of all pages.
+func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) bool) {
+	for from := new(pdpb.KeptCursor); from != nil; {
+		ctx, cancel := context.WithTimeout(ctx, max(keptPageTimeout, b.Cluster.Timeout))
+		page, err := b.pd.Placement().ReadKeptCopy(ctx, &pdpb.ReadKeptCopyRequest{Store: b.Store, Name: b.Name, From: from})
+		cancel()
+		if err != nil {
+			yield(nil, b.Cluster.Explain(err))
+			return
+		}
+		for _, key := range page.Incomplete {
+			b.Terminal.Warnf("data is left out at or behind key %.80q, because the copy is damaged there or had loaded only a part of that key", key)
+			b.incomplete = true
+		}
+		for _, r := range page.Records {
+			if !yield(&kvpb.Record{Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: kvpb.ValueType(r.Type)}, nil) {
+				return
+			}
+		}
+		from = page.Next
+	}
+}

@@ -1,0 +1,53 @@
+package job
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// warnOfUnknownExcluded does not fail, because the removal of a namespace must not stop the backups.
+func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backup.Excluded, warn func(message string)) {
+	if len(excluded) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	listed, err := c.ListNamespaces(ctx)
+	if err != nil {
+		return // the backup reports that it lacks the namespaces
+	}
+	for _, name := range excluded {
+		if admin.FindNamespace(listed, name) == nil {
+			warn(fmt.Sprintf("--exclude-namespace %s: the cluster has no such namespace; see miructl namespace ls", name))
+		}
+	}
+}
+
+// checkExcluded calls report for each excluded namespace that is no cache.
+func checkExcluded(ctx context.Context, c *admin.Cluster, excluded backup.Excluded, report func(message string)) error {
+	if len(excluded) == 0 {
+		return nil
+	}
+	listed, err := c.ListNamespaces(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range durableAmong(listed, excluded) {
+		report(fmt.Sprintf("namespace %s is no cache, but --exclude-namespace leaves its keys out of the backup and of a standby", name))
+	}
+	return nil
+}
+
+// durableAmong returns the excluded namespaces that exist and are no caches. Their keys are probably needed.
+func durableAmong(listed *pdpb.ListNamespacesResponse, excluded backup.Excluded) []string {
+	return slices.DeleteFunc(slices.Clone(excluded), func(name string) bool {
+		n := admin.FindNamespace(listed, name).GetNamespace()
+		return n == nil || n.Removing || access.Evicts(n.Quota)
+	})
+}

@@ -1,0 +1,219 @@
+package job
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+const (
+	// followPDTimeout bounds each call to the placement driver, without which the deltas go on.
+	followPDTimeout = 2 * time.Second
+	// followStartTimeout bounds the wait for a cluster that does not answer, and followStartPause separates the attempts.
+	followStartTimeout = 10 * time.Minute
+	followStartPause   = 2 * time.Second
+	// findRoutersAfter is how long deltas fail before the follower asks whether the routers have changed.
+	findRoutersAfter = 30 * time.Second
+)
+
+// Follow is one run of backup follow. The follower's goroutine calls its methods.
+type Follow struct {
+	Cluster *admin.Cluster
+	Log     *slog.Logger
+	To      backup.Location
+	// Options has the user's choices. Run adds the cluster's ID and the callbacks.
+	Options backup.FollowOptions
+
+	routers []string
+	// reconnect ends the follower, so that it starts again with other routers.
+	reconnect context.CancelFunc
+	advanced  time.Time // when it last wrote a delta, or looked for routers
+	newest    *backup.Delta
+	// failing are the calls to the placement driver that were warned of, and have not succeeded since.
+	failing map[string]bool
+	// unread is why the last delta lacks changes to the settings, namespaces or users.
+	unread error
+	// revision is that of the access policy before the last complete reading of the attachments.
+	revision uint64
+	// checkedNamespaces is the attachment with which the excluded namespaces were last checked.
+	checkedNamespaces []byte
+}
+
+// Run writes the continuous backup until ctx ends, and reports its state to the placement driver.
+func (r *Follow) Run(ctx context.Context) error {
+	r.failing = map[string]bool{}
+	return backupError(r.run(ctx))
+}
+
+func (r *Follow) run(ctx context.Context) error {
+	if err := backup.CheckWritable(ctx, r.To); err != nil && ctx.Err() == nil {
+		return err
+	}
+	o := r.Options
+	o.Attach, o.Report, o.Idle = r.attachments, r.report, r.reportIdle
+	o.AccessRevision = func() uint64 { return r.revision }
+	o.ConfirmCluster = func(ctx context.Context) error {
+		_, _, err := r.Cluster.FindRouters(ctx) // it refuses those of another cluster
+		return err
+	}
+	o.Log = func(message string) { r.Log.Info(message) }
+	o.Warn = func(message string) { r.Log.Warn(message) }
+	warnOfUnknownExcluded(ctx, r.Cluster, o.Excluded, o.Warn)
+	// The cluster may start later than this service.
+	waiting := fmt.Sprintf("waiting up to %v for the cluster", followStartTimeout)
+	for since := time.Now(); ctx.Err() == nil; {
+		switch err := r.follow(ctx, o); {
+		case err == nil, ctx.Err() != nil:
+			since = time.Now()
+		case !exit.IsUnreachable(err), time.Since(since) > followStartTimeout:
+			return err
+		default:
+			r.warnOnce(waiting, err)
+			select {
+			case <-time.After(followStartPause):
+			case <-ctx.Done():
+			}
+		}
+	}
+	return nil
+}
+
+// follow connects to the routers, and writes the backup until ctx ends or they have other addresses.
+func (r *Follow) follow(ctx context.Context, o backup.FollowOptions) error {
+	cluster, routers, err := r.Cluster.FindRouters(ctx)
+	if err != nil {
+		return err
+	}
+	o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
+	return r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		r.Log.Info("following", "cluster", o.Cluster, "location", r.To.String(), "every", o.Every)
+		clear(r.failing)
+		ctx, r.reconnect = context.WithCancel(ctx)
+		defer r.reconnect()
+		return backup.Follow(ctx, kv, r.To, o)
+	})
+}
+
+func (r *Follow) attachments(ctx context.Context) backup.Attachments {
+	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	var namespacesKnown bool
+	r.unread = nil
+	revision, err := r.Cluster.AccessRevision(ctx) // first, so that the attachments are at least as new
+	attached := readAttachments(ctx, r.Cluster, r.Options.Users, func(name string, err error) {
+		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
+		r.warnOnce("the deltas lack changes to the "+name, err)
+		if err != nil {
+			r.unread = fmt.Errorf("the deltas lack changes to the %s: %w", name, err)
+		}
+	})
+	if err == nil && r.unread == nil {
+		r.revision = revision
+	}
+	// A missing attachment means no change, so the removal of the last namespace needs an empty one.
+	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
+		attached[backup.NamespacesAttachment] = []byte("{}")
+	}
+	r.warnOfDurableExcluded(ctx, attached[backup.NamespacesAttachment])
+	return attached
+}
+
+// warnOfDurableExcluded checks the excluded namespaces whenever the namespaces have changed.
+func (r *Follow) warnOfDurableExcluded(ctx context.Context, namespaces []byte) {
+	if namespaces == nil || bytes.Equal(namespaces, r.checkedNamespaces) {
+		return
+	}
+	if checkExcluded(ctx, r.Cluster, r.Options.Excluded, func(message string) { r.Log.Warn(message) }) == nil {
+		r.checkedNamespaces = namespaces
+	}
+}
+
+// warnOnce logs only the first of a series of failures. A nil error ends the series.
+func (r *Follow) warnOnce(consequence string, err error) {
+	if err != nil && !r.failing[consequence] && !errors.Is(err, context.Canceled) {
+		r.Log.Warn(consequence, "error", err)
+	}
+	r.failing[consequence] = err != nil
+}
+
+func (r *Follow) report(ctx context.Context, s backup.Status) {
+	status := &pdpb.BackupStatus{Location: ReportedName(r.To.String()), IntervalMs: uint64(r.Options.Every.Milliseconds()), LacksBase: !s.HasBase}
+	if s.Err != nil {
+		status.Error = fmt.Sprintf("%.1000s", s.Err.Error())
+	} else if r.unread != nil && s.HasBase { // without a base, health would take it for the cause of that
+		status.Error = fmt.Sprintf("%.1000s", r.unread.Error())
+	}
+	if s.Newest != nil {
+		status.NewestMs = uint64(s.Newest.Time.UnixMilli())
+	}
+	if s.Gap.Cause != "" {
+		status.BrokenMs, status.BrokenBy = uint64(s.Gap.End.UnixMilli()), fmt.Sprintf("%.1000s", s.Gap.Cause)
+	}
+	asking, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	r.warnOnce("cluster health does not learn of the deltas", r.Cluster.AskPD(asking, func(ctx context.Context, pd *pdclient.Client) error {
+		return pd.Placement().ReportBackupProcess(ctx, r.describe(s), status)
+	}))
+	r.checkRouters(ctx, s.Newest)
+}
+
+// reportIdle ignores a failure, because placement drivers up to release 0.5 refuse a report without a delta.
+func (r *Follow) reportIdle(ctx context.Context, s backup.Status) {
+	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	_ = r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		return pd.Placement().ReportBackupProcess(ctx, r.describe(s), nil)
+	})
+}
+
+// describe returns what cluster check needs to know about this process.
+func (r *Follow) describe(s backup.Status) *pdpb.BackupProcess {
+	host, _ := os.Hostname() // the name is only shown
+	return &pdpb.BackupProcess{
+		Location: ReportedName(r.To.String()), Name: fmt.Sprintf("%d on %s", os.Getpid(), strings.ToValidUTF8(host, "?")),
+		KeyIds: r.Options.Recipients.KeyIDs(), NeedsFormerKey: s.NeedsFormerKey,
+		WrittenMs: uint64(max(0, s.Written.UnixMilli())), SavesUsers: r.Options.Users,
+	}
+}
+
+// checkRouters reconnects if the deltas have stopped and the routers have other addresses.
+func (r *Follow) checkRouters(ctx context.Context, newest *backup.Delta) {
+	if newest != r.newest {
+		r.newest, r.advanced = newest, time.Now()
+	}
+	if time.Since(r.advanced) < findRoutersAfter {
+		return
+	}
+	r.advanced = time.Now()
+	_, routers, err := r.Cluster.FindRouters(ctx)
+	if err == nil && slices.ContainsFunc(routers, func(addr string) bool { return !slices.Contains(r.routers, addr) }) {
+		r.reconnect()
+	}
+}
+
+// ReportedName is the name under which the cluster knows a location.
+func ReportedName(location string) string {
+	if s3.Names(location) {
+		_, rest, _ := strings.Cut(location, "://")
+		return "s3://" + strings.TrimSuffix(rest, "/")
+	}
+	if path, err := filepath.Abs(location); err == nil {
+		return path
+	}
+	return location
+}

@@ -1,0 +1,158 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// List is one run of backup ls. It needs no cluster.
+type List struct {
+	Terminal admin.Terminal
+	// Shortfalls records, with Verify, the continuous backups that do not reach the present.
+	Shortfalls *exit.Shortfalls
+	Identities backup.Identities
+	// Verify reads all data. Without it, only the presence and the sizes of the files are checked.
+	Verify bool
+
+	// Listing grows with each call of Add.
+	Listing  Listing
+	failures []error
+}
+
+// Listing describes the single backups and the chains of continuous backups at some locations.
+type Listing struct {
+	Backups []Summary      `json:"backups"`
+	Chains  []ChainSummary `json:"chains,omitempty"`
+}
+
+// Summary describes a single backup.
+type Summary struct {
+	Dir      string    `json:"dir"`
+	State    string    `json:"state"` // complete, verified, damaged, unreadable
+	Error    string    `json:"error,omitempty"`
+	Cluster  string    `json:"cluster,omitempty"`
+	Shards   int       `json:"shards,omitempty"`
+	Started  time.Time `json:"started,omitzero"`
+	Ended    time.Time `json:"ended,omitzero"`
+	Keys     int64     `json:"keys"`
+	Expiring int64     `json:"expiring"`
+	Bytes    int64     `json:"bytes"`
+	Stored   int64     `json:"stored"`
+	Files    int       `json:"files"`
+	// Collections is how many of the keys are no strings.
+	Collections int64    `json:"collections,omitempty"`
+	Holds       []string `json:"holds,omitempty"` // keys or strings, settings, users
+
+	Encrypted bool            `json:"encrypted,omitempty"`
+	Excluded  backup.Excluded `json:"excluded_namespaces,omitempty"`
+
+	Kind string      `json:"kind,omitempty"` // cut, scan
+	Cut  *backup.Cut `json:"cut,omitempty"`
+}
+
+// Add describes a location, also one that cannot be read.
+func (l *List) Add(ctx context.Context, at backup.Location) {
+	l.failures = append(l.failures, l.add(ctx, at))
+}
+
+// Check fails if any location that was added is damaged, missing or, with Verify, out of date.
+func (l *List) Check() error {
+	for _, c := range l.Listing.Chains {
+		if l.Verify && c.Behind != "" {
+			l.Shortfalls.Addf("%s %s", c.Dir, c.Behind)
+		}
+	}
+	return cmp.Or(backupError(errors.Join(l.failures...)), l.Shortfalls.Err("the files are intact, but do not reach the present"))
+}
+
+// maxVerifications bounds how often a verification begins, if pruning overtakes it.
+const maxVerifications = 3
+
+func (l *List) add(ctx context.Context, at backup.Location) error {
+	m, err := backup.ReadManifest(ctx, at)
+	switch {
+	case isFollowed(ctx, at, err):
+		chains, err := l.describeChains(ctx, at)
+		for attempt := 1; attempt < maxVerifications && errors.Is(err, backup.ErrPruned); attempt++ {
+			chains, err = l.describeChains(ctx, at)
+		}
+		l.Listing.Chains = append(l.Listing.Chains, chains...)
+		return err
+	case err != nil:
+		l.Listing.Backups = append(l.Listing.Backups, Summary{Dir: at.String(), State: "unreadable", Error: err.Error()})
+		return err
+	}
+	m.Identities = l.Identities
+	single, err := l.describeBackup(ctx, at, m)
+	l.Listing.Backups = append(l.Listing.Backups, single)
+	return err
+}
+
+// isFollowed reports whether a location is that of backup follow, given the error of reading its manifest.
+func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool {
+	if !errors.Is(manifestErr, backup.ErrNoBackup) {
+		return false
+	}
+	followed, _ := backup.IsFollowed(ctx, at) // without the right to list, manifestErr says enough
+	return followed
+}
+
+func (l *List) describeBackup(ctx context.Context, at backup.Location, m backup.Manifest) (Summary, error) {
+	attached, err := m.Check(ctx, at)
+	v := summarize(at, m, attached)
+	if err != nil { // only the attachments tell these
+		v.Kind, v.Holds = "", nil
+	}
+	if err == nil && l.Verify {
+		var p bulk.Progress
+		finish := l.Terminal.ShowBytes(m.Bytes, p.Bytes.Load)
+		err = m.Verify(ctx, at, &p)
+		finish()
+	}
+	v.State = stateAfter(err, l.Verify)
+	if err != nil {
+		v.Error = err.Error()
+	}
+	return v, err
+}
+
+// stateAfter names the result of a check.
+func stateAfter(err error, verified bool) string {
+	switch {
+	case errors.Is(err, backup.ErrDamaged):
+		return "damaged"
+	case err != nil: // such as that of a disk or a network
+		return "unreadable"
+	case verified:
+		return "verified"
+	}
+	return "complete"
+}
+
+func summarize(at backup.Location, m backup.Manifest, attached backup.Attachments) Summary {
+	v := Summary{
+		Dir: at.String(), State: "complete", Cluster: m.Cluster, Shards: m.Shards, Started: m.Started, Ended: m.Ended,
+		Keys: m.Keys, Expiring: m.Expiring, Bytes: m.Bytes, Stored: m.Stored, Files: len(m.Files), Collections: m.Collections,
+		Holds: []string{"keys"}, Kind: "scan", Cut: attached.Cut(), Encrypted: m.EncryptedFor != "", Excluded: m.Excluded,
+	}
+	for _, name := range attached.Names() {
+		switch name {
+		case backup.CutAttachment:
+		case backup.StringsAttachment:
+			v.Holds[0] = name
+		default:
+			v.Holds = append(v.Holds, name)
+		}
+	}
+	if v.Cut != nil {
+		v.Kind = "cut"
+	}
+	return v
+}

@@ -1,0 +1,211 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Restore is one run of backup restore. Its steps are:
+//
+//  1. It checks the backup, the namespaces and the users, and asks before it would overwrite anything.
+//  2. It applies the settings, so that they already decide where the keys are placed.
+//  3. It writes the keys.
+//  4. It creates the missing namespaces. No client can therefore work in a namespace that is half restored.
+//  5. It adds the users. They come last, because their quotas would slow or stop the writing of the keys.
+type Restore struct {
+	Cluster  *admin.Cluster
+	Terminal admin.Terminal
+	// Shortfalls records a gap in the backup at the time At, and everything that could not be applied.
+	Shortfalls *exit.Shortfalls
+
+	From       backup.Location
+	Identities backup.Identities
+	// At is the time to which a continuous backup is restored. For a single backup it must be Latest.
+	At time.Time
+	// Zone is the time zone of the times in messages.
+	Zone *time.Location
+	// ShiftExpiries gives keys the time to live that they had at the restored time.
+	ShiftExpiries bool
+
+	// Options has the user's choices. Run adds the selection and the callbacks.
+	Options backup.RestoreOptions
+	Scope   Scope
+	// Settings says whether the backup's settings are applied. If it is nil, only a whole restore into an empty
+	// cluster applies them.
+	Settings *bool
+	// Users also restores the users, roles and quotas. NoKeys leaves out the keys.
+	Users, NoKeys bool
+	// Confirmed overwrites keys and users without asking.
+	Confirmed bool
+
+	source   restoreSource
+	attached backup.Attachments
+	result   Restored
+}
+
+// Restored says what a restore has done, or what a dry run would do.
+type Restored struct {
+	Dir    string `json:"dir"`
+	DryRun bool   `json:"dry_run"`
+	// At is the moment that a continuous backup has reached.
+	At time.Time `json:"at,omitzero"`
+	backup.Restored
+	Differences
+	Retries int64   `json:"retries"`
+	Seconds float64 `json:"seconds"`
+	// Changes are the differences in settings, users, roles and quotas.
+	Changes []backup.Change `json:"changes"`
+	// Excluded are the namespaces whose keys the backup lacks.
+	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
+}
+
+// HasApplied reports whether the restore has changed a setting, a namespace or a user of the cluster.
+func (r Restored) HasApplied() bool { return !r.DryRun && anyApplied(r.Changes) }
+
+// Validate refuses choices that leave nothing to restore.
+func (r *Restore) Validate() error {
+	if r.NoKeys && !r.appliesSettings() && !r.Users {
+		return errors.New("--no-keys leaves nothing to restore: add --settings or --users")
+	}
+	return nil
+}
+
+// Run restores the backup. After a failure, the result says what was done until then. After a success, the caller
+// shows the result and then calls CheckComplete.
+func (r *Restore) Run(ctx context.Context) (Restored, error) {
+	defer r.source.close()
+	if err := r.prepare(ctx); err != nil {
+		return Restored{}, backupError(err)
+	}
+	begin := time.Now()
+	r.result = Restored{
+		Dir: r.From.String(), At: r.source.moment(), DryRun: r.Options.DryRun, Changes: []backup.Change{}, Excluded: r.source.excluded,
+	}
+	err := r.restore(ctx)
+	r.result.Seconds = time.Since(begin).Seconds()
+	return r.result, exit.AfterEffect(err, !r.Options.DryRun && r.result.Written > 0 || r.result.HasApplied())
+}
+
+// CheckComplete fails if Run could not apply something, unless the user accepts shortfalls.
+func (r *Restore) CheckComplete() error {
+	var lacking []string
+	for _, c := range r.result.Changes {
+		if c.Outcome == backup.NotApplied || c.Outcome == backup.Unknown {
+			lacking = append(lacking, c.What)
+		}
+	}
+	if len(lacking) == 1 {
+		r.Shortfalls.Addf("the restore lacks the %s", lacking[0])
+	} else if len(lacking) > 1 {
+		r.Shortfalls.Addf("the restore lacks the %s and %d more", lacking[0], len(lacking)-1)
+	}
+	if r.Options.DryRun {
+		return r.Shortfalls.Err("not everything would be applied")
+	}
+	return r.Shortfalls.Err("not everything was applied")
+}
+
+// prepare reads what describes the backup, and asks for confirmation.
+func (r *Restore) prepare(ctx context.Context) (err error) {
+	if r.attached, err = r.openSource(ctx); err != nil {
+		return err
+	}
+	if err := r.planNamespaces(ctx); err != nil {
+		return err
+	}
+	if r.Users {
+		if _, err := r.restoreUsers(ctx, false); err != nil {
+			return fmt.Errorf("nothing was restored: %w", err)
+		}
+	}
+	replacesKeys := r.Options.Replaces() && !r.NoKeys
+	replacesUsers := r.Users && r.Options.Existing == backup.Overwrite && !r.Options.DryRun
+	switch {
+	case r.Confirmed:
+	case replacesKeys && replacesUsers:
+		return r.Terminal.Confirm("overwrite existing keys and users")
+	case replacesKeys:
+		return r.Terminal.Confirm("overwrite existing keys")
+	case replacesUsers:
+		return r.Terminal.Confirm("overwrite existing users")
+	}
+	return nil
+}
+
+func (r *Restore) restore(ctx context.Context) (err error) {
+	if r.NoKeys {
+		err = backupError(r.restoreSettings(ctx))
+	} else {
+		r.Options.Checked = r.restoreSettings
+		err = r.Cluster.WithKV(ctx, r.restoreKeys)
+	}
+	if err != nil {
+		return err
+	}
+	r.planUnrecorded(ctx)
+	if err := r.restoreNamespaces(ctx); err != nil {
+		return err
+	}
+	r.restoreRootEvents(ctx)
+	if !r.Users {
+		r.reportUsersLeftOut()
+		return nil
+	}
+	changes, err := r.restoreUsers(ctx, !r.Options.DryRun)
+	if err != nil {
+		return fmt.Errorf("%w\nOnly the users are left to restore: use --no-keys --users.", backupError(err))
+	}
+	r.report(changes...)
+	return nil
+}
+
+func (r *Restore) restoreKeys(ctx context.Context, kv *client.Client) error {
+	var p bulk.Progress
+	var differing differingKeys
+	r.Options.Differs = differing.add
+	finish := r.Terminal.ShowBytes(r.source.bytes*r.Options.Passes(), p.Bytes.Load)
+	restored, err := backup.Restore(ctx, backup.To(kv), r.source.contents, r.Options, &p)
+	finish()
+	r.result.Restored, r.result.Retries = restored, p.Retries.Load()
+	r.result.Differences = differing.sorted()
+	err = exit.CauseOfStop(ctx, err)
+	if selected := restored.Written + restored.Existing + restored.Expired + restored.LeftOut; err == nil && selected == 0 {
+		err = r.checkNothingSelected()
+	}
+	if err == nil || restored.Written+restored.Unknown == 0 {
+		return backupError(err)
+	}
+	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, r.howToResume(err))
+	return exit.WithUnknown(backupError(err), restored.Unknown)
+}
+
+func (r *Restore) howToResume(cause error) string {
+	if errors.Is(cause, backup.ErrPruned) {
+		return "The written keys are of the pruned time: remove them, or add --merge --existing overwrite."
+	}
+	resume := backup.Skip // Fail would meet the keys of this run
+	if r.Options.Existing == backup.Overwrite {
+		resume = backup.Overwrite
+	}
+	flags := "--merge --existing " + string(resume)
+	if r.Options.StringsOnly {
+		flags += " --strings-only"
+	}
+	if at := r.source.moment(); !at.IsZero() { // a relative time would move
+		flags += " --at " + at.Format(backup.TimeFormat)
+	}
+	return bulk.ResumeText(cause, flags)
+}
+
+func (r *Restore) report(changes ...backup.Change) {
+	r.result.Changes = append(r.result.Changes, changes...)
+}

@@ -1,0 +1,223 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/security/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Scope selects the part of a backup that is restored, and renames it. The zero value restores everything.
+type Scope struct {
+	// Prefix selects the keys that begin with it, and ToPrefix replaces it. If both are equal, keys keep their names.
+	Prefix, ToPrefix string
+	// The keys of Namespace, or of the root if it is empty, go into ToNamespace. Namespace needs a ToNamespace.
+	Namespace, ToNamespace string
+	// Spread, unless it is nil, is the layout that ToNamespace must have.
+	Spread *bool
+
+	// missing are the namespaces that the restored part needs, and that the cluster lacks.
+	missing []*pdpb.Namespace
+	// obstacle says why the cluster cannot have them.
+	obstacle string
+	// unrecorded are the namespaces that keys name, if the backup has no records of namespaces.
+	unrecorded map[keyspace.Namespace]bool
+}
+
+// partial reports whether the restore is meant for a cluster in use.
+func (s *Scope) partial() bool {
+	return s.Prefix != "" || s.ToPrefix != "" || s.ToNamespace != ""
+}
+
+// planNamespaces compares the backup's namespaces with the cluster's, and completes the selection.
+func (r *Restore) planNamespaces(ctx context.Context) error {
+	s, selection := &r.Scope, &r.Options.Selection
+	*selection = backup.Selection{Prefix: []byte(s.Prefix), ToPrefix: []byte(s.ToPrefix), From: s.Namespace}
+	saved, err := r.savedNamespaces()
+	if err != nil {
+		return err
+	}
+	if len(saved) == 0 && !s.partial() {
+		s.unrecorded = map[keyspace.Namespace]bool{}
+		r.Options.Selected = s.noteKey
+	}
+	var wanted []*pdpb.Namespace
+	for _, n := range saved {
+		switch {
+		case n.Removing:
+			selection.Except = append(selection.Except, access.NamespaceOf(n))
+		case !s.partial() && (r.Users || !r.NoKeys):
+			wanted = append(wanted, n)
+		}
+	}
+	if len(wanted) == 0 && s.ToNamespace == "" {
+		return nil
+	}
+	listed, err := r.Cluster.ListNamespaces(ctx)
+	if err != nil {
+		return fmt.Errorf("nothing was restored, because the cluster's namespaces are unknown: %w", err)
+	}
+	s.obstacle = listed.Obstacle
+	if s.ToNamespace != "" {
+		target, err := r.targetNamespace(saved, listed)
+		if err != nil {
+			return err
+		}
+		wanted, selection.To = []*pdpb.Namespace{target}, access.NamespaceOf(target)
+	}
+	return s.findMissing(wanted, listed)
+}
+
+func (r *Restore) savedNamespaces() ([]*pdpb.Namespace, error) {
+	text, held := r.attached[backup.NamespacesAttachment]
+	if !held {
+		return nil, nil
+	}
+	saved, err := decodePolicy(text)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the namespaces of the backup; use the miructl that wrote it: %w", err)
+	}
+	return saved.Namespaces, nil
+}
+
+// targetNamespace returns the record that --to-namespace should have. A backup that was made without
+// a placement driver has keys of namespaces and no records.
+func (r *Restore) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) (*pdpb.Namespace, error) {
+	s, source := &r.Scope, access.Find(saved, r.Scope.Namespace)
+	switch {
+	case s.obstacle != "":
+		return nil, exit.Refusal(errors.New(s.obstacle))
+	case s.Namespace != "" && len(saved) > 0 && (source == nil || source.Removing):
+		return nil, exit.Negative(fmt.Errorf("the backup has no namespace %q: it has %q", s.Namespace, namesOf(saved)))
+	}
+	target := &pdpb.Namespace{Name: s.ToNamespace, Spread: source.GetSpread(), OrderedPipelines: source.GetOrderedPipelines(), Quota: source.GetQuota()}
+	if source != nil {
+		target.KeyspaceEvents, target.RedisCluster = source.KeyspaceEvents, source.RedisCluster
+	}
+	if existing := admin.FindNamespace(listed, target.Name); existing != nil {
+		target.Spread = existing.Namespace.Spread
+	}
+	if s.Spread != nil {
+		target.Spread = *s.Spread
+	}
+	return target, nil
+}
+
+func namesOf(namespaces []*pdpb.Namespace) (names []string) {
+	for _, n := range namespaces {
+		names = append(names, n.Name)
+	}
+	return names
+}
+
+func (s *Scope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) error {
+	for _, n := range wanted {
+		switch existing := admin.FindNamespace(listed, n.Name).GetNamespace(); {
+		case existing == nil:
+			s.missing = append(s.missing, n)
+		case existing.Removing:
+			return exit.Negative(admin.BeingRemoved(existing))
+		case existing.Spread != n.Spread:
+			return exit.Negative(fmt.Errorf("nothing was restored: the cluster has a namespace %s with the other layout; "+
+				"restore into it with --namespace and without --spread, or choose another name with --to-namespace", n.Name))
+		}
+	}
+	return nil
+}
+
+// maxUnrecorded exceeds the namespaces that a cluster can have, so it refuses a list that was cut short.
+const maxUnrecorded = 10000
+
+func (s *Scope) noteKey(key []byte) {
+	if n, _, ok := keyspace.NamespaceOf(key); ok && !n.IsRoot() && len(s.unrecorded) < maxUnrecorded {
+		s.unrecorded[n] = true
+	}
+}
+
+// planUnrecorded adds the namespaces that only keys name to the missing ones. A backup that was made
+// without a placement driver has such keys.
+func (r *Restore) planUnrecorded(ctx context.Context) {
+	s := &r.Scope
+	if len(s.unrecorded) == 0 {
+		return
+	}
+	listed, err := r.Cluster.ListNamespaces(ctx)
+	if err != nil {
+		r.report(backup.Change{What: "namespaces of the keys", Outcome: backup.NotApplied, Note: err.Error()})
+		return
+	}
+	s.obstacle = listed.Obstacle
+	for _, n := range slices.SortedFunc(maps.Keys(s.unrecorded), func(a, b keyspace.Namespace) int { return cmp.Compare(a.Name, b.Name) }) {
+		if s.findMissing([]*pdpb.Namespace{{Name: n.Name, Spread: n.Spread}}, listed) != nil {
+			r.report(backup.Change{
+				What: "namespace " + n.Name, Outcome: backup.NotApplied,
+				Note: "the cluster's has the other layout, or is being removed; restore its keys with --namespace",
+			})
+		}
+	}
+}
+
+// checkNothingSelected fails if a prefix or a name was probably mistyped. A namespace that the backup
+// records may be empty.
+func (r *Restore) checkNothingSelected() error {
+	saved, _ := r.savedNamespaces() // planNamespaces has checked them
+	if r.Scope.Prefix != "" || r.Scope.Namespace != "" && len(saved) == 0 {
+		return exit.Negative(errors.New("nothing was restored: the backup has no key with this --prefix or --namespace"))
+	}
+	return nil
+}
+
+// restoreNamespaces creates the missing namespaces.
+func (r *Restore) restoreNamespaces(ctx context.Context) error {
+	s := &r.Scope
+	if len(s.missing) > 0 && s.obstacle == "" {
+		dropped, err := dropUnstorable(ctx, r.Cluster, &pdpb.AccessPolicy{Namespaces: s.missing})
+		r.report(dropped...)
+		if err != nil && r.Options.DryRun {
+			return fmt.Errorf("cannot check whether the namespaces could be created: %w", err)
+		}
+		if err == nil && !r.Options.DryRun {
+			err = r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+				_, err := r.Cluster.ChangeAccess(ctx, pd, s.addMissing)
+				return err
+			})
+		}
+		if err != nil {
+			return fmt.Errorf("the keys are restored, but not their namespaces: %w\nRun the command again with --merge, as an administrator.", err)
+		}
+	}
+	for _, n := range s.missing {
+		change := backup.Change{What: "namespace " + n.Name, Outcome: backup.Applied}
+		if s.obstacle != "" {
+			change.Outcome, change.Note = backup.NotApplied, s.obstacle
+		}
+		r.report(change)
+	}
+	return nil
+}
+
+// addMissing is an edit of the policy that may be repeated.
+func (s *Scope) addMissing(p *pdpb.AccessPolicy) error {
+	for _, n := range s.missing {
+		existing := access.Find(p.Namespaces, n.Name)
+		if s.obstacle != "" || existing != nil && existing.Spread == n.Spread && !existing.Removing {
+			continue
+		}
+		if err := admin.AddNamespace(proto.CloneOf(n))(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package job
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Latest is after every delta.
+var Latest = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// restoreSource is what backup restore reads: one backup, or a point of a continuous one.
+type restoreSource struct {
+	contents backup.Contents
+	bytes    int64
+	excluded backup.Excluded
+	point    *backup.Point // nil for a single backup
+	release  func()        // ends the hold on the point's files; may be nil
+}
+
+// openSource checks the files, and returns the attachments.
+func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
+	m, err := backup.ReadManifest(ctx, r.From)
+	if isFollowed(ctx, r.From, err) {
+		return r.openPoint(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.At != Latest || r.ShiftExpiries {
+		return nil, exit.Misuse(fmt.Errorf("%s holds one backup, of %s: --at and --shift-expiries need one of backup follow", r.From, m.Started.Format(time.RFC3339)))
+	}
+	m.Identities = r.Identities
+	r.source.contents, r.source.bytes, r.source.excluded = m.In(r.From), m.Bytes, m.Excluded
+	return m.Unlock(ctx, r.From)
+}
+
+func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
+	s := &r.source
+	chains, err := backup.ReadChains(ctx, r.From, r.Identities)
+	if err != nil {
+		return nil, err
+	}
+	if s.point, err = backup.PointAt(ctx, chains, r.At); err != nil {
+		return nil, err
+	}
+	last := s.point.Last
+	r.noteGap(chains, last)
+	if err := r.Shortfalls.Err("nothing was restored"); err != nil {
+		return nil, err
+	}
+	s.point.Warn = func(message string) { r.Terminal.Warnf("%s", message) }
+	if !r.Options.DryRun {
+		s.release = s.point.Hold(ctx)
+	}
+	s.contents, s.bytes, s.excluded = s.point, s.point.Bytes(), last.Excluded
+	if r.ShiftExpiries {
+		s.point.ShiftMs = uint64(max(0, time.Since(last.Time).Milliseconds()))
+	}
+	r.Terminal.Notef("restoring the state of %s, %v ago", last.Time.In(r.Zone).Format(backup.TimeFormat), time.Since(last.Time).Round(time.Second))
+	return s.point.Attachments(ctx)
+}
+
+// minGap keeps a slow delta from counting as a gap if the interval is very short.
+const minGap = 2 * time.Second
+
+// noteGap adds a shortfall if the delta that a restore has found is too old to stand for the time At.
+func (r *Restore) noteGap(chains []*backup.Chain, found *backup.Delta) {
+	isLast := func(c *backup.Chain) bool { return c.Last.Link() == found.Link() }
+	reached := found.Time.In(r.Zone).Format(backup.TimeFormat)
+	switch gap := r.At.Sub(found.Time); {
+	case gap >= time.Millisecond && slices.ContainsFunc(chains[:len(chains)-1], isLast):
+		r.Shortfalls.Addf("the nearest state is of %s, where a chain ends, and no later chain has a base by the time asked for (see backup ls)", reached)
+	case r.At != Latest && gap > max(minGap, 2*found.Interval()):
+		r.Shortfalls.Addf("the nearest state is of %s, %v before --at, because the backup has no delta in between", reached, gap.Round(time.Second))
+	}
+}
+
+// moment is the time of a point, or zero.
+func (s *restoreSource) moment() time.Time {
+	if s.point == nil {
+		return time.Time{}
+	}
+	return s.point.Last.Time
+}
+
+func (s *restoreSource) close() {
+	if s.release != nil {
+		s.release()
+	}
+	if s.point != nil {
+		s.point.Close()
+	}
+}

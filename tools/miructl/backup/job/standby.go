@@ -1,0 +1,172 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/adminview"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Standby is one run of standby follow, standby promote or standby reload. It connects a backup.Standby, which
+// copies the keys, to the placement driver: it copies the users and namespaces, and reports the lag.
+// Only Progress may be used by another goroutine.
+type Standby struct {
+	Cluster  *admin.Cluster
+	Terminal admin.Terminal
+	Log      *slog.Logger
+	// Open returns the primary's continuous backup and the keys that decrypt it. It is called for each connection.
+	Open     func() (backup.Location, backup.Identities, error)
+	Progress bulk.Progress
+
+	from backup.Location
+	// last is the previous status, and logged when one was last logged. unreported says that the
+	// placement driver has not got it.
+	last       backup.StandbyStatus
+	logged     time.Time
+	unreported bool
+
+	routers []string
+	// reconnect, unless nil, ends the standby, so that it starts again with other routers.
+	reconnect context.CancelFunc
+	advanced  time.Time // when it last had no failure, or looked for routers
+}
+
+// Follow applies the primary's deltas until ctx ends or the cluster is promoted.
+func (r *Standby) Follow(ctx context.Context) error {
+	err := r.checkRaftLog(ctx)
+	for err == nil && ctx.Err() == nil {
+		err = r.run(ctx, func(ctx context.Context, s *backup.Standby) error {
+			ctx, r.reconnect = context.WithCancel(ctx)
+			defer r.reconnect()
+			r.Log.Info("following", "location", r.from.String())
+			return s.Follow(ctx)
+		})
+	}
+	if errors.Is(err, backup.ErrPromoted) {
+		r.Log.Info("the cluster has been promoted, so there is nothing to follow")
+		r.forget(ctx)
+		return nil
+	}
+	if err != nil && r.last.Stopped {
+		return awaitsOperator{standbyError(err)}
+	}
+	return standbyError(err)
+}
+
+// checkRaftLog refuses a cluster that could lose a part of a delta and keep the note of its progress.
+func (r *Standby) checkRaftLog(ctx context.Context) error {
+	return r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		status, err := pd.ClusterStatus(ctx)
+		if err != nil {
+			return r.Cluster.Explain(err)
+		}
+		if adminview.ClusterOf(status).RaftLog != "disk" {
+			return exit.Negative(errors.New("a standby needs its Raft log on disk, or a power failure could lose changes unnoticed: " +
+				"run `miructl config set raft.log disk`, and restart its stores"))
+		}
+		return nil
+	})
+}
+
+// run calls fn with a standby of the cluster.
+func (r *Standby) run(ctx context.Context, fn func(context.Context, *backup.Standby) error) error {
+	o := backup.StandbyOptions{Attached: r.copyPolicy, Report: r.report, Progress: &r.Progress}
+	var err error
+	if r.from, o.Identities, err = r.Open(); err != nil {
+		return err
+	}
+	cluster, routers, err := r.Cluster.FindRouters(ctx)
+	if err != nil {
+		return err
+	}
+	o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
+	o.Log = func(message string) { r.Log.Warn(message) }
+	return r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		return fn(ctx, backup.NewStandby(kv, r.from, o))
+	})
+}
+
+func (r *Standby) report(ctx context.Context, s backup.StandbyStatus) {
+	r.logStatus(s)
+	status := &pdpb.BackupStatus{
+		Standby: true, Location: ReportedName(r.from.String()), IntervalMs: uint64(s.Interval.Milliseconds()), LacksBase: s.Delta == 0,
+		NewestMs: uint64(max(0, s.Time.UnixMilli())),
+	}
+	switch {
+	case s.Stopped:
+		status.BrokenBy = fmt.Sprintf("%.1000s", s.Err.Error())
+	case s.Err != nil:
+		status.Error = fmt.Sprintf("%.1000s", s.Err.Error())
+	}
+	asking, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	err := r.Cluster.AskPD(asking, func(ctx context.Context, pd *pdclient.Client) error { return pd.Placement().ReportBackup(ctx, status) })
+	if err != nil && !r.unreported && ctx.Err() == nil {
+		r.Log.Warn("cluster health does not learn of the lag", "error", err)
+	}
+	r.unreported = err != nil
+	r.checkRouters(ctx, s.Err)
+}
+
+// logStatus logs each change between success and failure, and otherwise once a minute.
+func (r *Standby) logStatus(s backup.StandbyStatus) {
+	same := (s.Err == nil) == (r.last.Err == nil) && (s.Delta == 0) == (r.last.Delta == 0)
+	r.last = s
+	if s.Stopped || same && time.Since(r.logged) < time.Minute {
+		return
+	}
+	r.logged = time.Now()
+	switch {
+	case s.Err != nil:
+		r.Log.Warn("trying again", "error", s.Err)
+	case s.Reloading:
+		r.Log.Info("reloading", "state", s.Time.Format(backup.TimeFormat))
+	case s.Delta == 0:
+		r.Log.Info("loading the first state")
+	default:
+		r.Log.Info("applied", "delta", s.Delta, "lag", time.Since(s.Time).Round(time.Millisecond))
+	}
+}
+
+// checkRouters reconnects if the failures go on and the routers have other addresses.
+func (r *Standby) checkRouters(ctx context.Context, failure error) {
+	if failure != nil && time.Since(r.advanced) < findRoutersAfter {
+		return
+	}
+	r.advanced = time.Now()
+	if failure == nil || r.reconnect == nil {
+		return
+	}
+	_, routers, err := r.Cluster.FindRouters(ctx)
+	if err == nil && slices.ContainsFunc(routers, func(addr string) bool { return !slices.Contains(r.routers, addr) }) {
+		r.reconnect()
+	}
+}
+
+// forget removes the standby from the health of a promoted cluster.
+func (r *Standby) forget(ctx context.Context) {
+	err := r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		status, err := pd.ClusterStatus(ctx)
+		if err != nil {
+			return err
+		}
+		if standby := adminview.ClusterOf(status).Standby; standby != nil {
+			return pd.Placement().ForgetBackup(ctx, standby.Location)
+		}
+		return nil
+	})
+	if err != nil && !pdclient.Refused(err) { // another process may have been faster
+		r.Log.Warn("cluster health still shows a standby: run miructl standby promote again", "error", err)
+	}
+}

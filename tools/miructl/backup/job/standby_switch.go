@@ -1,0 +1,105 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// excludedTimeout keeps a lost location from delaying the result of a forced promotion.
+const excludedTimeout = 5 * time.Second
+
+// StandbyResult describes the state that a cluster has after a promotion or a reload.
+type StandbyResult struct {
+	backup.StandbyStatus
+	// Excluded are the namespaces whose keys the backup, and so the cluster, lacks.
+	Excluded backup.Excluded
+}
+
+// Promote applies the remaining deltas, and lets clients write.
+func (r *Standby) Promote(ctx context.Context, o backup.PromoteOptions) (result StandbyResult, err error) {
+	err = r.run(ctx, func(ctx context.Context, s *backup.Standby) error {
+		if o.Delta > 0 {
+			r.Log.Info("waiting until the standby has the delta", "delta", o.Delta)
+		}
+		if err := s.Promote(ctx, o); err != nil {
+			return explainPromotion(err, s.Status())
+		}
+		r.forget(ctx)
+		awaitReportedMode(ctx, r.Cluster, r.Terminal, pdpb.ModeReadWrite)
+		result = r.resultOf(ctx, s)
+		return nil
+	})
+	return result, standbyError(err)
+}
+
+func explainPromotion(err error, at backup.StandbyStatus) error {
+	if at.Reloading && !errors.Is(err, backup.ErrNoStandby) {
+		return exit.PartlyDone(fmt.Errorf("%w\nThe standby is %s. Run the command again to complete the load; --force --allow-incomplete promotes it as it is.",
+			err, HalfLoaded(at)))
+	}
+	if at.Delta == 0 || errors.Is(err, backup.ErrNoStandby) || errors.Is(err, context.Canceled) {
+		return err
+	}
+	return exit.PartlyDone(fmt.Errorf("%w\nThe promotion is not complete. Run it again; with --force it accepts the state of %s.",
+		err, at.Time.Format(backup.TimeFormat)))
+}
+
+// HalfLoaded describes the keys of a standby whose reload is not complete.
+func HalfLoaded(at backup.StandbyStatus) string {
+	return "half loaded: some keys are of " + at.Time.Format(backup.TimeFormat) + ", and others are older or missing"
+}
+
+// Reload replaces all keys, namespaces and users by the newest state of the backup. It asks first, unless
+// confirmed is set.
+func (r *Standby) Reload(ctx context.Context, confirmed bool) (result StandbyResult, err error) {
+	if err := r.checkRaftLog(ctx); err != nil {
+		return result, err
+	}
+	err = r.run(ctx, func(ctx context.Context, s *backup.Standby) error {
+		if !confirmed {
+			if err := r.confirmReload(ctx); err != nil {
+				return err
+			}
+		}
+		err := s.Reload(ctx)
+		if err != nil && s.Status().Reloading {
+			return exit.PartlyDone(fmt.Errorf("%w\nThe cluster is half loaded: run the command again.", err))
+		}
+		if err != nil {
+			return err
+		}
+		result = r.resultOf(ctx, s)
+		return nil
+	})
+	return result, standbyError(err)
+}
+
+// confirmReload names the namespaces that the backup leaves out, because this cluster may have their only copy.
+func (r *Standby) confirmReload(ctx context.Context) error {
+	chains, err := backup.ReadChains(ctx, r.from, nil)
+	if err != nil {
+		return err
+	}
+	if len(chains) > 0 {
+		for _, name := range chains[len(chains)-1].Last.Excluded {
+			r.Terminal.Warnf("the backup leaves out namespace %s: all its keys in this cluster are deleted, and none is loaded", name)
+		}
+	}
+	return r.Terminal.Confirm("replace all keys")
+}
+
+func (r *Standby) resultOf(ctx context.Context, s *backup.Standby) StandbyResult {
+	ctx, cancel := context.WithTimeout(ctx, excludedTimeout)
+	defer cancel()
+	excluded, err := s.Excluded(ctx)
+	if err != nil {
+		r.Terminal.Warnf("cannot tell whether the backup leaves out namespaces: %v", err)
+	}
+	return StandbyResult{s.Status(), excluded}
+}

@@ -1,0 +1,71 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// copyPolicy gives the standby the namespaces and users of a delta. The export of users has the namespaces too.
+func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, confirm func() error) error {
+	text, hasUsers := changed[backup.UsersAttachment]
+	if !hasUsers {
+		text = changed[backup.NamespacesAttachment]
+	}
+	if text == nil {
+		return nil
+	}
+	saved, err := decodePolicy(text)
+	if err != nil {
+		return fmt.Errorf("cannot read the users and namespaces of the primary; upgrade this miructl: %w", err)
+	}
+	if r.last.Reloading { // a cluster that still counts as read-only removes no namespace
+		awaitReportedMode(ctx, r.Cluster, r.Terminal, pdpb.ModeStandby)
+	}
+	dropped, err := dropUnstorable(ctx, r.Cluster, saved)
+	if err != nil {
+		return fmt.Errorf("copy the users and namespaces: %w", err)
+	}
+	for _, c := range dropped {
+		r.Log.Warn("not copied: "+c.What, "why", c.Note)
+	}
+	caller, err := callerOf(ctx, r.Cluster)
+	for complete := false; !complete && err == nil; {
+		var changes []backup.Change
+		err = r.changePolicy(ctx, confirm, func(p *pdpb.AccessPolicy) {
+			changes, complete = backup.MirrorPolicy(p, saved, hasUsers, caller)
+		})
+		for _, c := range changes {
+			if complete && c.Outcome == backup.NotApplied && c.What != "user "+caller.User {
+				r.Log.Warn("not copied: "+c.What, "why", c.Note)
+			}
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("copy the users and namespaces: %w", err)
+	}
+	return nil
+}
+
+// changePolicy writes only if the edit makes a difference.
+func (r *Standby) changePolicy(ctx context.Context, confirm func() error, edit func(*pdpb.AccessPolicy)) error {
+	err := r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		return pd.MirrorAccess(ctx, func(p *pdpb.AccessPolicy) error {
+			before := proto.CloneOf(p)
+			if edit(p); proto.Equal(before, p) {
+				return errNoChange
+			}
+			return confirm()
+		})
+	})
+	if errors.Is(err, errNoChange) {
+		return nil
+	}
+	return err
+}

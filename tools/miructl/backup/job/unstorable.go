@@ -1,0 +1,82 @@
+package job
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/security/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+// dropUnstorable removes from policies what the cluster's release or feature level cannot store, and returns the
+// lines that report this. The cluster would otherwise refuse their namespaces and users too.
+func dropUnstorable(ctx context.Context, c *admin.Cluster, policies ...*pdpb.AccessPolicy) (dropped []backup.Change, err error) {
+	for _, option := range []struct {
+		isUsed   func(*pdpb.AccessPolicy) bool
+		isStored func(*pdclient.Client, context.Context) (bool, error)
+		drop     func([]*pdpb.AccessPolicy) []backup.Change
+	}{
+		{access.HasKeyspaceEvents, (*pdclient.Client).StoresKeyspaceEvents, dropKeyspaceEvents},
+		{access.HasCache, (*pdclient.Client).StoresEviction, dropEviction},
+		{access.HasRedisCluster, (*pdclient.Client).StoresRedisCluster, dropRedisCluster},
+	} {
+		if !slices.ContainsFunc(policies, option.isUsed) {
+			continue
+		}
+		var stored bool
+		err = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+			stored, err = option.isStored(pd, ctx)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		if !stored {
+			dropped = append(dropped, option.drop(policies)...)
+		}
+	}
+	return dropped, nil
+}
+
+func dropKeyspaceEvents(policies []*pdpb.AccessPolicy) []backup.Change {
+	for _, p := range policies {
+		p.KeyspaceEvents = nil
+		for _, n := range p.Namespaces {
+			n.KeyspaceEvents = nil
+		}
+	}
+	note := fmt.Sprintf("the cluster stores them from feature level %d on; until then, use the routers' --redis-notify-keyspace-events", level.Settings)
+	return []backup.Change{{What: "keyspace events", Outcome: backup.NotApplied, Note: note}}
+}
+
+func dropRedisCluster(policies []*pdpb.AccessPolicy) []backup.Change {
+	for _, p := range policies {
+		for _, n := range p.Namespaces {
+			n.RedisCluster = false
+		}
+	}
+	note := fmt.Sprintf("the cluster stores it from feature level %d on; until then, the clients of Redis Cluster cannot connect", level.Repair)
+	return []backup.Change{{What: "the Redis mode cluster", Outcome: backup.NotApplied, Note: note}}
+}
+
+// dropEviction keeps the limits of each cache. It reports a namespace once, although several policies may have it.
+func dropEviction(policies []*pdpb.AccessPolicy) (dropped []backup.Change) {
+	note := fmt.Sprintf("the cluster evicts from feature level %d on; until then, the namespace refuses writes at its quota", level.Eviction)
+	for _, p := range policies {
+		for _, n := range p.Namespaces {
+			if !access.Evicts(n.Quota) {
+				continue
+			}
+			n.Quota.Eviction = pdpb.Eviction_EVICTION_UNSPECIFIED
+			if change := (backup.Change{What: "eviction of namespace " + n.Name, Outcome: backup.NotApplied, Note: note}); !slices.Contains(dropped, change) {
+				dropped = append(dropped, change)
+			}
+		}
+	}
+	return dropped
+}

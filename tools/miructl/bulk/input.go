@@ -1,0 +1,85 @@
+package bulk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+)
+
+// Input is the input of kv load and kv verify.
+type Input struct {
+	Records *kvtext.Reader
+	Size    int64 // -1 if it is not known
+	Close   func()
+}
+
+// OpenInput opens a file, or standard input for "-". It checks a regular
+// file to its end first; a pipe can be read only once.
+func OpenInput(ctx context.Context, path string, stdin io.Reader, o kvtext.Options) (Input, error) {
+	o.Name = path
+	source, closeSource := stdin, func() {}
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return Input{}, err
+		}
+		source, closeSource = f, func() { f.Close() }
+	}
+	rest, regular := restOfFile(source)
+	if !regular {
+		stream, stop := Interruptible(ctx, source)
+		return Input{kvtext.NewReader(stream, o), -1, func() { stop(); closeSource() }}, nil
+	}
+	if err := checkRecords(ctx, kvtext.NewReader(rest, o)); err != nil {
+		closeSource()
+		return Input{}, fmt.Errorf("nothing was written: %w", err)
+	}
+	o.Warn = nil // the check has warned
+	return Input{kvtext.NewReader(source, o), rest.Size(), closeSource}, nil
+}
+
+// restOfFile returns the unread part of a regular file. Reading it does not
+// move the position of the file.
+func restOfFile(source io.Reader) (*io.SectionReader, bool) {
+	f, ok := source.(*os.File)
+	if !ok {
+		return nil, false
+	}
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return nil, false
+	}
+	at, err := f.Seek(0, io.SeekCurrent)
+	return io.NewSectionReader(f, at, info.Size()-at), err == nil
+}
+
+func checkRecords(ctx context.Context, records *kvtext.Reader) error {
+	for ctx.Err() == nil {
+		if _, err := records.Next(); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// Interruptible returns a reader that fails when ctx ends. A read of a terminal
+// or a pipe cannot be cancelled, so it runs in a goroutine, which ends with
+// that read or with the process.
+func Interruptible(ctx context.Context, source io.Reader) (_ io.Reader, stop func()) {
+	r, w := io.Pipe()
+	go func() {
+		_, err := io.Copy(w, source)
+		w.CloseWithError(err)
+	}()
+	cancel := context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
+	return r, func() {
+		cancel()
+		r.Close()
+	}
+}

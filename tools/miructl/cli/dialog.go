@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/schollz/progressbar/v3"
+	"github.com/spf13/cobra"
+)
+
+// dialog implements admin.Terminal on the standard input and standard error of a command.
+type dialog struct{ cmd *cobra.Command }
+
+func (d dialog) Notef(format string, args ...any) { d.cmd.PrintErrln(fmt.Sprintf(format, args...)) }
+
+func (d dialog) Warnf(format string, args ...any) { warnf(d.cmd, format, args...) }
+
+func (d dialog) Confirm(words string) error { return confirm(d.cmd, words) }
+
+func (d dialog) ShowBytes(total int64, done func() int64) (finish func()) {
+	return draw(d.cmd.ErrOrStderr(), total, done)
+}
+
+func (d dialog) ShowKeys(label string, total int64, done func() int64) (finish func()) {
+	return draw(d.cmd.ErrOrStderr(), total, done, append(slices.Clone(inKeys), progressbar.OptionSetDescription(label))...)
+}
+
+func (d dialog) BeginStep(step string, total int64, done func() int64) (finish func()) {
+	d.cmd.PrintErrln(step)
+	if total == 0 {
+		return func() {}
+	}
+	return draw(d.cmd.ErrOrStderr(), total, done, append(slices.Clone(inKeys), progressbar.OptionSetItsString("items"))...)
+}
+
+// logOf returns the log of a command that runs as a service.
+func logOf(cmd *cobra.Command) *slog.Logger {
+	return slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+}
+
+// inKeys has a bar count keys, not bytes.
+var inKeys = []progressbar.Option{
+	progressbar.OptionShowBytes(false), progressbar.OptionShowCount(),
+	progressbar.OptionShowIts(), progressbar.OptionSetItsString("keys"),
+}
+
+// draw shows a bar on a terminal, with an estimate if the size is known, until
+// the returned function is called. done says how many bytes are, unless options
+// say otherwise.
+func draw(to io.Writer, size int64, done func() int64, options ...progressbar.Option) (finish func()) {
+	terminal, ok := terminalOf(to)
+	if !ok {
+		return func() {}
+	}
+	bar := progressbar.NewOptions64(size, append([]progressbar.Option{
+		progressbar.OptionSetWriter(terminal),
+		progressbar.OptionShowBytes(true),
+		progressbar.OptionSetPredictTime(true),
+		progressbar.OptionSetWidth(40),
+		progressbar.OptionClearOnFinish(),
+	}, options...)...)
+	stop, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		look := time.NewTicker(100 * time.Millisecond)
+		defer look.Stop()
+		for {
+			select {
+			case <-look.C:
+				n := done()
+				if size >= 0 && n > size { // it was an estimate
+					size = n + n/10 + 1
+					bar.ChangeMax64(size)
+				}
+				_ = bar.Set64(n)
+			case <-stop:
+				_ = bar.Finish()
+				return
+			}
+		}
+	}()
+	return func() {
+		close(stop)
+		<-stopped
+	}
+}

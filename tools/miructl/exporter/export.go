@@ -1,0 +1,149 @@
+package exporter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+	"github.com/miruvor/miruvor/tools/miructl/importer"
+)
+
+// Export is one run of export redis.
+type Export struct {
+	Cluster  *admin.Cluster
+	Terminal admin.Terminal
+
+	importer.CopyOptions
+	// Namespace is the name of the namespace that is copied. An empty name means the root.
+	Namespace string
+
+	result Result
+}
+
+// Result says what an export has read and written. Its JSON names are a released interface.
+type Result struct {
+	importer.Summary
+	Outcome
+
+	Consistent bool    `json:"consistent_snapshot"`
+	DryRun     bool    `json:"dry_run"`
+	Exported   bool    `json:"exported"`
+	Changed    Changes `json:"changed"`
+	// Refused says that nothing was written because of omissions, and Began that the writing has begun.
+	Refused, Began bool `json:"-"`
+}
+
+// Check fails if the export was refused, or if keys have changed since they were read.
+func (r Result) Check() error {
+	switch {
+	case r.Refused:
+		return exit.Negative(errors.New("nothing was exported, because not everything can be carried: " +
+			"--omissions-file FILE lists it all, and --accept-omissions exports the rest"))
+	case r.Changed.Count > 0:
+		return exit.Negative(errors.New("the target lacks the changes that were made during the export: stop the writers, and export into an empty server"))
+	}
+	return nil
+}
+
+// Run copies the namespace to a server. After a success, the caller shows the result and then calls its Check.
+func (r *Export) Run(ctx context.Context, to importer.Connection) (Result, error) {
+	if err := r.Confirm(r.Terminal); err != nil {
+		return Result{}, err
+	}
+	status, err := r.Cluster.CopiedNamespace(ctx, r.Namespace)
+	if err != nil {
+		return Result{}, err
+	}
+	err = r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		return r.run(ctx, kv, Source{Cluster: kv, Namespace: access.NamespaceOf(status.Namespace)}, to)
+	})
+	if errors.Is(err, ErrUnreachable) {
+		err = exit.Unreachable(err)
+	}
+	return r.result, err
+}
+
+func (r *Export) run(ctx context.Context, kv *client.Client, source Source, connection importer.Connection) error {
+	target, err := Inspect(ctx, connection)
+	if err != nil {
+		return nothingExported(ctx, err)
+	}
+	snapshot, err := r.read(ctx, kv, source, target)
+	if err != nil {
+		return nothingExported(ctx, err)
+	}
+	defer snapshot.Close()
+	if err := r.checkEmpty(ctx, target, snapshot); err != nil {
+		return nothingExported(ctx, err)
+	}
+	if snapshot.Keys == 0 && len(snapshot.Omitted) == 0 {
+		r.Terminal.Warnf("there is nothing to copy: is --namespace given, and right?")
+	}
+	r.result.Summary, r.result.DryRun = snapshot.Summary, r.DryRun
+	r.result.Refused = len(snapshot.Omitted) > 0 && !r.AcceptOmissions
+	if r.result.Refused || r.DryRun {
+		return nil
+	}
+	r.result.Began = true
+	return r.copy(ctx, snapshot, target)
+}
+
+func nothingExported(ctx context.Context, err error) error {
+	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
+}
+
+// read uses a cut if it gets one. The user of a namespace does not, and needs none once the writers have stopped.
+func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
+	step := "reading the keys, without a consistent snapshot"
+	if cut, err := kv.CreateCut(ctx); err == nil {
+		defer func() { _ = kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }() // it also expires by itself
+		source.Cut, r.result.Consistent = cut.Token, true
+		step = "reading a consistent snapshot of the keys"
+	}
+	err = r.WithOmissionsFile(func(list io.Writer) error {
+		var seen atomic.Int64
+		finish := r.Terminal.BeginStep(step, -1, seen.Load)
+		defer finish()
+		snapshot, err = Take(ctx, source, target, list, &seen)
+		return err
+	})
+	return snapshot, err
+}
+
+func (r *Export) checkEmpty(ctx context.Context, target *Target, snapshot *Snapshot) error {
+	if r.Merge || r.Overwrite {
+		return nil
+	}
+	err := target.CheckEmpty(ctx, snapshot)
+	if errors.Is(err, ErrNotEmpty) {
+		return exit.Negative(fmt.Errorf("%w; --merge keeps existing keys, --overwrite replaces them", err))
+	}
+	return err
+}
+
+// copy writes the snapshot, and then looks for changes that it lacks.
+func (r *Export) copy(ctx context.Context, snapshot *Snapshot, target *Target) (err error) {
+	var written, checked atomic.Int64
+	finish := r.Terminal.BeginStep("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Load)
+	r.result.Outcome, err = target.Write(ctx, snapshot, r.Overwrite, &written)
+	finish()
+	if err != nil {
+		return fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err), r.ResumeText(err))
+	}
+	r.result.Exported = true
+	finish = r.Terminal.BeginStep("looking for keys that have changed meanwhile", snapshot.Keys, checked.Load)
+	r.result.Changed, err = snapshot.Changes(ctx, &checked)
+	finish()
+	if err != nil {
+		return exit.PartlyDone(fmt.Errorf("wrote %s, but cannot tell whether any changed meanwhile: %w\nCheck with `miructl import compare`.",
+			plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err)))
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+package importer
+
+import (
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// CopyOptions are the choices that an import and an export share.
+type CopyOptions struct {
+	// DryRun reads and checks everything, and writes nothing.
+	DryRun bool
+	// AcceptOmissions copies the rest if something cannot be carried. Without it, nothing is written then.
+	AcceptOmissions bool
+	// OmissionsFile, unless it is empty, names a new file for the list of all omissions.
+	OmissionsFile string
+	// Merge and Overwrite each allow a target that holds keys. Merge keeps existing keys, and Overwrite replaces them.
+	Merge, Overwrite bool
+	// Confirmed overwrites keys without asking.
+	Confirmed bool
+}
+
+// Confirm asks the user if the copy may overwrite keys.
+func (o CopyOptions) Confirm(terminal admin.Terminal) error {
+	if !o.Overwrite || o.Confirmed || o.DryRun {
+		return nil
+	}
+	return terminal.Confirm("overwrite existing keys")
+}
+
+// ResumeText tells the user how to continue a copy that has stopped after some writes.
+func (o CopyOptions) ResumeText(cause error) string {
+	if o.Overwrite {
+		return bulk.ResumeText(cause, "--overwrite")
+	}
+	return bulk.ResumeText(cause, "--merge")
+}
+
+// WithOmissionsFile calls read with the writer for the list of omissions. If read fails, the file is removed.
+func (o CopyOptions) WithOmissionsFile(read func(list io.Writer) error) error {
+	if o.OmissionsFile == "" {
+		return read(io.Discard)
+	}
+	file, err := os.OpenFile(o.OmissionsFile, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return fmt.Errorf("--omissions-file must name a new file: %w", err)
+	}
+	err = read(file)
+	file.Close()
+	if err != nil {
+		_ = os.Remove(o.OmissionsFile)
+	}
+	return err
+}

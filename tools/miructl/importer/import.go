@@ -1,0 +1,220 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Import is one run of an import, from any source.
+type Import struct {
+	Cluster  *admin.Cluster
+	Terminal admin.Terminal
+
+	CopyOptions
+	// Prefix selects the keys that begin with it.
+	Prefix  string
+	Options bulk.Options
+	// Into is the keyspace of the first database that is read. Further databases go into its namespace.
+	Into keyspace.Keyspace
+
+	result Result
+}
+
+// Result says what an import has read and written.
+type Result struct {
+	Summary
+	// Refused says that nothing was written because of omissions.
+	Refused bool
+	// Began says that the writing has begun, and Imported that the writing and the comparison have finished.
+	Began, Imported bool
+	// Kept counts the keys that existed, and ExpiredSince those that expired between their reading and their writing.
+	Written, Kept, ExpiredSince, Compared int64
+	Differences                           []bulk.Difference
+	// SourceChanged says that the source was written to during the import.
+	SourceChanged bool
+}
+
+// Check fails if the import was refused, or if the cluster differs from what was read.
+func (r Result) Check() error {
+	switch {
+	case r.Refused:
+		return exit.Negative(errors.New("nothing was imported, because not everything can be carried: " +
+			"--omissions-file FILE lists it all, and --accept-omissions imports the rest"))
+	case len(r.Differences) > 0:
+		return exit.Negative(errors.New(plural.Of(len(r.Differences), "difference")))
+	}
+	return nil
+}
+
+// FindKeyspace completes the target. An import of database 0 into the root needs no placement driver.
+func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
+	checkDatabases := sync.OnceValue(func() error {
+		listed, err := r.Cluster.ListNamespaces(ctx)
+		if err == nil && listed.Obstacle != "" {
+			return exit.Refusal(errors.New(listed.Obstacle))
+		}
+		return err
+	})
+	database.HasDatabases = sync.OnceValue(func() bool {
+		err := checkDatabases()
+		if err != nil {
+			r.Terminal.Warnf("only database 0 can be copied: %v", err)
+		}
+		return err == nil
+	})
+	if r.Into != (keyspace.Keyspace{}) {
+		if err := checkDatabases(); err != nil {
+			return err
+		}
+	}
+	status, err := r.Cluster.CopiedNamespace(ctx, r.Into.Namespace.Name)
+	if err != nil {
+		return err
+	}
+	r.Into.Namespace = access.NamespaceOf(status.Namespace)
+	database.Into = r.Into
+	return nil
+}
+
+// Run reads the source, writes its keys, and compares the cluster with what was read. After a success, the caller
+// shows the result and then calls its Check.
+func (r *Import) Run(ctx context.Context, source Source) (Result, error) {
+	if err := r.Confirm(r.Terminal); err != nil {
+		return Result{}, err
+	}
+	r.Options.Timeout = r.Cluster.Timeout
+	err := r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error { return r.run(ctx, kv, source) })
+	return r.result, err
+}
+
+func (r *Import) run(ctx context.Context, kv *client.Client, source Source) error {
+	target := Target{Cluster: kv, Options: r.Options, KeepExisting: r.Merge}
+	if err := r.checkEmpty(ctx, target, r.Into); err != nil {
+		return err
+	}
+	snapshot, err := r.read(ctx, source)
+	if err != nil {
+		return err
+	}
+	defer snapshot.Close()
+	if err := r.checkTarget(ctx, target, snapshot); err != nil {
+		return err
+	}
+	r.warnIfEmpty(snapshot)
+	r.result = Result{Summary: snapshot.Summary, Refused: len(snapshot.Omitted) > 0 && !r.AcceptOmissions}
+	if r.result.Refused || r.DryRun {
+		return nil
+	}
+	r.result.Began = true
+	if err := r.copy(ctx, snapshot, target); err != nil {
+		return err
+	}
+	r.warnIfChanged(ctx, source)
+	return nil
+}
+
+// checkTarget makes the checks that depend on what was read.
+func (r *Import) checkTarget(ctx context.Context, target Target, snapshot *Snapshot) error {
+	for _, d := range snapshot.Databases {
+		if err := r.checkEmpty(ctx, target, r.Into.Namespace.Database(d.Database)); err != nil {
+			return err
+		}
+	}
+	return target.Check(ctx, snapshot)
+}
+
+func (r *Import) warnIfEmpty(snapshot *Snapshot) {
+	switch {
+	case snapshot.Keys > 0 || len(snapshot.Omitted) > 0:
+	case len(snapshot.Ignored) > 0:
+		r.Terminal.Warnf("there is nothing to copy, but the databases %v have keys: leave out --db to copy all", snapshot.Ignored)
+	default:
+		r.Terminal.Warnf("there is nothing to copy: the source is empty, or no key has --prefix")
+	}
+}
+
+func (r *Import) checkEmpty(ctx context.Context, target Target, in keyspace.Keyspace) error {
+	if r.Merge || r.Overwrite {
+		return nil
+	}
+	key, err := target.FirstKey(ctx, in, r.Prefix)
+	if err != nil || key == nil {
+		return err
+	}
+	return exit.Negative(fmt.Errorf("nothing was imported: the cluster holds keys, such as %s; --merge keeps existing keys, --overwrite replaces them",
+		kvtext.Shorten(kvtext.Escape(key))))
+}
+
+func (r *Import) read(ctx context.Context, source Source) (snapshot *Snapshot, err error) {
+	err = r.WithOmissionsFile(func(list io.Writer) error {
+		var seen atomic.Int64
+		finish := r.Terminal.BeginStep("reading the source", -1, seen.Load)
+		defer finish()
+		snapshot, err = Take(ctx, source, r.Prefix, list, &seen)
+		return err
+	})
+	if err != nil {
+		err = fmt.Errorf("nothing was imported: %w", exit.CauseOfStop(ctx, err))
+	}
+	if errors.Is(err, ErrUnreachable) {
+		err = exit.Unreachable(err)
+	}
+	return snapshot, err
+}
+
+// copy writes and compares.
+func (r *Import) copy(ctx context.Context, snapshot *Snapshot, target Target) error {
+	var written, compared Progress
+	finish := r.Terminal.BeginStep("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Done)
+	kept, err := target.Write(ctx, snapshot, &written)
+	finish()
+	r.result.Written, r.result.Kept, r.result.ExpiredSince = written.Records.Load()-kept, kept, written.Expired.Load()
+	if stopped, ok := errors.AsType[*bulk.Stopped](err); ok {
+		return r.explainStop(exit.CauseOfStop(ctx, err), int64(stopped.Unknown))
+	}
+	finish = r.Terminal.BeginStep("comparing", snapshot.Keys+snapshot.Elements, compared.Done)
+	found, err := target.Compare(ctx, snapshot, &compared)
+	finish()
+	if errors.Is(err, bulk.ErrTooManyDifferences) {
+		err = exit.Negative(err)
+	}
+	if err != nil {
+		return fmt.Errorf("wrote %s, but the comparison stopped: %w", plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err))
+	}
+	r.result.Compared, r.result.Differences = compared.Records.Load(), found
+	r.result.Imported = true
+	return nil
+}
+
+// explainStop offers to resume only if there is something to resume.
+func (r *Import) explainStop(cause error, unknown int64) error {
+	if r.result.Written+unknown == 0 {
+		return fmt.Errorf("nothing was imported: %w", cause)
+	}
+	return exit.WithUnknown(fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), cause, r.ResumeText(cause)), unknown)
+}
+
+func (r *Import) warnIfChanged(ctx context.Context, source Source) {
+	changed, err := source.Changed(ctx)
+	if err != nil {
+		r.Terminal.Warnf("cannot tell whether the source has changed during the import: %v", err)
+	}
+	if changed {
+		r.Terminal.Warnf("the source was written to during the import, so changes may be missing, " +
+			"and a collection may lack or repeat elements: are its writers stopped?")
+	}
+	r.result.SourceChanged = changed
+}

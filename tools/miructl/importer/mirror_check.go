@@ -1,0 +1,163 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// compareInflight is the default of an import's --inflight.
+const compareInflight = 256
+
+// MirrorCheck is one run of import compare.
+type MirrorCheck struct {
+	Cluster  *admin.Cluster
+	Terminal admin.Terminal
+
+	// Namespace holds the copy. An empty name means the root.
+	Namespace string
+	// KeysFile, if set, lists the only keys to compare. DifferencesFile, if set, receives those that differ.
+	KeysFile, DifferencesFile string
+	// Repair copies the keys that differ again, and deletes those that Redis lacks.
+	Repair bool
+	// ConfirmRepair is called before a repair that has something to change. Its error ends the run.
+	ConfirmRepair func(found []Mismatch, copied *pdpb.NamespaceStatus) error
+}
+
+// MirrorResult says what a MirrorCheck has found and repaired.
+type MirrorResult struct {
+	Compared int64
+	// Deleted is how many of the repaired keys were deleted.
+	Repaired, Deleted int
+	// Mismatches are the differences that remain.
+	Mismatches []Mismatch
+}
+
+// Validate refuses a repair of the root. The caller calls it before Run.
+func (r *MirrorCheck) Validate() error {
+	if r.Repair && r.Namespace == "" {
+		return exit.Misuse(errors.New("--repair needs --namespace, because in the root it could delete the keys of other applications"))
+	}
+	return nil
+}
+
+// Run compares a Redis server with its copy, and repairs the copy if Repair is set.
+func (r *MirrorCheck) Run(ctx context.Context, source *Redis) (result MirrorResult, err error) {
+	keys, listedPair, err := readKeyList(r.KeysFile)
+	if err != nil {
+		return result, err
+	}
+	list, err := createKeyList(r.DifferencesFile)
+	if err != nil {
+		return result, err
+	}
+	defer list.discard()
+	status, err := r.Cluster.CopiedNamespace(ctx, r.Namespace)
+	if err != nil {
+		return result, err
+	}
+	err = r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		target := Target{Cluster: kv, Options: bulk.Options{Inflight: compareInflight, Timeout: r.Cluster.Timeout}}
+		mirror, err := OpenMirror(ctx, source, target, access.NamespaceOf(status.Namespace))
+		if errors.Is(err, ErrUnreachable) {
+			return exit.Unreachable(err)
+		}
+		if err != nil {
+			return err
+		}
+		pair := describePair(mirror.RunID(), status.Namespace.Id)
+		if listedPair != "" && listedPair != pair {
+			return exit.Negative(errors.New("--keys-file is of another Redis server or namespace, or Redis has restarted since: " +
+				"check that Redis has its data, and compare without that flag"))
+		}
+		found, err := r.compare(ctx, mirror, keys)
+		if err != nil {
+			return err
+		}
+		result.Compared = mirror.Compared.Load()
+		if r.Repair {
+			if err := r.confirmRepair(ctx, mirror, found, status); err != nil {
+				return err
+			}
+			left, err := repairCopy(ctx, mirror, source, found)
+			if err != nil {
+				return err
+			}
+			result.Repaired, result.Deleted = len(found)-len(left), max(0, CountSurplus(found)-CountSurplus(left))
+			found = left
+		}
+		result.Mismatches = found
+		return list.save(pair, found)
+	})
+	return result, err
+}
+
+func (r *MirrorCheck) compare(ctx context.Context, mirror *Mirror, keys []Key) (found []Mismatch, err error) {
+	finish := r.Terminal.ShowKeys("comparing", -1, mirror.Compared.Load)
+	defer finish()
+	if r.KeysFile == "" {
+		found, err = mirror.CompareAll(ctx)
+	} else {
+		found, err = mirror.Compare(ctx, keys)
+	}
+	switch {
+	case errors.Is(err, ErrTooManyMismatches):
+		return nil, exit.Negative(err)
+	case err != nil:
+		return nil, fmt.Errorf("the comparison stopped: %w", exit.CauseOfStop(ctx, err))
+	}
+	return found, nil
+}
+
+// confirmRepair refuses a doubtful source, and then asks the user unless there is nothing to repair.
+func (r *MirrorCheck) confirmRepair(ctx context.Context, mirror *Mirror, found []Mismatch, copied *pdpb.NamespaceStatus) error {
+	err := mirror.CheckSource(ctx, found)
+	switch {
+	case errors.Is(err, ErrDoubtfulSource):
+		return exit.Negative(err)
+	case err != nil || len(found) == 0:
+		return err
+	}
+	return r.ConfirmRepair(found, copied)
+}
+
+// CountSurplus counts the keys that only the copy has, and that a repair therefore deletes.
+func CountSurplus(found []Mismatch) (count int) {
+	for _, m := range found {
+		if m.IsSurplus() {
+			count++
+		}
+	}
+	return count
+}
+
+// repairCopy returns the mismatches that remain. It fails if Redis is still written, because the copy
+// then lacks those writes.
+func repairCopy(ctx context.Context, mirror *Mirror, source *Redis, found []Mismatch) ([]Mismatch, error) {
+	if err := checkUnchanged(ctx, source, "nothing was repaired"); err != nil {
+		return nil, err
+	}
+	left, err := mirror.Repair(ctx, found)
+	if errors.Is(err, ErrDoubtfulSource) {
+		return nil, exit.Negative(err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the repair stopped, so run it again: %w", exit.CauseOfStop(ctx, err))
+	}
+	return left, checkUnchanged(ctx, source, "the copy may be incomplete")
+}
+
+func checkUnchanged(ctx context.Context, source *Redis, consequence string) error {
+	changed, err := source.Changed(ctx)
+	if changed {
+		return exit.Negative(fmt.Errorf("%s, because Redis is still written to: stop its writers, and repair again without --keys-file", consequence))
+	}
+	return err
+}
