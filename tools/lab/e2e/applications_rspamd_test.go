@@ -25,7 +25,8 @@ func (c *sentinelCluster) startRspamd(a *application) (stop func()) {
 	}
 	ctx, cancel := context.WithCancel(c.t.Context())
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
-	const spam, ham = "cheap pills casino bonus winner lottery prize claim money offer", "meeting agenda minutes budget review project schedule draft report quarter"
+	const spam = "cheap pills casino bonus winner lottery prize claim money offer"
+	const ham = "meeting agenda minutes budget review project schedule draft report quarter"
 	post := func(path, words string, n int, want string) bool {
 		message := fmt.Sprintf("From: a@example.org\r\nSubject: %s\r\nMessage-ID: <%d@example.org>\r\n\r\n%s %s number%d\r\n", path, n, words, words, n)
 		response, err := client.Post("http://"+controller+"/"+path, "text/plain", strings.NewReader(message))

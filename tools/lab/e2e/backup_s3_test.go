@@ -128,7 +128,8 @@ func startS3(t *testing.T) s3Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return s3Server{t, client, fmt.Sprintf(" --s3-endpoint https://127.0.0.1:%d --s3-region %s --s3-ca %s", ports[1], s3Region, files.CA), fmt.Sprint("127.0.0.1:", ports[3])}
+	flags := fmt.Sprintf(" --s3-endpoint https://127.0.0.1:%d --s3-region %s --s3-ca %s", ports[1], s3Region, files.CA)
+	return s3Server{t, client, flags, fmt.Sprint("127.0.0.1:", ports[3])}
 }
 
 func findWeed(t *testing.T) string {

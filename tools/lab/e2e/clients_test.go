@@ -60,8 +60,16 @@ func TestEndToEndCurl(t *testing.T) {
 		{"/v1/increment/greeting", []string{"-X", "POST"}, "409", `"reason":"NOT_AN_INTEGER"`},
 		{"/v1/scan?prefix=fruit/", nil, "200", `{"key":"fruit/apple","value":"red","version":"`},
 		{"/v1/batch", []string{"-d", `{"operations":[{"op":"put","key":"b","value":"1"},{"op":"get","key":"b"}]}`}, "200", `"found":true,"value":"1"`},
-		{"/v1/batch", []string{"-d", `{"atomic":true,"operations":[{"op":"put","key":"{t}1","value":"1"},{"op":"put","key":"{t}2","value":"2"}]}`}, "200", `"applied":true,"answers"`},
-		{"/v1/batch", []string{"-d", `{"atomic":true,"operations":[{"op":"put","key":"a","value":"1"},{"op":"put","key":"b","value":"2"},{"op":"put","key":"c","value":"2"},{"op":"put","key":"d","value":"2"}]}`}, "200", `"applied":true,"answers"`},
+		{
+			"/v1/batch", []string{"-d", `{"atomic":true,"operations":[{"op":"put","key":"{t}1","value":"1"},{"op":"put","key":"{t}2","value":"2"}]}`},
+			"200", `"applied":true,"answers"`,
+		},
+		{
+			"/v1/batch",
+			[]string{"-d", `{"atomic":true,"operations":[{"op":"put","key":"a","value":"1"},{"op":"put","key":"b","value":"2"},` +
+				`{"op":"put","key":"c","value":"2"},{"op":"put","key":"d","value":"2"}]}`},
+			"200", `"applied":true,"answers"`,
+		},
 		{"/v1/batch", []string{"-d", `{"one_moment":true,"operations":[{"op":"get","key":"a"},{"op":"get","key":"d"}]}`}, "200", `"found":true,"value":"2"`},
 		{"/v1/kv/fruit/apple", []string{"-X", "DELETE"}, "200", `"existed":true`},
 		{"/v1/openapi.json", nil, "200", `"openapi"`},

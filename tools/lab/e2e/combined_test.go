@@ -42,7 +42,8 @@ func TestEndToEndAStoreRunsARouter(t *testing.T) {
 	c.save("ann", "user add ann --generate-password")
 	c.expect("kv get k --user ann --password-file @ann", 3, "ann")
 	for target, addr := range map[string]string{"miruvor": c.router.addr, "redis": c.router.redis, "miruvor-http": c.router.http} {
-		line := fmt.Sprintf("run --target %s --endpoints %s --tls-ca %s --password-file @admin --keys 100 --callers 4 --warmup 0s --duration 100ms --verify", target, addr, own.CA)
+		line := fmt.Sprintf("run --target %s --endpoints %s --tls-ca %s --password-file @admin --keys 100 --callers 4 --warmup 0s --duration 100ms --verify",
+			target, addr, own.CA)
 		if out, err := exec.Command(built(t, "miruload"), c.words(line)...).CombinedOutput(); err != nil {
 			t.Errorf("miruload %s: %v\n%s", line, err, out)
 		}

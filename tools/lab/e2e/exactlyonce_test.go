@@ -51,7 +51,8 @@ func TestEndToEndIncrementsOfASessionCountOnce(t *testing.T) {
 		t.Logf("after %6d increments: %s", at, fault())
 	}
 	count.calling.Wait()
-	t.Logf("%d increments by %d callers in %v, %d faults, the line was cut %d times", increments, counting, time.Since(begin).Round(time.Millisecond), len(faults), line.cuts.Load())
+	t.Logf("%d increments by %d callers in %v, %d faults, the line was cut %d times",
+		increments, counting, time.Since(begin).Round(time.Millisecond), len(faults), line.cuts.Load())
 	count.check(t, kv)
 }
 

@@ -78,7 +78,10 @@ func TestEndToEndADryRunRefusesWhatAStartRefuses(t *testing.T) {
 			"log-retain-bytes: 1MiB", "max-clock-skew: 1ms", "snapshot-bytes-per-second: 64", "block-cache-bytes: 1", "hot-bytes: 1MiB",
 			"memtable-bytes: 1MiB", "max-replicas: 5000", "advertise-addr: 0.0.0.0:1",
 		},
-		"router": {"streams-per-store: 5", "max-scans: -1", "redis-max-held-bytes: 1KiB", "redis-max-cursors: -1", "redis-multi-key: sometimes", "stop-timeout: -1s", "write-interval: 1s"},
+		"router": {
+			"streams-per-store: 5", "max-scans: -1", "redis-max-held-bytes: 1KiB", "redis-max-cursors: -1",
+			"redis-multi-key: sometimes", "stop-timeout: -1s", "write-interval: 1s",
+		},
 	} {
 		args := []string{"--config", file, "--addr=127.0.0.1:0", "--metrics-addr=127.0.0.1:0"}
 		if section == "router" {

@@ -199,7 +199,8 @@ func (c *cluster) loseNoJob(programs bullmq.Programs, routers []string) {
 		t.Error(err)
 	}
 	errs := slices.Compact(slices.Sorted(slices.Values(ledger.Errors)))
-	t.Logf("%d jobs through %d kills and a split: %d ran again, %d calls failed %q", ledger.Added(), kills, ledger.Repeats(), len(ledger.Errors), errs[:min(5, len(errs))])
+	t.Logf("%d jobs through %d kills and a split: %d ran again, %d calls failed %q",
+		ledger.Added(), kills, ledger.Repeats(), len(ledger.Errors), errs[:min(5, len(errs))])
 	if ledger.Repeats() > 0 && len(ledger.Errors) == 0 {
 		t.Errorf("safety violation: %d jobs ran again although no call failed", ledger.Repeats())
 	}

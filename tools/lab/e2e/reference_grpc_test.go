@@ -22,7 +22,8 @@ const grpcIntroduction = `Applications call [KV](#kv) on a router; [Clients](../
 | names | package | files |
 |---|---|---|
 | without a prefix | ` + "`miruvor.kv.v1`" + ` | [kv.proto](../../proto/kvpb/kv.proto) |
-| ` + "`pd.` | `miruvor.pd.v1`" + ` | [pd.proto](../../proto/pdpb/pd.proto), [admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) |
+| ` + "`pd.` | `miruvor.pd.v1`" + ` | [pd.proto](../../proto/pdpb/pd.proto), ` +
+	`[admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) |
 | ` + "`load.` | `miruvor.load.v1`" + ` | [load.proto](../../proto/loadpb/load.proto) |
 | ` + "`meta.` | `miruvor.meta.v1`" + ` | [meta.proto](../../proto/metapb/meta.proto) |`
 
@@ -94,7 +95,8 @@ func (p grpcPage) service(s protoreflect.ServiceDescriptor) {
 		}
 		p.use(m.Input())
 		p.use(m.Output())
-		p.row(markdownCode(string(m.Name())), stream[m.IsStreamingClient()]+protoLink(m.Input()), stream[m.IsStreamingServer()]+protoLink(m.Output()), protoComment(m))
+		p.row(markdownCode(string(m.Name())),
+			stream[m.IsStreamingClient()]+protoLink(m.Input()), stream[m.IsStreamingServer()]+protoLink(m.Output()), protoComment(m))
 	}
 }
 

@@ -17,7 +17,8 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-const metricsIntroduction = "Each daemon serves these metrics at `/metrics` on its [metrics port](configuration.md#metrics-and-profiles), beside the usual `go_*`,\n" +
+const metricsIntroduction = "Each daemon serves these metrics at `/metrics` on its [metrics port](configuration.md#metrics-and-profiles), " +
+	"beside the usual `go_*`,\n" +
 	"`process_*` and `promhttp_*`. [Monitoring](../operations/monitoring.md) says which to watch.\n\n" +
 	"A metric with labels may be absent until its first event. Only the leading placement driver exports the gauges of the cluster."
 

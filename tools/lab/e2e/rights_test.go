@@ -168,7 +168,8 @@ func (c *guardedCluster) checkRedisLogins() {
 	c.admin.converse("ACL SETUSER default on nopass ~a +@read", "OK")
 	anonymous.converse("GET a", "1", "GET b", "NOPERM")
 	c.admin.converse("ACL DELUSER default two absent", "2", "ACL DELUSER admin", "ERR", "ACL USERS", "[admin clerk owner reader writer]",
-		"ACL LIST", "[user admin on ~* &* +@all user clerk on ~shop/* resetchannels", "ACL GETUSER reader", "map[channels: commands:+@all -@admin flags:[on] keys:%R~shop/*")
+		"ACL LIST", "[user admin on ~* &* +@all user clerk on ~shop/* resetchannels",
+		"ACL GETUSER reader", "map[channels: commands:+@all -@admin flags:[on] keys:%R~shop/*")
 	anonymous.converse("GET a", "NOAUTH")
 }
 

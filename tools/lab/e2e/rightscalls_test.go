@@ -190,7 +190,8 @@ func (c *connections) calls() []guardedCall {
 	add("redis", "w", onCollection, "LPUSH $key 2")
 	add("redis", "rw", onCollection, "ZPOPMIN $key", "EVAL return(redis.call('lpop','$key')) 0")
 	add("redis", "r", c.trySubscribe, "SUBSCRIBE $key", "PSUBSCRIBE $key*", "SSUBSCRIBE $key")
-	add("redis", "w", c.commands, "PUBLISH $key 2", "SPUBLISH $key 2", "MULTI; SET $first 2; PUBLISH $key 2; EXEC", "EVAL return(redis.call('publish','$key',2)) 0")
+	add("redis", "w", c.commands, "PUBLISH $key 2", "SPUBLISH $key 2", "MULTI; SET $first 2; PUBLISH $key 2; EXEC",
+		"EVAL return(redis.call('publish','$key',2)) 0")
 	return calls
 }
 

@@ -165,7 +165,10 @@ func goOps(steps []sdkStep) (ops []client.Op) {
 }
 
 func recordResult(r client.Record, found bool) sdkResult {
-	return sdkResult{"found": found, "value": string(r.Value[:min(len(r.Value), 100)]), "length": len(r.Value), "version": fmt.Sprint(r.Version), "expires": !r.Expiry.IsZero()}
+	return sdkResult{
+		"found": found, "value": string(r.Value[:min(len(r.Value), 100)]), "length": len(r.Value),
+		"version": fmt.Sprint(r.Version), "expires": !r.Expiry.IsZero(),
+	}
 }
 
 func writeResult(w client.Write) sdkResult {

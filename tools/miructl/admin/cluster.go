@@ -91,7 +91,9 @@ func (c *Cluster) FindPD(ctx context.Context) (*pdclient.Client, error) {
 	if known := c.drivers.Load(); known != nil && len(endpoints) == 1 {
 		endpoints = slices.Concat(endpoints, *known)
 	}
-	pd, err := pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: c.clusterID(), Credentials: credentials, Dial: c.Dial, User: user.User, Secret: user.Secret})
+	pd, err := pdclient.Find(ctx, endpoints, pdclient.Options{
+		Cluster: c.clusterID(), Credentials: credentials, Dial: c.Dial, User: user.User, Secret: user.Secret,
+	})
 	if err != nil {
 		return nil, c.Explain(err)
 	}

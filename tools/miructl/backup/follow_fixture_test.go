@@ -132,7 +132,8 @@ func (x *followed) do(commands ...[]any) {
 		return nil
 	})
 	for _, r := range results {
-		if err := r.Err(); err != nil && (strings.Contains(err.Error(), "syntax") || strings.Contains(err.Error(), "unknown") || strings.Contains(err.Error(), "wrong number")) {
+		if err := r.Err(); err != nil &&
+			(strings.Contains(err.Error(), "syntax") || strings.Contains(err.Error(), "unknown") || strings.Contains(err.Error(), "wrong number")) {
 			x.t.Fatalf("%v: %v", r.Args(), err)
 		}
 	}

@@ -208,7 +208,8 @@ func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, a
 	if err != nil {
 		return fmt.Errorf("no base was written: %w", err)
 	}
-	m.options.Log(fmt.Sprintf("the base of %s is complete: %s in %v", d.Time.Format(TimeFormat), plural.Of(manifest.Keys, "key"), manifest.Ended.Sub(manifest.Started).Round(time.Millisecond)))
+	m.options.Log(fmt.Sprintf("the base of %s is complete: %s in %v",
+		d.Time.Format(TimeFormat), plural.Of(manifest.Keys, "key"), manifest.Ended.Sub(manifest.Started).Round(time.Millisecond)))
 	return nil
 }
 

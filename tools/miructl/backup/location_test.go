@@ -58,7 +58,8 @@ func TestOfTwoConcurrentBackupsOneIsRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if attached, err := m.Check(t.Context(), Directory(dir)); err != nil || string(attached[UsersAttachment]) != m.Cluster || (m.Cluster == "first") != (first == nil) {
+		if attached, err := m.Check(t.Context(), Directory(dir)); err != nil ||
+			string(attached[UsersAttachment]) != m.Cluster || (m.Cluster == "first") != (first == nil) {
 			t.Errorf("at step %d: the backup of %s has %q, %v", at, m.Cluster, attached, err)
 		}
 	}

@@ -96,7 +96,8 @@ func TestTheRateLimitAppliesFromTheStart(t *testing.T) {
 func FuzzManifest(f *testing.F) {
 	f.Add([]byte(`{"format":1,"cluster":"a","started":"2026-01-01T00:00:00Z","ended":"2026-01-01T00:00:00Z","files":[]}`))
 	f.Add([]byte(`{"format":2}`))
-	f.Add([]byte(`{"format":1,"keys":1,"bytes":1,"stored":1,"files":[{"name":"part-000001","keys":1,"bytes":1,"stored":1,"sha256":"` + strings.Repeat("0", 64) + `"}]}`))
+	f.Add([]byte(`{"format":1,"keys":1,"bytes":1,"stored":1,` +
+		`"files":[{"name":"part-000001","keys":1,"bytes":1,"stored":1,"sha256":"` + strings.Repeat("0", 64) + `"}]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		m, err := parseManifest(text)
 		if err != nil {

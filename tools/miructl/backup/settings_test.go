@@ -57,7 +57,9 @@ func TestSettingsAreAppliedOrReported(t *testing.T) {
 		}}
 		to.Risky = func(_, value string) bool { return value == "99" }
 		for _, zone := range c.zones {
-			to.Stores = append(to.Stores, &pdpb.StoreStatus{Store: &metapb.Store{State: metapb.StoreState_STORE_STATE_UP, Labels: map[string]string{"zone": string(zone)}}})
+			to.Stores = append(to.Stores, &pdpb.StoreStatus{
+				Store: &metapb.Store{State: metapb.StoreState_STORE_STATE_UP, Labels: map[string]string{"zone": string(zone)}},
+			})
 		}
 		said := fmt.Sprint(settingsWith(c.saved).Restore(t.Context(), to))
 		if strings.Join(set, " ") != c.set || !strings.Contains(said, c.says) {

@@ -181,7 +181,8 @@ func (m *merge) mergeQuota(own *pdpb.Namespace, saved *pdpb.Quota) {
 	switch {
 	case proto.Size(saved) == 0 || proto.Equal(saved, own.Quota):
 	case evictsMore(saved, own.Quota) && !conflicts:
-		m.decline(what, fmt.Sprintf("it could evict keys that the namespace keeps now; to accept that, run miructl quota set --namespace %s --storage %d --keys %d --evict %s",
+		m.decline(what, fmt.Sprintf("it could evict keys that the namespace keeps now; "+
+			"to accept that, run miructl quota set --namespace %s --storage %d --keys %d --evict %s",
 			own.Name, saved.StorageBytes, saved.Keys, access.EvictionName(saved.Eviction)))
 	case m.admit(what, exists):
 		own.Quota = saved

@@ -94,7 +94,8 @@ func TestATokenIsRestoredOrNamed(t *testing.T) {
 	}
 	cluster := &pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "lost"}, with("same", "shop"), with("moved", "other"), {Name: "me"}}}
 	tokens, _ := MergeTokens(cluster, []*pdpb.User{with("lost", "shop"), with("same", "shop"), with("moved", "shop"), with("gone", "shop")}, Overwrite)
-	users, _ := MergeUsers(cluster, &pdpb.AccessPolicy{Users: []*pdpb.User{with("me", ""), with("lost", "shop"), with("moved", "other")}}, Skip, Caller{User: "me"})
+	saved := &pdpb.AccessPolicy{Users: []*pdpb.User{with("me", ""), with("lost", "shop"), with("moved", "other")}}
+	users, _ := MergeUsers(cluster, saved, Skip, Caller{User: "me"})
 	got := ""
 	for _, c := range append(tokens, users...) {
 		got += fmt.Sprintf("%s: %s\n", c.Outcome, c.What)

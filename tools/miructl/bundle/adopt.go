@@ -40,7 +40,10 @@ func (d Dir) Adopt(machines []Found, password string, from authority.Dir) (Resul
 	if d.HasPlan() || exists(authority.Dir(d).Key()) {
 		return Result{}, fmt.Errorf("%s has a plan or a CA already: choose another --dir", d)
 	}
-	if err := errors.Join(durable.WriteFile(d.CA(), []byte(s.Rotation.Former), 0o644), durable.WriteFile(d.passwordFile(), []byte(password+"\n"), 0o600)); err != nil {
+	if err := errors.Join(
+		durable.WriteFile(d.CA(), []byte(s.Rotation.Former), 0o644),
+		durable.WriteFile(d.passwordFile(), []byte(password+"\n"), 0o600),
+	); err != nil {
 		return Result{}, err
 	}
 	if s.Backup != nil {
@@ -116,7 +119,8 @@ func (s *State) adopt(m *Machine, d Description) error {
 		s.Backup, m.Backup = setup.Backup, backupMain
 		return s.Backup.validate()
 	case s.Backup.Location != setup.Backup.Location:
-		return fmt.Errorf("its backup goes to %s, and another machine's to %s, but a plan has only one: disable the other service, and move its backup.env away", setup.Backup.Location, s.Backup.Location)
+		return fmt.Errorf("its backup goes to %s, and another machine's to %s, but a plan has only one: "+
+			"disable the other service, and move its backup.env away", setup.Backup.Location, s.Backup.Location)
 	default:
 		m.Backup = backupSpare
 	}

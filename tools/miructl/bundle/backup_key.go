@@ -71,7 +71,8 @@ func (d Dir) checkBackupKey(b *Backup) error {
 	}
 	_, recipients, err := d.readBackupKeys()
 	if len(recipients) > 0 && !slices.Contains(recipients, b.Recipient) {
-		return fmt.Errorf("%s cannot open the backup, which the plan encrypts for %s: add that key to the file, or run miructl cluster rotate-backup-key", d.BackupKey(), b.Recipient)
+		return fmt.Errorf("%s cannot open the backup, which the plan encrypts for %s: "+
+			"add that key to the file, or run miructl cluster rotate-backup-key", d.BackupKey(), b.Recipient)
 	}
 	return err
 }
@@ -95,7 +96,8 @@ func (d Dir) readBackupKeys() (text string, recipients []string, err error) {
 		}
 	}
 	if len(recipients) == 0 {
-		return "", nil, fmt.Errorf("%s cannot be read: save it as UTF-8, with one key or # comment on each line. Do not delete it, because it may be the only key of a backup", d.BackupKey())
+		return "", nil, fmt.Errorf("%s cannot be read: save it as UTF-8, with one key or # comment on each line. "+
+			"Do not delete it, because it may be the only key of a backup", d.BackupKey())
 	}
 	return text, recipients, nil
 }

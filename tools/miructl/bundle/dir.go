@@ -190,7 +190,8 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	case err != nil:
 		return s, err
 	case given != current && given != s.Plan.arguments(s.Plan.initialMachines()):
-		return s, fmt.Errorf("%s belongs to the cluster of %s, which miructl cluster add-machine, move-machine, replace-machine and retire-machine change. %s", d, current, remedy)
+		return s, fmt.Errorf("%s belongs to the cluster of %s, "+
+			"which miructl cluster add-machine, move-machine, replace-machine and retire-machine change. %s", d, current, remedy)
 	case plan.Creation != Creation{} && plan.Creation != s.Plan.Creation:
 		return s, fmt.Errorf("%s belongs to a cluster that starts with another --raft-log or --reads-lease. %s", d, remedy)
 	case plan.allCombined() && !s.Plan.allCombined():
@@ -204,7 +205,8 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 func (d Dir) checkNoBundles() error {
 	entries, err := os.ReadDir(string(d))
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".bundle" }) {
-		return fmt.Errorf("%s has bundles, but no cluster.json: restore that file from a copy, or run miructl cluster adopt. For a new cluster, choose another --dir, or remove the bundles", d)
+		return fmt.Errorf("%s has bundles, but no cluster.json: restore that file from a copy, or run miructl cluster adopt. "+
+			"For a new cluster, choose another --dir, or remove the bundles", d)
 	}
 	return err
 }

@@ -20,7 +20,8 @@ import (
 var flagsVariable = regexp.MustCompile(`(?m)^\s*MIRUVOR_FLAGS=.*`)
 
 // addressOverride matches a variable or a flag that takes precedence over an address in that file.
-var addressOverride = regexp.MustCompile(`(?m)^[^#\n]*(MIRUVOR_(PD|KVNODE|ROUTER)_(ADDR|ADVERTISE_ADDR|PD|INITIAL_CLUSTER|JOIN)|--(addr|advertise-addr|pd|initial-cluster|join))[= ]`)
+var addressOverride = regexp.MustCompile(`(?m)^[^#\n]*(MIRUVOR_(PD|KVNODE|ROUTER)_(ADDR|ADVERTISE_ADDR|PD|INITIAL_CLUSTER|JOIN)|` +
+	`--(addr|advertise-addr|pd|initial-cluster|join))[= ]`)
 
 // ErrStale refuses a bundle that would undo a change.
 var ErrStale = errors.New("the machine has had a change that this plan lacks, so the bundle or the copy of its directory is outdated: " +
@@ -43,7 +44,8 @@ func (in *installation) check(ctx context.Context) error {
 	case in.Now.After(cert.NotAfter):
 		return fmt.Errorf("the bundle's certificate expired on %s: write new bundles with miructl cluster renew", cert.NotAfter.Format(time.DateOnly))
 	case in.Now.Before(cert.NotBefore):
-		return fmt.Errorf("the bundle's certificate is not valid before %s: correct the clock of this machine, or of the one that wrote it", cert.NotBefore.Format(time.RFC3339))
+		return fmt.Errorf("the bundle's certificate is not valid before %s: correct the clock of this machine, or of the one that wrote it",
+			cert.NotBefore.Format(time.RFC3339))
 	case in.first:
 		return in.checkUnused(ctx)
 	case in.bundle.Stage == TrustBoth:
@@ -61,7 +63,8 @@ func (in *installation) checkHost(ctx context.Context) error {
 		return nil
 	}
 	if err := in.Has(ctx, in.bundle.Host); err != nil {
-		return fmt.Errorf("the bundle is for %s, but %w: install it on that machine. If NAT forwards that host to this machine, add --listen with its own address", in.bundle.Host, err)
+		return fmt.Errorf("the bundle is for %s, but %w: install it on that machine. "+
+			"If NAT forwards that host to this machine, add --listen with its own address", in.bundle.Host, err)
 	}
 	return nil
 }
@@ -100,7 +103,8 @@ func (in *installation) checkData() error {
 		case used && owner.Retired:
 			return fmt.Errorf("%s holds the data of a retired machine, which its cluster no longer accepts: empty %s", dir, dataDir)
 		case used && owner.Cluster == in.bundle.Plan.ID:
-			return fmt.Errorf("%s holds the data of %s, and the bundle is for %s: install the bundle of %[2]s. If its address has changed, run miructl cluster move-machine", dir, owner.Host, in.bundle.Host)
+			return fmt.Errorf("%s holds the data of %s, and the bundle is for %s: install the bundle of %[2]s. "+
+				"If its address has changed, run miructl cluster move-machine", dir, owner.Host, in.bundle.Host)
 		case used:
 			return fmt.Errorf("%s holds the data of another cluster, or of one that was set up without bundles, which miructl cluster adopt takes over. "+
 				"To give this machine to the new cluster, stop its services and move the content of %s away", dir, dataDir)
@@ -148,7 +152,8 @@ func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	}
 	trusted, _ := in.read(caFile)
 	if in.verifies(installed, "", trusted) && !in.verifies(tlsconfig.Certificates([]byte(in.bundle.Node.Cert)), "", trusted) {
-		return fmt.Errorf("the bundle's certificate is from an authority that the cluster does not trust yet: first copy the new ca.pem to %s on all machines, and to all clients", caFile)
+		return fmt.Errorf("the bundle's certificate is from an authority that the cluster does not trust yet: "+
+			"first copy the new ca.pem to %s on all machines, and to all clients", caFile)
 	}
 	return nil
 }

@@ -172,7 +172,8 @@ func (in *installation) awaitAuthorities(ctx context.Context) error {
 // retire stops the services for good. It deletes nothing.
 func (in *installation) retire(ctx context.Context) error {
 	if in.first {
-		return fmt.Errorf("the bundle retires %s, and this machine has had no bundle for that host: on that machine, run systemctl disable --now for its services", in.bundle.Host)
+		return fmt.Errorf("the bundle retires %s, and this machine has had no bundle for that host: "+
+			"on that machine, run systemctl disable --now for its services", in.bundle.Host)
 	}
 	if !in.managesServices() {
 		return errors.New("the bundle only stops this machine's services, which needs systemd and excludes --no-start: stop and disable them yourself")

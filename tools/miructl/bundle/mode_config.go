@@ -34,7 +34,8 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 	case (file != "") == (to == Combined):
 		return nil
 	case file != "" && file != configFile:
-		return fmt.Errorf("the store's router is configured in %s, which %s does not read: move its settings to %s, and name that file in %s", file, routerUnit, configFile, routerConfigKey)
+		return fmt.Errorf("the store's router is configured in %s, which %s does not read: "+
+			"move its settings to %s, and name that file in %s", file, routerUnit, configFile, routerConfigKey)
 	}
 	share, err := t.storeMemory(config, to)
 	if err := cmp.Or(t.checkUnitSettings(to), err); err != nil {
@@ -56,7 +57,8 @@ func (t *Target) storeMemory(config *yamledit.File, to Mode) (input.Memory, erro
 	var store, router input.Memory
 	err := cmp.Or(store.Set(memoryOf(config, "kvnode")), router.Set(memoryOf(config, "router")))
 	if err != nil || store.Of(t.Memory) == 0 || router.Of(t.Memory) == 0 {
-		return store, fmt.Errorf("a switch moves the router's memory between the processes: in %s, give both kvnode and router a key memory, such as 2GiB or 25%%", configFile)
+		return store, fmt.Errorf("a switch moves the router's memory between the processes: "+
+			"in %s, give both kvnode and router a key memory, such as 2GiB or 25%%", configFile)
 	}
 	sign, least := memory.Size(1), memory.MinStore+memory.MinRouter
 	if to == Separate {
@@ -64,7 +66,8 @@ func (t *Target) storeMemory(config *yamledit.File, to Mode) (input.Memory, erro
 	}
 	result := input.Memory{Size: store.Of(t.Memory) + sign*router.Of(t.Memory)}
 	if result.Size < least || to == Combined && result.Size > t.Memory {
-		return store, fmt.Errorf("the store's process would get %v, but it needs %v and the machine has %v: correct the keys memory in %s", result.Size, least, t.Memory, configFile)
+		return store, fmt.Errorf("the store's process would get %v, but it needs %v and the machine has %v: correct the keys memory in %s",
+			result.Size, least, t.Memory, configFile)
 	}
 	if store.Percent > 0 && router.Percent > 0 {
 		result = input.Memory{Percent: store.Percent + float64(sign)*router.Percent}

@@ -50,7 +50,8 @@ func (d Dir) HasPlan() bool { return exists(d.stateFile()) }
 // State reads cluster.json.
 func (d Dir) State() (State, error) {
 	if !d.HasPlan() {
-		return State{}, fmt.Errorf("%s does not exist: name the directory that miructl cluster init wrote with --dir. If it is lost, run miructl cluster adopt", d.stateFile())
+		return State{}, fmt.Errorf("%s does not exist: name the directory that miructl cluster init wrote with --dir. "+
+			"If it is lost, run miructl cluster adopt", d.stateFile())
 	}
 	return d.load()
 }

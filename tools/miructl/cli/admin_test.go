@@ -131,10 +131,16 @@ func TestPlacementCommandsAsText(t *testing.T) {
 		{"store label 3 zone=a rack=", []string{"store 3"}},
 		{"store weight 3 0.5", []string{"store 3"}},
 		{"store get 1", []string{"address", "127.0.0.1:7610", "weight", "leads 1", "HASHES"}},
-		{"shard move 7 --from 3 --dry-run", []string{"repair will undo this", "would be done, shard 7 from 1* 2 3 to 1* 2 4:", "1. add learner on store 4", "2. replace store 3 by store 4"}},
+		{"shard move 7 --from 3 --dry-run", []string{
+			"repair will undo this", "would be done, shard 7 from 1* 2 3 to 1* 2 4:",
+			"1. add learner on store 4", "2. replace store 3 by store 4",
+		}},
 		{"shard transfer-leader 7", []string{"operation 12, shard 7"}},
 		{"shard rebalance --dry-run", []string{"store 3 carries more", "8 -> 7", "6 -> 7"}},
-		{"op ls", []string{"1/2 add learner on store 4", "1.0 MiB of 4.0 MiB, 1.0 MiB/s, 3s left", "shard 9: move from store 1 to store 4", "5 replicas, 3.0 MiB left, about 1m1s", "store 3 is empty: switch it off"}},
+		{"op ls", []string{
+			"1/2 add learner on store 4", "1.0 MiB of 4.0 MiB, 1.0 MiB/s, 3s left", "shard 9: move from store 1 to store 4",
+			"5 replicas, 3.0 MiB left, about 1m1s", "store 3 is empty: switch it off",
+		}},
 		{"op cancel 12", []string{"operation 12 is cancelled"}},
 		{"halt --for 30s", []string{"all schedulers are halted for 30s"}},
 		{"unhalt", []string{"no longer halted"}},
@@ -265,14 +271,18 @@ func TestWaitingForAMoveIgnoresOtherShards(t *testing.T) {
 		{History: []*pdpb.Operator{other}, Wishes: []*pdpb.AdminRequest{{Shard: 7}}},
 		{History: []*pdpb.Operator{other, taken}},
 	}
-	if got := pd.run("shard", "move", "7", "--from", "3", "--wait"); got.code != 1 || !strings.Contains(got.err, "shard 7 is waiting") || !strings.Contains(got.err, "operation 3: store 4 is gone") {
+	if got := pd.run("shard", "move", "7", "--from", "3", "--wait"); got.code != 1 ||
+		!strings.Contains(got.err, "shard 7 is waiting") || !strings.Contains(got.err, "operation 3: store 4 is gone") {
 		t.Errorf("exit code %d: %s", got.code, got.err)
 	}
 }
 
 func TestABlockedRebalanceEnds(t *testing.T) {
 	pd := twoShards().start(t)
-	for halted, want := range map[string]string{"": "the scheduler balance was paused", "an administrator halted all schedulers": "an administrator halted all schedulers"} {
+	for halted, want := range map[string]string{
+		"":                                       "the scheduler balance was paused",
+		"an administrator halted all schedulers": "an administrator halted all schedulers",
+	} {
 		pd.placement.halted = halted
 		if got := pd.run("shard", "rebalance"); got.code != 6 || !strings.Contains(got.err, want) {
 			t.Errorf("exit code %d: %s", got.code, got.err)

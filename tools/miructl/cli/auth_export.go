@@ -24,7 +24,8 @@ import (
 const maxExportBytes = 16 << 20
 
 func newAuthExport(e *env) *cobra.Command {
-	return e.readAccess("export", "Print users, roles, namespaces and quotas as JSON, without passwords and tokens", func(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
+	const short = "Print users, roles, namespaces and quotas as JSON, without passwords and tokens"
+	return e.readAccess("export", short, func(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 		for _, u := range p.Users {
 			u.Passwords, u.Tokens = nil, nil
 		}

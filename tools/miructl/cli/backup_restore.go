@@ -48,7 +48,8 @@ Exit code 7: something was not applied, or the backup has a gap at --at.` + loca
 	at := cmd.Flags().String("at", "latest", "`time` to restore, "+momentExamples)
 	cmd.Flags().BoolVar(&r.ShiftExpiries, "shift-expiries", false, "give keys the time to live that they had at --at")
 	cmd.Flags().BoolVar(&r.Options.Merge, "merge", false, "allow a cluster that holds keys")
-	cmd.Flags().StringVar((*string)(&r.Options.Existing), "existing", string(backup.Skip), "how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
+	cmd.Flags().StringVar((*string)(&r.Options.Existing), "existing", string(backup.Skip),
+		"how to handle existing keys, users, roles and quotas: skip, overwrite or fail")
 	r.Settings = cmd.Flags().Bool("settings", false, "apply the backup's settings (default true, except with --merge, --no-keys or a part of the backup)")
 	cmd.Flags().BoolVar(&r.Users, "users", false, "restore users, roles and quotas, with their passwords and tokens; needs the role admin")
 	cmd.Flags().BoolVar(&r.NoKeys, "no-keys", false, "restore only what --settings and --users ask for")

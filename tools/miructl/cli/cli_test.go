@@ -81,7 +81,8 @@ func TestHealthListsRequiredActions(t *testing.T) {
 		want     said
 	}{
 		{nil, 2, said{code: 0, out: "healthy\nnothing to do\n"}},
-		{nil, 1, said{code: 0, out: "not settled yet\n! 1 of 2 shards at the target of 3 replicas; the others have replicas that are being added or are not ready\nnothing to do\n"}},
+		{nil, 1, said{code: 0, out: "not settled yet\n! 1 of 2 shards at the target of 3 replicas; " +
+			"the others have replicas that are being added or are not ready\nnothing to do\n"}},
 		{[]*pdpb.Finding{{What: "a is late"}}, 2, said{code: 0, out: "not settled yet\n! a is late\nnothing to do\n"}},
 		{[]*pdpb.Finding{{What: "b is down", Todo: "start b"}}, 2, said{code: 6, out: "action required\n! b is down\n  to do: start b\n"}},
 		{

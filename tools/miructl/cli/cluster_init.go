@@ -55,7 +55,8 @@ and AWS_SECRET_ACCESS_KEY.`,
 		if !result.Plan.SurvivesZone() {
 			warnf(cmd, "the machines are in fewer than three zones, so the loss of one zone can stop the cluster")
 		}
-		advice := fmt.Sprintf("Next, run miructl cluster check on one of the machines.\n\nKeep %s secret, and move it off the cluster's machines. All later changes need it.\n", *c.dir)
+		advice := fmt.Sprintf("Next, run miructl cluster check on one of the machines.\n\n"+
+			"Keep %s secret, and move it off the cluster's machines. All later changes need it.\n", *c.dir)
 		if result.Backup == nil {
 			advice += "The cluster has no backup. To add one, repeat this command with --backup."
 		} else {
@@ -89,7 +90,8 @@ func bundledBackup(location string, o s3.Options) (*bundle.Backup, error) {
 	if !o.InstanceRole {
 		bucket.AccessKeyID, bucket.SecretAccessKey = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 		if bucket.AccessKeyID == "" || bucket.SecretAccessKey == "" || os.Getenv("AWS_SESSION_TOKEN") != "" {
-			return nil, errors.New("the backup needs keys for S3 that do not expire: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY without AWS_SESSION_TOKEN, or give --s3-instance-role")
+			return nil, errors.New("the backup needs keys for S3 that do not expire: " +
+				"set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY without AWS_SESSION_TOKEN, or give --s3-instance-role")
 		}
 	}
 	return &bundle.Backup{Location: location, S3: bucket}, nil

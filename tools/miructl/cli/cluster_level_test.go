@@ -12,7 +12,9 @@ func TestTheLevelIsShownWithItsNextStep(t *testing.T) {
 	const newest = uint32(level.Newest)
 	for want, status := range map[string]*pdpb.LevelStatus{
 		"placement driver a:1 supports only level 1: upgrade it\nRollback: possible": nil,
-		"store 2 is old: upgrade it\nRollback: possible":                             {Level: 1, NewestLevel: newest, Blockers: []*pdpb.Finding{{What: "store 2 is old", Todo: "upgrade it"}}},
+		"store 2 is old: upgrade it\nRollback: possible": {
+			Level: 1, NewestLevel: newest, Blockers: []*pdpb.Finding{{What: "store 2 is old", Todo: "upgrade it"}},
+		},
 		"raised in 1m30s":             {Level: 1, NewestLevel: newest, RaiseInMs: 90_400},
 		"Shards below this level: 3.": {Level: newest, NewestLevel: newest, ShardsBehind: 3},
 		"only by restoring a backup":  {Level: newest, NewestLevel: newest},

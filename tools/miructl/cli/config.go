@@ -71,7 +71,8 @@ func newConfigSet(e *env) *cobra.Command {
 		},
 	}
 	set.Flags().BoolVar(&dry, "dry-run", false, "only show what would move, and the balance before and after")
-	set.Flags().BoolVar(&yes, "yes", false, "do not ask before setting placement.replicas to 1, txn.sync to off or split.auto to on, or a durability that can lose writes")
+	set.Flags().BoolVar(&yes, "yes", false,
+		"do not ask before setting placement.replicas to 1, txn.sync to off or split.auto to on, or a durability that can lose writes")
 	return set
 }
 

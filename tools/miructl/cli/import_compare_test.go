@@ -9,7 +9,8 @@ import (
 
 func TestTheQuestionBeforeARepairHasItsNumbers(t *testing.T) {
 	found := []importer.Mismatch{{Problem: "is missing"}, {Problem: "is not in Redis"}, {Problem: "is not in Redis"}}
-	if got := describeRepair(found, namespaceView{Name: "shop"}); !strings.Contains(got, "copies 1 key from Redis and deletes 2 keys") || strings.Contains(got, "IN USE") {
+	if got := describeRepair(found, namespaceView{Name: "shop"}); !strings.Contains(got, "copies 1 key from Redis and deletes 2 keys") ||
+		strings.Contains(got, "IN USE") {
 		t.Errorf("an idle namespace: %s", got)
 	}
 	if got := describeRepair(found, namespaceView{Name: "shop", Writes: 3}); !strings.Contains(got, "IT IS IN USE") {

@@ -105,14 +105,16 @@ func newNamespaceSet(e *env) *cobra.Command {
 		},
 	}
 	addPipelinesFlag(cmd, &pipelines)
-	cmd.Flags().StringVar(&events, "keyspace-events", "", "the `classes` of Redis's notify-keyspace-events, such as KEA; '' sends none, and default follows the routers' flag")
+	cmd.Flags().StringVar(&events, "keyspace-events", "",
+		"the `classes` of Redis's notify-keyspace-events, such as KEA; '' sends none, and default follows the routers' flag")
 	cmd.Flags().StringVar(&redisMode, "redis-mode", "", redisModeUsage)
 	cmd.MarkFlagsOneRequired("pipelines", "keyspace-events", "redis-mode")
 	return cmd
 }
 
 func addPipelinesFlag(cmd *cobra.Command, mode *string) {
-	cmd.Flags().StringVar(mode, "pipelines", "", "`mode` of pipelined commands on different keys of a spread namespace: concurrent, or the slower ordered, as in Redis")
+	cmd.Flags().StringVar(mode, "pipelines", "",
+		"`mode` of pipelined commands on different keys of a spread namespace: concurrent, or the slower ordered, as in Redis")
 }
 
 func setPipelines(n *pdpb.Namespace, mode string) error {
@@ -154,7 +156,8 @@ func (e *env) checkNamespaceUnused(ctx context.Context, n *pdpb.Namespace) error
 			if err != nil {
 				return err
 			}
-			return exit.Negative(fmt.Errorf("namespace %s would inherit keys such as %.64q: remove them with miructl kv del-range --prefix '%s'", n.Name, record.Key, prefix))
+			return exit.Negative(fmt.Errorf("namespace %s would inherit keys such as %.64q: remove them with miructl kv del-range --prefix '%s'",
+				n.Name, record.Key, prefix))
 		}
 		return nil
 	})

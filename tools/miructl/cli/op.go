@@ -246,7 +246,9 @@ func (d drainView) text() string {
 func printHistory(out io.Writer, history []adminview.Operation) {
 	var rows []table.Row
 	for _, op := range history {
-		rows = append(rows, table.Row{op.Number, op.Shard, op.By, op.From, op.To, op.Ended, op.Took.Round(100 * time.Millisecond), op.Outcome, strings.TrimSpace(op.Why)})
+		rows = append(rows, table.Row{
+			op.Number, op.Shard, op.By, op.From, op.To, op.Ended, op.Took.Round(100 * time.Millisecond), op.Outcome, strings.TrimSpace(op.Why),
+		})
 	}
 	grid(out, table.Row{"op", "shard", "by", "from", "to", "ended", "took", "outcome", "why"}, rows, "op", "shard", "took")
 }

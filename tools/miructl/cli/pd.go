@@ -43,7 +43,8 @@ func (e *env) removeDriver(cmd *cobra.Command, request *pdpb.RemoveDriverRequest
 		return e.show(cmd, removedDriverView{request.Name, resp.Remaining, resp.Join}, func(out io.Writer) {
 			fmt.Fprintf(out, "removed %s; the cluster has %s\n", request.Name, strings.Join(resp.Remaining, ", "))
 			if request.Replace {
-				fmt.Fprintf(out, "Start its replacement with an empty directory and all drivers in --initial-cluster, or with --initial-cluster= --join=%s\n", strings.Join(resp.Join, ","))
+				fmt.Fprintf(out, "Start its replacement with an empty directory and all drivers in --initial-cluster, or with --initial-cluster= --join=%s\n",
+					strings.Join(resp.Join, ","))
 			}
 		})
 	})

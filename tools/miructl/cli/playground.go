@@ -55,7 +55,8 @@ the command that does. Processes started that way are stopped with the rest.`,
 	}
 	addPlaygroundFlags(cmd, &c)
 	cmd.Flags().Var(&total, "memory", "memory of all processes together, such as 2GiB or 50% (default enough for 1GiB per store, or what is available)")
-	cmd.Flags().StringVar(&password.file, "admin-password-file", "", "enable authentication, and give the administrators admin and default the password in this `file`, - for standard input")
+	cmd.Flags().StringVar(&password.file, "admin-password-file", "",
+		"enable authentication, and give the administrators admin and default the password in this `file`, - for standard input")
 	cmd.MarkFlagsMutuallyExclusive("admin-password-file", "no-password")
 	return cmd
 }

@@ -16,7 +16,8 @@ import (
 )
 
 func newQuota(e *env) *cobra.Command {
-	return group("quota", "Limit the requests, bytes, keys, storage and watches of users, namespaces or the cluster", e.readAccess("ls", "List the quotas", e.showQuotas), newQuotaSet(e))
+	return group("quota", "Limit the requests, bytes, keys, storage and watches of users, namespaces or the cluster",
+		e.readAccess("ls", "List the quotas", e.showQuotas), newQuotaSet(e))
 }
 
 func newQuotaSet(e *env) *cobra.Command {
@@ -122,7 +123,10 @@ type quotaLimitsView struct {
 }
 
 func viewQuotaLimits(q *pdpb.Quota) quotaLimitsView {
-	v := quotaLimitsView{Requests: q.GetRequestsPerSecond(), Bytes: q.GetBytesPerSecond(), Keys: q.GetKeys(), Watches: q.GetWatches(), Storage: q.GetStorageBytes()}
+	v := quotaLimitsView{
+		Requests: q.GetRequestsPerSecond(), Bytes: q.GetBytesPerSecond(),
+		Keys: q.GetKeys(), Watches: q.GetWatches(), Storage: q.GetStorageBytes(),
+	}
 	if access.Evicts(q) {
 		v.Evict = access.EvictionName(q.Eviction)
 	}

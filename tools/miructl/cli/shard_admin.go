@@ -189,7 +189,8 @@ func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.
 		return false, nil // it has not reported to the new leader yet
 	}
 	if !hasLayout(route, begun.To) {
-		return true, fmt.Errorf("operation %d has ended under another placement driver, and the shard is not as requested: see miructl shard get %d", begun.Number, begun.Shard)
+		return true, fmt.Errorf("operation %d has ended under another placement driver, and the shard is not as requested: see miructl shard get %d",
+			begun.Number, begun.Shard)
 	}
 	fmt.Fprintln(cmd.ErrOrStderr(), "done")
 	return true, nil

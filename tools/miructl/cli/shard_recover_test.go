@@ -24,7 +24,9 @@ func lostShard() *fakePD {
 func TestShardRecoverShowsThePossibleLossFirst(t *testing.T) {
 	f := lostShard().start(t)
 	got := f.run("shard", "recover", "2")
-	for _, want := range []string{"store 1: has applied", "every acknowledged write that only store 3", "Nothing has been changed", "miructl shard recover 2 --commit"} {
+	for _, want := range []string{
+		"store 1: has applied", "every acknowledged write that only store 3", "Nothing has been changed", "miructl shard recover 2 --commit",
+	} {
 		if !strings.Contains(got.out, want) {
 			t.Errorf("no %q in\n%s", want, got.out)
 		}

@@ -170,7 +170,10 @@ func viewKeyName(k *loadpb.Key) keyNameView {
 }
 
 func viewUsage(u *loadpb.Usage) usageView {
-	return usageView{u.User, viewRates(u.Traffic), u.QuotaRequestsPerSecond, u.QuotaBytesPerSecond, u.QuotaKeys, u.Keys, u.QuotaStorageBytes, u.StorageBytes, u.Throttled}
+	return usageView{
+		u.User, viewRates(u.Traffic), u.QuotaRequestsPerSecond, u.QuotaBytesPerSecond,
+		u.QuotaKeys, u.Keys, u.QuotaStorageBytes, u.StorageBytes, u.Throttled,
+	}
 }
 
 // show leaves out the tables without rows.
@@ -200,7 +203,8 @@ func (v topView) show(out io.Writer) {
 		users = append(users, v.Cluster.row())
 	}
 	section(table.Row{"user", "reads/s", "writes/s", "bytes/s", "quota used"}, users)
-	section(table.Row{"slow at (UTC)", "call", "key", "user", "shard", "outcome", "took", "in router", "on wire", "in store"}, viewEach(v.Slow, slowRequestView.row))
+	section(table.Row{"slow at (UTC)", "call", "key", "user", "shard", "outcome", "took", "in router", "on wire", "in store"},
+		viewEach(v.Slow, slowRequestView.row))
 	if separator == "" {
 		fmt.Fprintln(out, "no recent requests")
 	}

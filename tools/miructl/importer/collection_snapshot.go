@@ -69,7 +69,8 @@ func (u uncarriable) Error() string { return string(u) }
 
 func (s *Snapshot) begin(key string, t collection.Type, expiryMs int64) *builder {
 	return &builder{
-		to: s, about: spooled{Key: slices.Concat(s.keyPrefix, []byte(key)), ExpiryMs: expiryMs, At: s.pieces.End}, piece: collection.Piece{Type: t}, bytes: int64(len(key)),
+		to: s, about: spooled{Key: slices.Concat(s.keyPrefix, []byte(key)), ExpiryMs: expiryMs, At: s.pieces.End},
+		piece: collection.Piece{Type: t}, bytes: int64(len(key)),
 	}
 }
 

@@ -120,7 +120,8 @@ func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
 	case info["run_id"] != m.RunID():
 		return fmt.Errorf("%w, because Redis has restarted since the comparison began: check that it has its data, and compare again", ErrDoubtfulSource)
 	case !hasKeys && slices.ContainsFunc(found, Mismatch.IsSurplus):
-		return fmt.Errorf("%w, because Redis has no keys, and the namespace may be their last copy: is it the right server, and has it lost its data?", ErrDoubtfulSource)
+		return fmt.Errorf("%w, because Redis has no keys, and the namespace may be their last copy: "+
+			"is it the right server, and has it lost its data?", ErrDoubtfulSource)
 	}
 	return nil
 }

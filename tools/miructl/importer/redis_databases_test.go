@@ -24,7 +24,11 @@ func TestEveryDatabaseKeepsItsNumber(t *testing.T) {
 		omitted  map[string]int64
 	}{
 		{Database{HasDatabases: has}, "__db:3__:k k", map[string]int64{"key with a prefix that the root reserves": 1, "key over 4 KiB in database 3": 1}},
-		{Database{HasDatabases: has, Into: shop.Database(0)}, "{__ns:shop__}0:__db:1__:k {__ns:shop__}0:k {__ns:shop__}3:k", map[string]int64{"key over 4 KiB in database 3": 1}},
+		{
+			Database{HasDatabases: has, Into: shop.Database(0)},
+			"{__ns:shop__}0:__db:1__:k {__ns:shop__}0:k {__ns:shop__}3:k",
+			map[string]int64{"key over 4 KiB in database 3": 1},
+		},
 		{Database{HasDatabases: has, Chosen: true, Number: 3, Into: shop.Database(5)}, "{__ns:shop__}5:k", map[string]int64{"key over 4 KiB": 1}},
 	} {
 		got := take(t, NewRedis(s.plain, c.database), "")

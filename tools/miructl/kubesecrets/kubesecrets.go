@@ -76,7 +76,8 @@ func (s Secrets) EnsureCertificate(ctx context.Context, c Certificate, now time.
 		return []string{outcome, "kept " + c.Secret}, s.update(ctx, node, nil)
 	}
 	if node != nil && !bytes.Contains(node.Data["ca.crt"], bytes.TrimSpace(ca["tls.crt"])) {
-		return nil, fmt.Errorf("the secret %s does not trust the authority in %s, so a renewal would lock clients out: restore the right one", c.Secret, c.AuthoritySecret)
+		return nil, fmt.Errorf("the secret %s does not trust the authority in %s, so a renewal would lock clients out: restore the right one",
+			c.Secret, c.AuthoritySecret)
 	}
 	data, err := issue(ca, c)
 	if err != nil {
@@ -98,7 +99,8 @@ func (s Secrets) ensureAuthority(ctx context.Context, c Certificate, inUse bool)
 	case found != nil:
 		return found.Data, "kept " + c.AuthoritySecret, s.update(ctx, found, nil)
 	case inUse:
-		return nil, "", fmt.Errorf("the secret %s is missing, and a new authority would lock clients out: restore it, or set tls.existingSecret=%s", c.AuthoritySecret, c.Secret)
+		return nil, "", fmt.Errorf("the secret %s is missing, and a new authority would lock clients out: "+
+			"restore it, or set tls.existingSecret=%s", c.AuthoritySecret, c.Secret)
 	}
 	data, err = inTempDir(func(dir authority.Dir) (cert, key string, err error) {
 		return dir.CA(), dir.Key(), dir.Init(authority.Days(authorityDays))

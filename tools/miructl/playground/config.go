@@ -110,7 +110,8 @@ func (c Config) validate() error {
 	case c.Memory < c.minMemory():
 		return fmt.Errorf("--memory %v: give at least %v, or fewer --stores", c.Memory, c.minMemory())
 	case !c.Listen.IsLoopback() && c.AdminPassword == "" && !c.NoPassword:
-		return fmt.Errorf("--listen %v lets other machines read, write and administer everything: add --admin-password-file, or accept this with --no-password", c.Listen)
+		return fmt.Errorf("--listen %v lets other machines read, write and administer everything: "+
+			"add --admin-password-file, or accept this with --no-password", c.Listen)
 	case c.PortBase < 1024 || c.PortBase > 65535-1000:
 		return fmt.Errorf("--port-base %d: choose 1024 to %d, the ports up to %d above it are used", c.PortBase, 65535-1000, storeOffset(maxStores+1)-1)
 	}

@@ -158,7 +158,8 @@ func serverWords(t *testing.T) []string {
 	words := strings.Fields(`Corruption EOF IO UTC checksum days deadline denied device dial exceeded hours i/o input/output mismatch minutes
 		permission reset seconds tcp x509`)
 	plain := regexp.MustCompile(`^(%|(--)?[a-zA-Z][a-zA-Z.'=-]*|docs/[\w/.#-]+|\w+/s)$`)
-	for _, dir := range strings.Fields("pd kvnode shard router/router.go router/routing/routes internal/security/tlsconfig internal/net/dial proto/pdpb proto/metapb") {
+	for _, dir := range strings.Fields("pd kvnode shard router/router.go router/routing/routes " +
+		"internal/security/tlsconfig internal/net/dial proto/pdpb proto/metapb") {
 		err := filepath.WalkDir(root+dir, func(name string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(name, ".go") || skippedSource.MatchString(name) {
 				return err
@@ -170,7 +171,8 @@ func serverWords(t *testing.T) []string {
 			for n := range ast.Preorder(file) {
 				if literal, ok := n.(*ast.BasicLit); ok && literal.Kind == token.STRING {
 					text, _ := strconv.Unquote(literal.Value)
-					words = append(words, slices.DeleteFunc(wordPattern.FindAllString(strings.ReplaceAll(text, "%%", "%"), -1), func(w string) bool { return !plain.MatchString(w) })...)
+					found := wordPattern.FindAllString(strings.ReplaceAll(text, "%%", "%"), -1)
+					words = append(words, slices.DeleteFunc(found, func(w string) bool { return !plain.MatchString(w) })...)
 				}
 			}
 			return nil

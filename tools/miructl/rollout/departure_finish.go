@@ -68,7 +68,8 @@ func (r *Rollout) removeFormer(ctx context.Context, c Cluster, v View, p bundle.
 	}
 	_, silent := v.storesOf(old)
 	if d.Kind == bundle.Move && len(silent) > 0 {
-		return fmt.Errorf("store %d has not moved to %s: mount its data disk there and restart the store, or if that is lost, run miructl store remove %[1]d", silent[0].Store.Id, d.To)
+		return fmt.Errorf("store %d has not moved to %s: mount its data disk there and restart the store, "+
+			"or if that is lost, run miructl store remove %[1]d", silent[0].Store.Id, d.To)
 	}
 	if err := steer(ctx, c, silent, pdpb.StoreAction_STORE_ACTION_REMOVE, false); err != nil {
 		return err

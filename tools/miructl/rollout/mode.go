@@ -51,7 +51,8 @@ func (r *Rollout) checkSwitch(p bundle.Plan, host string, mode bundle.Mode) erro
 		return fmt.Errorf("%s has had no bundle of this cluster: install it first, or leave out --ssh", host)
 	case d.Mode.Configured == mode:
 	case !d.Mode.Switches(mode):
-		return fmt.Errorf("%s was made %s by hand, and bundles keep that edit: undo it, or first run the opposite command, which restarts nothing", host, d.Mode.Configured)
+		return fmt.Errorf("%s was made %s by hand, and bundles keep that edit: undo it, or first run the opposite command, which restarts nothing",
+			host, d.Mode.Configured)
 	case d.Mode.Obstacle != "":
 		return fmt.Errorf("%s: %s", host, d.Mode.Obstacle)
 	}

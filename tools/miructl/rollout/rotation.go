@@ -91,7 +91,8 @@ func checkAllPlanned(v View, p bundle.Plan) error {
 	}
 	for _, addr := range addrs {
 		if !slices.ContainsFunc(p.Machines, func(m bundle.Machine) bool { return addr == m.StoreAddr() || addr == m.DriverAddr() }) {
-			return fmt.Errorf("the plan lacks the store or placement driver at %s: remove it, or write a plan of all machines with miructl cluster adopt --dir NEW", addr)
+			return fmt.Errorf("the plan lacks the store or placement driver at %s: "+
+				"remove it, or write a plan of all machines with miructl cluster adopt --dir NEW", addr)
 		}
 	}
 	return nil

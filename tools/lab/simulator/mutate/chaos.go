@@ -24,7 +24,8 @@ func (m *mutant) runChaos(overlay string, files []string) error {
 	}
 	flags := strings.Fields(cmp.Or(m.chaosFlags, "--faults=last-word,amnesia,kill,router,alone"))
 	// Syncs before every response would hide the bugs in what is synced, and when.
-	out, err := exec.Command(filepath.Join(bin, "miruchaos"), append(flags, "--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds))...).CombinedOutput()
+	flags = append(flags, "--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds))
+	out, err := exec.Command(filepath.Join(bin, "miruchaos"), flags...).CombinedOutput()
 	var exit *exec.ExitError
 	broken := violation.FindSubmatch(out)
 	if !errors.As(err, &exit) || exit.ExitCode() != codeFound || broken == nil {

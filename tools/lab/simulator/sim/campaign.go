@@ -62,7 +62,11 @@ func (c *Campaign) Run() error {
 		sum.add(&r)
 	}
 	took := time.Since(began)
-	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; %d local reads, %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, %d shards recovered, both in %d runs, %d splits and %d given up, %d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, %d ops on collections, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; "+
+		"%d local reads, %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, "+
+		"%d shards recovered, both in %d runs, %d splits and %d given up, "+
+		"%d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, "+
+		"%d ops on collections, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
 		sum.LocalReads, sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
 		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains, sum.Ops, float64(sum.Length)/float64(second), sum.Undecided)

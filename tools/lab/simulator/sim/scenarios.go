@@ -32,7 +32,9 @@ func (w *World) scenario() scenario {
 	}
 	p := pick(w,
 		scenario{}, scenario{}, scenario{},
-		scenario{name: "slow successor", act: slowSuccessor}, scenario{name: "slow successor", act: slowSuccessor}, scenario{name: "slow successor", act: slowSuccessor},
+		scenario{name: "slow successor", act: slowSuccessor},
+		scenario{name: "slow successor", act: slowSuccessor},
+		scenario{name: "slow successor", act: slowSuccessor},
 		scenario{name: "late round", act: lateRound},
 		scenario{name: "deposed reader", act: deposedReader},
 		scenario{name: "lost log", act: lostLog},

@@ -71,7 +71,8 @@ func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fs
 		if x.splitLineage.origins[child] != nil {
 			continue
 		}
-		if now := x.world.pd.records[id-1]; now.Generation == state.Generation && (!now.Split.HasChild(c.Shard) || now.Split.State != metapb.SplitState_SPLIT_STATE_READY) {
+		if now := x.world.pd.records[id-1]; now.Generation == state.Generation &&
+			(!now.Split.HasChild(c.Shard) || now.Split.State != metapb.SplitState_SPLIT_STATE_READY) {
 			x.world.fail("shard %v ends in attempt %d, and etcd has %v", id, parent.Split.Attempt, now.Split)
 		}
 		o := &origin{parent.BegunChild(c, end.At.Index, end.At.Term), parent.Split.ChildIDs(), h}

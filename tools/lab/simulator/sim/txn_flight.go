@@ -92,7 +92,10 @@ func (f *flight) try() {
 func (f *flight) find(table *routes.Table) *routes.Route {
 	switch pin := f.step.Pin; {
 	case f.store != 0:
-		return &routes.Route{Shard: pin.Shard, Stores: []ident.StoreID{f.store}, Leader: f.store, Epoch: &metapb.Epoch{}, Target: &kvpb.Target{Shard: uint64(pin.Shard)}}
+		return &routes.Route{
+			Shard: pin.Shard, Stores: []ident.StoreID{f.store}, Leader: f.store,
+			Epoch: &metapb.Epoch{}, Target: &kvpb.Target{Shard: uint64(pin.Shard)},
+		}
 	case pin != parts.Pin{}:
 		return pin.Route(table)
 	}

@@ -100,7 +100,8 @@ func (p *cachedProcess) RetrieveWithCredContext(cc *credentials.CredContext) (cr
 // which.
 func roleCredentials() (*credentials.Credentials, error) {
 	role := &credentials.IAM{Client: roleClient()}
-	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
+	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"),
+		os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
 		role.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
 	}
 	found := credentials.New(source{Provider: role, name: "--s3-instance-role", remedy: "has this machine a role?"})
