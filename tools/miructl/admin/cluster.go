@@ -175,6 +175,13 @@ func (c *Cluster) FindRouters(ctx context.Context) (ident.ClusterID, []string, e
 	return 0, nil, c.Explain(err)
 }
 
+// HasNewRouter reports whether the cluster has a router that is not among the known addresses. It reports false if
+// the cluster does not answer.
+func (c *Cluster) HasNewRouter(ctx context.Context, known []string) bool {
+	_, routers, err := c.FindRouters(ctx)
+	return err == nil && slices.ContainsFunc(routers, func(addr string) bool { return !slices.Contains(known, addr) })
+}
+
 // expectsRouters reports whether a search may have failed only because the leading placement driver is changing.
 func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time.Duration) (expected bool) {
 	if pdclient.Answered(failure) {

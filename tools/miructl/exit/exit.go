@@ -2,6 +2,8 @@
 //
 // The code that knows why a command has failed marks the error, for example with Misuse or Negative. A mark leaves
 // the message as it is. CodeOf turns the marks, and the errors of the cluster's clients, into the exit code.
+// Mark only errors that are not nil, because a marked nil is no longer nil.
+//
 // The package imports no other package of miructl.
 package exit
 

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -27,11 +26,11 @@ const (
 	// followStartTimeout bounds the wait for a cluster that does not answer, and followStartPause separates the attempts.
 	followStartTimeout = 10 * time.Minute
 	followStartPause   = 2 * time.Second
-	// findRoutersAfter is how long deltas fail before the follower asks whether the routers have changed.
+	// findRoutersAfter is how long deltas fail before the backup process asks whether the routers have changed.
 	findRoutersAfter = 30 * time.Second
 )
 
-// Follow is one run of backup follow. The follower's goroutine calls its methods.
+// Follow is one run of backup follow. Only the goroutine that calls Run uses it.
 type Follow struct {
 	Cluster *admin.Cluster
 	Log     *slog.Logger
@@ -40,7 +39,7 @@ type Follow struct {
 	Options backup.FollowOptions
 
 	routers []string
-	// reconnect ends the follower, so that it starts again with other routers.
+	// reconnect ends the backup process, so that it starts again with other routers.
 	reconnect context.CancelFunc
 	advanced  time.Time // when it last wrote a delta, or looked for routers
 	newest    *backup.Delta
@@ -200,8 +199,7 @@ func (r *Follow) checkRouters(ctx context.Context, newest *backup.Delta) {
 		return
 	}
 	r.advanced = time.Now()
-	_, routers, err := r.Cluster.FindRouters(ctx)
-	if err == nil && slices.ContainsFunc(routers, func(addr string) bool { return !slices.Contains(r.routers, addr) }) {
+	if r.Cluster.HasNewRouter(ctx, r.routers) {
 		r.reconnect()
 	}
 }

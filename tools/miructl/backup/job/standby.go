@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/adminview"
@@ -148,8 +147,7 @@ func (r *Standby) checkRouters(ctx context.Context, failure error) {
 	if failure == nil || r.reconnect == nil {
 		return
 	}
-	_, routers, err := r.Cluster.FindRouters(ctx)
-	if err == nil && slices.ContainsFunc(routers, func(addr string) bool { return !slices.Contains(r.routers, addr) }) {
+	if r.Cluster.HasNewRouter(ctx, r.routers) {
 		r.reconnect()
 	}
 }
