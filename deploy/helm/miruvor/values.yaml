@@ -86,7 +86,7 @@ pd:
   cpu: 100m
   memory: 512Mi
   storage: {size: 4Gi, className: ""}
-  join: false # only for an image up to 0.5, whose driver does not join by itself if its volume is empty
+  join: false # only for old images (docs/operations/upgrade.md)
   config: {}
 
 store:
