@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// AccessPlacement is a Placement that keeps users. With any other the router is open.
+// AccessPlacement is a Placement that also stores the users. With any other Placement, the router requires no
+// authentication.
 type AccessPlacement interface {
 	Placement
 	// WatchRoutesAndAccess calls enforce before the first routes; see guard.Guard.Enforce.

@@ -25,7 +25,7 @@ type ceiling struct {
 	log     *slog.Logger
 }
 
-// openCeiling precedes everything that has a budget.
+// openCeiling creates the ceiling. It must run before any component with a memory budget is created.
 func (r *Router) openCeiling(*prometheus.Registry) error {
 	if plan := r.config.Memory; plan != nil {
 		r.ceiling = &ceiling{maxLive: plan.MaxLive(), log: r.config.Log}
@@ -34,7 +34,8 @@ func (r *Router) openCeiling(*prometheus.Registry) error {
 	return nil
 }
 
-// registerCeiling follows everything that has a budget.
+// registerCeiling registers the metrics of the ceiling. It must run after all components with a memory budget
+// are created.
 func (r *Router) registerCeiling(registry *prometheus.Registry) error {
 	c := r.ceiling
 	if c == nil {
@@ -70,8 +71,9 @@ func (c *ceiling) run(stopping <-chan struct{}) {
 		case <-collected:
 			collected = memory.NextCollection()
 		case <-time.After(remeasureAfter):
-			// A router that refuses work makes little garbage. But only a collection shows that the heap has
-			// shrunk, and releases the responses of broken connections (vtcodec.Charged).
+			// A router that refuses work makes little garbage, so Go may not collect for a long time. Force a
+			// collection, because only that shows that the heap has shrunk, and releases the responses of broken
+			// connections (vtcodec.Charged).
 			if c.Frozen() || c.denials() > denials {
 				runtime.GC()
 			}

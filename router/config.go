@@ -31,10 +31,12 @@ type Placement interface {
 // Off is the address that disables a listener.
 const Off = "off"
 
-// minAccessAge leaves room for a few late confirmations, which come every second.
+// minAccessAge is the lowest Config.MaxAccessAge. The placement driver confirms the users every second, and a
+// few late confirmations must not make the router refuse its clients.
 const minAccessAge = 5 * time.Second
 
-// maxWriteInterval also spaces the pages of watches, which must not fall behind their leaders' memory (F6).
+// maxWriteInterval is the highest Config.WriteInterval. The interval also delays the requests by which watches
+// read changes, and those must arrive while the leader still has the changes in memory (F6).
 const maxWriteInterval = 20 * time.Millisecond
 
 // maxWatchTimeout is how long a shard may be unavailable before its watches end, so that their
@@ -62,7 +64,7 @@ type Config struct {
 	// MaxHeldBytes bounds the large responses that gRPC clients have not read. By memory, or 256 MiB;
 	// beyond it reads fail with BUSY.
 	MaxHeldBytes int64
-	// RedisAddr serves the Redis protocol. Default 127.0.0.1:7401; Off does not.
+	// RedisAddr serves the Redis protocol. Default 127.0.0.1:7401; Off disables it.
 	RedisAddr string
 	// RedisMaxClients bounds the connections of Redis clients. By memory, or 10,000.
 	RedisMaxClients int
@@ -80,7 +82,7 @@ type Config struct {
 	RedisMultiKey string
 	// RedisPipelines is how pipelined commands on different keys run: "concurrent", the default, or "ordered".
 	RedisPipelines string
-	// RedisNamespace is that of the Redis clients whose user and token have none. Default: the root.
+	// RedisNamespace is the namespace of those Redis clients whose user and token name none. Default: the root.
 	RedisNamespace string
 	// RedisKeyspaceEvents is the value of notify-keyspace-events for namespaces that have none. Default: none.
 	RedisKeyspaceEvents string
@@ -95,7 +97,7 @@ type Config struct {
 	SentinelReplicaAddr string
 	// SentinelNoPassword serves SentinelAddr to clients without credentials too.
 	SentinelNoPassword bool
-	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off does not.
+	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off disables it.
 	HTTPAddr string
 	// HTTPMaxClients bounds the connections of HTTP clients. By memory, or 10,000.
 	HTTPMaxClients int
@@ -247,8 +249,8 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	return plan
 }
 
-// FitConnections lowers the limits of client connections in proportion, until their sum is at most the
-// given number. It follows DivideMemory, and returns the sum that they had.
+// FitConnections lowers the limits on client connections in proportion, until their sum does not exceed most. It
+// returns the sum before that. Call it after DivideMemory.
 func (c *Config) FitConnections(most int) (wanted int) {
 	wanted = c.MaxClients
 	for _, listener := range []struct {

@@ -28,7 +28,8 @@ func (r *Router) openConsole(registry *prometheus.Registry) func(rest.Host) http
 	if r.config.NoConsole || !ok {
 		return nil
 	}
-	// The whole registry would read /proc for each sample.
+	// The console gets a registry with only the request metrics, because gathering all metrics would read /proc
+	// for each sample.
 	requests := prometheus.NewRegistry()
 	requests.MustRegister(r.dispatcher.RequestMetrics()...)
 	r.console = console.New(console.Config{

@@ -32,7 +32,8 @@ func (r *Router) registerRoutes(registry *prometheus.Registry) error {
 	return nil
 }
 
-// registerLinks exports the broken links, for a router that reaches no placement driver either.
+// registerLinks exports the broken links to stores as metrics. A router that reaches no placement driver has no
+// other way to report them.
 func (r *Router) registerLinks(registry *prometheus.Registry) error {
 	for _, relayed := range []bool{false, true} {
 		gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{

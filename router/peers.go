@@ -46,7 +46,8 @@ func (r *Router) readPage(ctx context.Context, req *diagpb.GetPageRequest) (*dia
 	return r.telemetry.Pages().Read(ctx, req)
 }
 
-// relay tells the links of other routers from the connections of clients.
+// relay serves the calls of other routers, and marks their connections so that they are not listed as ordinary
+// clients.
 type relay struct{ *pubsub.Mesh }
 
 func (r relay) Forward(ctx context.Context, request *relaypb.ForwardRequest) (*relaypb.ForwardResponse, error) {

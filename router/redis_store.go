@@ -33,7 +33,7 @@ func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kv
 	s.StartUntil(ctx, r, time.Now().Add(s.calls.DefaultTimeout), respond)
 }
 
-// Timeout is the time of a request of Start.
+// Timeout returns how long Start tries a request.
 func (s redisStore) Timeout() time.Duration { return s.calls.DefaultTimeout }
 
 // StartUntil is Start for a command that has used a part of its time.
@@ -49,7 +49,7 @@ var internalCtx = guard.Trusted(context.Background())
 
 // StartInternal also serves while the router drains, so that running scripts can commit.
 func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
-	// The check refuses these kinds, because no client may send them.
+	// Skip the check for the kinds of requests that only the router may send, because it refuses those.
 	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil {
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))
@@ -66,7 +66,7 @@ func (s redisStore) StartWait(ctx context.Context, key []byte, seen uint64, resp
 	})
 }
 
-// Scan yields the merged records of all shards until yield has enough.
+// Scan passes the records of all shards to yield, in key order, until yield returns false.
 func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
 	return s.scanner.Each(ctx, r, yield)
 }
@@ -78,7 +78,8 @@ func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest)
 
 // follow is a resp.Feed. It is one watch of all keys, whatever the number of clients.
 func (s redisStore) follow(ctx context.Context, send func([]*kvpb.Change)) error {
-	// It holds one message without values at a time, and must not wait for slow clients to free memory.
+	// This watch needs no budget, because it holds only one message without values at a time. It must not wait
+	// for slow clients to free memory.
 	unlimited := &budget.Budget{Max: math.MaxInt64}
 	return s.watches.Watch(guard.Trusted(ctx), &kvpb.WatchRequest{KeysOnly: true}, watch.Sink{
 		Budget: unlimited,
@@ -93,7 +94,7 @@ func (s redisStore) follow(ctx context.Context, send func([]*kvpb.Change)) error
 // Ready reports whether the router has routes.
 func (s redisStore) Ready() bool { return s.calls.Routes.Table() != nil }
 
-// shardOf returns zero without routes.
+// shardOf returns the shard of a key, or zero while the router has no routes.
 func (s redisStore) shardOf(key []byte) ident.ShardID {
 	if table := s.calls.Routes.Table(); table != nil {
 		return table.Find(key).Shard
@@ -122,7 +123,8 @@ func (s redisStore) Status() resp.Status {
 	return st
 }
 
-// StartTxn runs a Txn with the limits of X16 and X30, or an atomic batch, over any keys.
+// StartTxn runs a Txn or an atomic batch over any keys. A Txn must be within the size limits of transactions
+// over shards (X16), or of a wide job's commit (X30).
 func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	if d := cmp.Or(checkLarge(r), s.calls.CheckServing()); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
@@ -131,7 +133,7 @@ func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Op
 	s.calls.Dispatcher.StartTxn(ctx, r, o, s.until(o), respond)
 }
 
-// StartTxnInternal is to StartTxn what StartInternal is to Start.
+// StartTxnInternal is like StartTxn, but runs under the router's own identity, and also while the router drains.
 func (s redisStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	if d := checkLarge(r); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})

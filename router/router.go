@@ -355,7 +355,7 @@ func (r *Router) stop(cause error) {
 	cancelAbort()
 	r.dispatcher.Close()
 	r.pool.Close()
-	_ = r.telemetry.Close(ctx) // it has nothing to lose
+	_ = r.telemetry.Close(ctx) // an error only means that a request for metrics was cut off
 }
 
 // release frees the resources of New. It may be called after stop.

@@ -94,16 +94,17 @@ type Client struct {
 	options Options
 	routers []*endpoint
 	tokens  *tokens
-	window  *budget.Window   // of large writes
+	window  *budget.Window   // limits the bytes of large writes in flight
 	session *session.Session // nil with NoSession
 	next    atomic.Uint64    // spreads calls over the routers
 	warned  sync.Map         // the warnings that were logged
-	hotKeys hotKeys          // of Transact
+	hotKeys hotKeys          // queues the calls of Transact that conflict
 	closed  atomic.Bool
 	// selection is nil if the client uses full keys.
 	selection *selection
-	// metCollection makes scans ask for types, which a router of release 0.2 refuses. No such router runs
-	// in a cluster that has collections.
+	// metCollection is set once a scan has met a collection. Only then do scans ask for types by default,
+	// because a router that does not know collections refuses that option. No such router runs in a cluster that
+	// has any.
 	metCollection atomic.Bool
 }
 

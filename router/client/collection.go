@@ -184,9 +184,9 @@ type LoadOp struct {
 	Options []WriteOption
 }
 
-// BatchLoad is [Client.Load] for up to 1,024 keys and 8 MiB, and returns one outcome for each. It is
-// not atomic, applies the loads in any order, and does not repeat one that has failed. A router of
-// release 0.3 refuses it as UNIMPLEMENTED.
+// BatchLoad is [Client.Load] for up to 1,024 keys and 8 MiB, and returns one outcome for each. It is not atomic,
+// applies the loads in any order, and does not repeat one that has failed. A router that is too old for the call
+// refuses it as UNIMPLEMENTED.
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
 	request, err := c.batchLoadRequest(loads)
 	if err != nil {

@@ -25,7 +25,8 @@ type Cut struct {
 	Time time.Time
 	// Pause is the longest for which a shard held writes back.
 	Pause time.Duration
-	// Positions are those of [Client.CreateHeldCut].
+	// Positions says where the change history of each shard stood at the cut. Only [Client.CreateHeldCut] sets
+	// it.
 	Positions []*kvpb.CutPosition
 }
 

@@ -11,7 +11,7 @@ import (
 func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
 	cut, err := c.createCut(ctx, &kvpb.CreateCutRequest{HoldHistory: true})
 	if err == nil && len(cut.Positions) == 0 {
-		_ = c.ReleaseCut(ctx, cut.Token) // or it expires
+		_ = c.ReleaseCut(ctx, cut.Token) // if this fails, the cut expires by itself
 		return Cut{}, failure(nil, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for a continuous backup: upgrade all routers")
 	}
 	return cut, err
@@ -27,8 +27,9 @@ func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPo
 	return page, err
 }
 
-// DumpAtCut returns the piece at an offset of a collection that a cut has. Stretches, which need a held cut,
-// say how many elements to take, how many to leave out, and so on in turns.
+// DumpAtCut returns the piece that begins at an offset of a collection, as it was at a cut. stretches optionally
+// selects elements: its numbers say alternately how many to take and how many to skip. They need a cut from
+// [Client.CreateHeldCut].
 func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	p, err := c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
 	if err == nil && p.Type == TypeString {
@@ -37,7 +38,8 @@ func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64
 	return p, err
 }
 
-// DumpStretches is [Client.DumpAtCut] for the present. It returns the zero piece if the key is absent.
+// DumpStretches is like [Client.DumpAtCut], but reads the current state. It returns the zero piece if the key is
+// absent.
 func (c *Client) DumpStretches(ctx context.Context, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	return c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, Offset: offset, Stretches: stretches})
 }

@@ -18,7 +18,7 @@ const (
 	maxPause   = 100 * time.Millisecond
 )
 
-// do makes a call on the stream, within its span.
+// do sends a request with all its retries, and records it as one tracing span.
 func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
 	span := startRequestSpan(ctx, r)
 	defer span.end()
@@ -69,7 +69,7 @@ func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*
 		case failed.Kind == kvpb.Kind_KIND_UNKNOWN:
 			ambiguousErr = failed
 		case failed.Reason.IsOutcome(), failed.WrongType:
-			ambiguousErr = nil // it came from the log
+			ambiguousErr = nil // this error is the write's own result, so the outcome is known now
 		case failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW && sending != nil && ambiguousErr == nil:
 			sending.Restamp(failed.nowMs)
 		}

@@ -115,8 +115,8 @@ func (e *endpoint) identify(ctx context.Context) error {
 	return check(ctx, e.conn)
 }
 
-// healthCheck returns the check for the calls on one channel of conn. Another channel may lead to
-// another router, and so says nothing about them.
+// healthCheck returns a function that checks whether the router behind one gRPC channel of conn responds. It
+// must use that same channel, because a load balancer may connect another channel to another router.
 func healthCheck(conn *hedge.Conn, channel *grpc.ClientConn) func(context.Context) error {
 	return func(ctx context.Context) error {
 		err := check(ctx, channel)

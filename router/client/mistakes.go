@@ -28,7 +28,8 @@ type mistakes struct {
 	refusal refusal
 }
 
-// checkMistakes precedes the sending of a write.
+// checkMistakes returns the refusal of a write with unusable options, or else logs its warning, if any. Call it
+// before the write is sent.
 func (c *Client) checkMistakes(m mistakes) error {
 	if m.refusal != "" {
 		return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", m.refusal)
@@ -54,7 +55,7 @@ func (o writeOptions) op(w *kvpb.Write) Op {
 	switch {
 	case o.when != 0 && w.GetExpire() == nil:
 		o.refusal = refuseOnlyWhen
-	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()): // no key outlives its time
+	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()): // ignoring this expiry keeps no key too long
 		o.warning = warnExpiry
 	case dropsExpiry:
 		o.refusal = refuseExpiry

@@ -25,8 +25,9 @@ type Range struct {
 	KeysOnly bool
 	// WithTypes is not needed: every scan yields collections, each with its Type and a nil Value.
 	WithTypes bool
-	// WithPieces gives small collections their [Record.Piece]. Read one without it with
-	// [Client.Dump]: it is larger than about 4 KiB or is being loaded, or the cluster is of release 0.3.
+	// WithPieces gives small collections their [Record.Piece]. If a collection comes without one, read it with
+	// [Client.Dump]. That happens if it is larger than about 4 KiB or is being loaded, or if the cluster is too
+	// old for the option.
 	WithPieces bool
 	// StaleBy, if not zero, lets any replica answer, as the option Stale does.
 	StaleBy time.Duration
@@ -130,7 +131,7 @@ func (s *scan) skipPast(key []byte) (done bool) {
 		r.Prefix = nil
 	}
 	if s.request.Reverse {
-		s.request.End = bytes.Clone(key) // the record is the caller's
+		s.request.End = bytes.Clone(key) // copied because the caller may change the record
 	} else {
 		s.request.Start = append(bytes.Clone(key), 0)
 	}

@@ -18,8 +18,9 @@ import (
 // selection sends the namespace and the database with each call. The router translates the keys.
 // A client that uses full keys has none.
 type selection struct {
-	pairs []string // of metadata
-	// confirmed is the first confirmation of a router, with which all later calls are sent.
+	pairs []string // the keys and values of the gRPC metadata
+	// confirmed identifies the key prefix that a router first reported for the selection. All later calls send
+	// it back.
 	confirmed atomic.Pointer[string]
 }
 
@@ -66,7 +67,9 @@ func (s *selection) interceptStream(ctx context.Context, desc *grpc.StreamDesc, 
 	return open(ctx, desc, conn, method, options...)
 }
 
-// redirect sends a call of KV to the service that older routers refuse.
+// redirect adds the selection to a call of the KV service, and renames the method to the service's second name.
+// A router that is too old for selections does not know that name, so it refuses the call instead of using the
+// wrong keys.
 func (s *selection) redirect(ctx context.Context, method string) (context.Context, string) {
 	method, isKV := plainkeys.PlainMethod(method)
 	if !isKV {
@@ -79,8 +82,8 @@ func (s *selection) redirect(ctx context.Context, method string) (context.Contex
 	return ctx, method
 }
 
-// checkRouter fails if a router is too old for a selection, so that its stream stays closed and calls
-// go to the others. The stream would end without saying that its writes had no effect.
+// checkRouter fails if a router is too old for a selection, so that no stream is opened to it and calls go to
+// other routers. Such a router would just end the stream, and the outcome of the writes on it would be unknown.
 func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error {
 	if s == nil {
 		return nil

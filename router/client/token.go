@@ -52,7 +52,7 @@ type tokens struct {
 	current atomic.Pointer[token]
 
 	reads    singleflight.Group
-	nextRead time.Time // belongs to the running read
+	nextRead time.Time // the earliest start of the next read; only the running read uses it
 }
 
 // token is one result of a source.
@@ -80,8 +80,8 @@ func openTokens(ctx context.Context, o Options) (*tokens, error) {
 	return t, nil
 }
 
-// replaceRefused reads the source again if failed refuses the token that was sent. It records in failed
-// whether a retry would send another token, or why there is none.
+// replaceRefused reads the source again if the error failed says that a router has refused the token sent. It
+// then records in failed that a retry would send another token, or why no new token is available.
 func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token, deadline time.Time) {
 	if t.source == nil || failed.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 		return
@@ -95,7 +95,8 @@ func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token,
 	failed.tokenReplaced = t.current.Load() != sent
 }
 
-// awaitRead shares one read among all callers, so that read outlasts the context of each.
+// awaitRead waits for a new read of the source. Concurrent callers share one read, which therefore goes on when
+// the context of one caller ends.
 func (t *tokens) awaitRead(ctx context.Context, sent *token) error {
 	if t.current.Load() != sent {
 		return nil

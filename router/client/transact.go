@@ -40,7 +40,7 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 		}
 		attempt := conflicts
 		if len(turns.held) > 0 {
-			attempt = 0 // a longer pause would let another process win again, and this one's queue would starve
+			attempt = 0 // keep the pause short, or other processes would keep winning while our queued calls starve
 		}
 		if !backOff(ctx, attempt, deadline) {
 			return failure(cmp.Or(ctx.Err(), context.DeadlineExceeded), kvpb.Reason_REASON_DEADLINE,
@@ -59,7 +59,7 @@ type Tx struct {
 	commit Txn
 	err    error // prevents the commit, even if the function ignores it
 
-	conflicts int // of the earlier runs
+	conflicts int // how many earlier runs have conflicted
 
 	// These detect a goroutine that outlives the function.
 	pendingReads      atomic.Int32
@@ -92,10 +92,10 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 		tx.commit.Then = nil
 	}
 	if len(tx.commit.Then) == 0 && len(tx.commit.If) <= 1 {
-		return false, err // one read is of one moment
+		return false, err // a single read is consistent by itself, so it needs no check
 	}
 	if err == nil && tx.conflicts == 0 && tx.client.hotKeys.anyOf(tx.rewritten()) {
-		return true, nil // the commit would spoil the run of a call that has waited
+		return true, nil // join the key's queue, because committing now would make a queued call conflict
 	}
 	result, failed := tx.client.Txn(tx.ctx, tx.commit)
 	if failed != nil {
@@ -104,8 +104,8 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 	return !result.Succeeded, err
 }
 
-// withConflicts names the earlier conflicts in the error of a call that ran out of time. They have
-// used that time up, so the server that had the last call is probably not at fault.
+// withConflicts adds the number of earlier conflicts to the error of a call that ran out of time. The conflicts
+// have used up that time, so the server that got the last request is probably not at fault.
 func (tx *Tx) withConflicts(err error) error {
 	var failed *Error
 	if tx.conflicts == 0 || !errors.As(err, &failed) {

@@ -15,7 +15,7 @@ import (
 // time, and then runs without a turn, so a stuck or nested call cannot block it for good.
 type hotKeys struct {
 	mu   sync.Mutex
-	keys map[string]*hotKey // those that a call has or waits for
+	keys map[string]*hotKey // the keys whose turn some call holds or waits for
 }
 
 type hotKey struct {
@@ -54,14 +54,14 @@ func (h *hotKeys) leave(k *hotKey) {
 	}
 }
 
-// turns are those of one call.
+// turns holds the hot keys on which one call of Transact currently has its turn.
 type turns struct {
 	keys *hotKeys
 	held []*hotKey
 }
 
-// await reports whether the call has got the turns of one or more keys in time. These must be sorted,
-// so that two calls do not wait for each other.
+// await waits for the turn of each key, and reports whether it got them all in time. It returns false if there
+// are no keys. The keys must be sorted, so that two calls cannot deadlock.
 func (t *turns) await(ctx context.Context, keys []string, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

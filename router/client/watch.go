@@ -115,20 +115,21 @@ type watcher struct {
 	client  *Client
 	yield   func(Event, error) bool
 	request *kvpb.WatchRequest
-	router  *endpoint // of the last attempt
-	token   *token    // of the last attempt
-	since   time.Time // of the call
+	router  *endpoint // the router that the last attempt used
+	token   *token    // the authentication token that the last attempt sent
+	since   time.Time // when Watch was called
 
 	reportOutages bool
 	interrupted   time.Time // when the present outage began; zero without one
-	behind        bool      // since an outage or a start from a token, it has not caught up
+	behind        bool      // set from an outage, or a start from a resume token, until the watch has caught up
 
 	established bool // a router has answered
 	ready       bool // EventReady was yielded, after the last EventReset
-	attempts    int  // since it last caught up
+	attempts    int  // failed attempts since the watch was last up to date
 
-	// A new stream repeats the changes after the token. recent has the newest version of each key
-	// that this stream has sent since, and repeats those that earlier streams have yielded beyond it.
+	// A new stream sends the changes after the last resume token again, and these maps filter out the
+	// duplicates. recent has the newest version of each key that the current stream has sent since that token.
+	// repeats has the versions after the token that earlier streams have already yielded.
 	recent, repeats map[string]uint64
 }
 
@@ -165,7 +166,7 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 		}
 	}
 	hasToken := len(m.ResumeToken) > 0
-	var last Event // held back, so that it can have the token
+	var last Event // yielded only after the loop, so that it can carry the resume token
 	for _, c := range m.Changes {
 		if s.isRepeat(c, hasToken) {
 			continue
@@ -187,7 +188,7 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 		s.ready = true
 		last = Event{Kind: EventReady}
 	}
-	if len(s.repeats) > 0 { // the token lies before events that were yielded
+	if len(s.repeats) > 0 { // resuming from this token would repeat events that were already yielded
 		return last.Kind == 0 || s.yield(last, nil)
 	}
 	if last.Kind == 0 && m.CatchingUp { // the shards may not have answered

@@ -12,8 +12,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// explainWatch is explain for a stream that has no end of its own, so that any end is a lost
-// connection. Proxies end streams with all sorts of codes.
+// explainWatch converts the error that has ended the stream of a watch. Such a stream never ends normally, and
+// proxies end streams with all sorts of codes. So any error that is not a known refusal counts as a lost
+// connection.
 func explainWatch(ctx context.Context, err error) *Error {
 	switch code := status.Code(err); {
 	case kvpb.DetailOf(err) != nil, ctx.Err() != nil:
@@ -41,7 +42,8 @@ func (s *watcher) mayRetry(ctx context.Context, failed *Error) bool {
 	return s.established || time.Since(s.since) <= s.client.options.Timeout
 }
 
-// beginOutage tells of the first failure since the watch last caught up, and reports whether to go on.
+// beginOutage logs that an established watch is interrupted, and yields EventInterrupted if the caller wants it.
+// It does so only once for each outage. It returns false if the caller has left its loop.
 func (s *watcher) beginOutage(failed *Error) bool {
 	if !s.established || !s.interrupted.IsZero() {
 		return true
@@ -51,7 +53,8 @@ func (s *watcher) beginOutage(failed *Error) bool {
 	return !s.reportOutages || s.yield(Event{Kind: EventInterrupted, Cause: failed}, nil)
 }
 
-// endOutage follows a message that leaves the watch up to date, and reports whether to go on.
+// endOutage is called after each message that brings the watch up to date. If the watch was behind, it yields
+// EventCaughtUp to a caller that wants it. It returns false if the caller has left its loop.
 func (s *watcher) endOutage() bool {
 	s.attempts = 0
 	if !s.behind {

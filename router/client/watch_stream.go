@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// A request that the router's gRPC refuses would end all watches of the stream. No valid one is
-// larger than maxWatchRequestBytes, and maxControls of those fit a message.
+// If gRPC refused a message for its size, all watches of the stream would end. So the client limits the size
+// itself: no valid request exceeds maxWatchRequestBytes, and maxControls such requests fit in one message.
 const (
 	maxWatchRequestBytes = 128 << 10
 	maxControls          = 32
@@ -40,10 +40,10 @@ type watchStreams struct {
 type watchStream struct {
 	owner  *watchStreams
 	conn   *hedge.Conn
-	token  *token // with which it was opened
+	token  *token // the authentication token with which the stream was opened
 	cancel context.CancelFunc
-	heard  atomic.Bool   // a message since the last health check
-	due    chan struct{} // there are controls
+	heard  atomic.Bool   // set if a message has arrived since the last health check
+	due    chan struct{} // signals the sender that controls are queued
 
 	lastID        uint64
 	subscriptions map[uint64]*subscription
@@ -58,7 +58,7 @@ type subscription struct {
 	arrived chan struct{}
 
 	inbox []*kvpb.WatchResponse
-	err   error // follows the inbox
+	err   error // why the watch has ended; returned once the inbox is empty
 	read  int   // bytes that are not yet acknowledged
 }
 
@@ -82,7 +82,7 @@ func (p *watchStreams) subscribe(r *kvpb.WatchRequest) (*subscription, error) {
 	return sub, nil
 }
 
-// open needs mu.
+// open starts a new stream and makes it the current one. The caller must hold mu.
 func (p *watchStreams) open() (err error) {
 	if p.closed {
 		return callstream.ErrClosed
@@ -109,7 +109,7 @@ func (p *watchStreams) close() {
 	}
 }
 
-// enqueue needs mu.
+// enqueue queues a control message for the sender. The caller must hold the owner's mu.
 func (s *watchStream) enqueue(c *kvpb.WatchControl) {
 	s.controls = append(s.controls, c)
 	notify(s.due)
@@ -154,7 +154,7 @@ func (s *watchStream) checkHealth(ctx context.Context, channel *grpc.ClientConn)
 	}
 }
 
-// send leaves its errors to receive, which gets their cause.
+// send writes the queued controls to the stream. It ignores errors, because gRPC reports their cause to receive.
 func (s *watchStream) send(ctx context.Context, wire watchWire) {
 	for {
 		select {
@@ -179,7 +179,7 @@ func (s *watchStream) dispatch(messages []*kvpb.WatchMessage) {
 	defer s.owner.mu.Unlock()
 	for _, m := range messages {
 		sub := s.subscriptions[m.Id]
-		if sub == nil { // it is closed
+		if sub == nil { // the caller has already closed this watch
 			continue
 		}
 		if m.Response != nil {
@@ -205,7 +205,7 @@ func (s *watchStream) fail(err error) {
 	}
 }
 
-// retire needs mu.
+// retire cancels the stream, so that the next watch opens a new one. The caller must hold the owner's mu.
 func (s *watchStream) retire() {
 	s.cancel()
 	if s.owner.current == s {

@@ -17,9 +17,9 @@ import (
 // progress.
 type watchdog struct {
 	client *Client
-	since  time.Time   // of the last progress
-	router *endpoint   // of the last attempt
-	token  *token      // of the last attempt
+	since  time.Time   // when the call last made progress
+	router *endpoint   // the router that the last attempt used
+	token  *token      // the authentication token that the last attempt sent
 	heard  atomic.Bool // progress since the last liveness check
 }
 

@@ -17,7 +17,7 @@ type WriteOption func(*writeOptions)
 type writeOptions struct {
 	condition *kvpb.Condition
 	expiry    *kvpb.Expiry
-	when      kvpb.ExpireWhen // of an Expire
+	when      kvpb.ExpireWhen // the condition of an Expire
 	previous  bool
 	mistakes
 }

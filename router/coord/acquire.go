@@ -39,7 +39,8 @@ func contend(ctx context.Context, kv *client.Client, key string, owner []byte, o
 	return c.claim, nil
 }
 
-// waitAndTry makes the attempt after one that failed with last.
+// waitAndTry continues after an attempt that failed with the error last. If the key is held, it tries again
+// after each removal of the key. Otherwise it pauses and tries once.
 func (c *contender) waitAndTry(ctx context.Context, last error) error {
 	if !errors.Is(last, ErrHeld) {
 		if !pause(ctx, retryPause()) {
@@ -83,7 +84,7 @@ func (c *contender) try(ctx context.Context) error {
 // put writes the key, and begins the claim if that succeeds in time.
 func (c *contender) put(ctx context.Context, condition client.WriteOption) (client.Write, error) {
 	claim, sent := c.claim, time.Now()
-	// Half of the validity remains for the first renewal.
+	// Allow the write only half of the claim's validity, so that the other half remains for the first renewal.
 	writing, cancel := context.WithTimeout(ctx, claim.options.validity()/2)
 	defer cancel()
 	w, err := claim.kv.Put(writing, claim.key, claim.owner, client.TTL(claim.options.TTL), condition)
@@ -104,7 +105,7 @@ func (c *contender) withdraw(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	_, _ = c.claim.kv.Delete(ctx, c.claim.key, client.IfValue(c.claim.owner)) // otherwise it expires
+	_, _ = c.claim.kv.Delete(ctx, c.claim.key, client.IfValue(c.claim.owner)) // if this fails, the key expires by itself
 }
 
 // mayPass reports whether another attempt can succeed where one failed with err.
@@ -112,8 +113,8 @@ func mayPass(err error) bool {
 	return errors.Is(err, client.ErrTemporary) || errors.Is(err, client.ErrUnknown)
 }
 
-// gaveUp is the error of a context that has ended. It quotes the last failure without wrapping it,
-// because that one may pass and this one is final.
+// gaveUp returns the error for a wait whose context has ended. It quotes the last failure without wrapping it,
+// so that errors.Is does not report the final error as temporary.
 func gaveUp(ctx context.Context, last error) error {
 	return fmt.Errorf("%w, after: %s", ctx.Err(), last.Error())
 }
@@ -121,7 +122,7 @@ func gaveUp(ctx context.Context, last error) error {
 // retryPause is random, so that the processes which an outage has hit do not return together.
 func retryPause() time.Duration { return 50*time.Millisecond + rand.N(100*time.Millisecond) }
 
-// pause waits, and reports whether ctx has lasted.
+// pause waits for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

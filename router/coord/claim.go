@@ -43,8 +43,8 @@ type Claim struct {
 	renewed atomic.Pointer[time.Time] // when the last successful write was sent
 	failure atomic.Pointer[error]     // of the last renewal, if it failed
 
-	// owner is the key's value, if no other claim can have it. Otherwise it is nil, and the claim
-	// knows its record by version, which belongs to the goroutine of keep until stopped is closed.
+	// owner is the key's value if that is unique to this claim. Otherwise owner is nil, and the claim recognizes
+	// its record by version. Only the goroutine of keep may use version until stopped is closed.
 	owner   []byte
 	version uint64
 	stopped chan struct{}

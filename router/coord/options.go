@@ -17,8 +17,8 @@ type Options struct {
 	Margin time.Duration
 }
 
-// clockSkew is how far a shard's time can jump at a change of its leader: each of the two may be
-// the default --max-clock-skew from the median.
+// clockSkew is how far a shard's time can jump when its leader changes. The clocks of the old and the new leader
+// may each differ from the cluster's median by the default of --max-clock-skew.
 const clockSkew = time.Second
 
 // minValidity leaves time for a write, and keeps renewals from spinning.

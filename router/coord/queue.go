@@ -54,7 +54,7 @@ func (q queue) prefix() string { return q.lock + "/waiters/{" + q.lock + "}/" }
 // acquire claims the lock in its turn. Without wait it returns ErrHeld if the lock has a holder or a
 // waiter.
 func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, error) {
-	var ticket string // it outlasts a slot that is lost in an outage
+	var ticket string // kept when a slot is lost in an outage, so that the waiter keeps its place
 	for {
 		var claim *Claim
 		waiters, err := q.read(ctx)
@@ -92,7 +92,8 @@ func (q queue) read(ctx context.Context) ([]waiter, error) {
 	return waiters, nil
 }
 
-// tryAlone spares a process the slot if the lock is free and no other waits.
+// tryAlone tries to take the lock without joining the queue. It returns ErrHeld if the lock has a holder or a
+// waiter.
 func (q queue) tryAlone(ctx context.Context, waiters []waiter, owner []byte) (*Claim, error) {
 	if len(waiters) > 0 {
 		return nil, ErrHeld
@@ -108,7 +109,7 @@ func ticketAfter(waiters []waiter) string {
 	return fmt.Sprintf("%0*x%s", ticketDigits, highest+1, rand.Text()[:ticketIDBytes])
 }
 
-// numberOf returns zero for what is no ticket.
+// numberOf returns the number in a ticket, or zero if the string is not a ticket.
 func numberOf(ticket string) uint64 {
 	if len(ticket) != ticketDigits+ticketIDBytes {
 		return 0
@@ -128,7 +129,7 @@ func (q queue) waitInSlot(ctx context.Context, key, ticket string, owner []byte)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = slot.Release(ctx) }() // otherwise it expires
+	defer func() { _ = slot.Release(ctx) }() // if this fails, the slot expires by itself
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	context.AfterFunc(slot.Context(), cancel)

@@ -74,7 +74,7 @@ func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 
 // sighting is what an event or a read has shown of the record.
 type sighting struct {
-	removal uint64    // its version; zero if the record exists
+	removal uint64    // the version of the removal; zero if the record exists
 	expiry  time.Time // of a record that exists
 }
 

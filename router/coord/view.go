@@ -30,7 +30,7 @@ func valuesOf[T any](views iter.Seq2[View[T], error]) iter.Seq2[T, error] {
 // mirror holds the values of the watched keys. The zero value has seen no event.
 type mirror struct {
 	values  map[string][]byte // nil before the first state is complete
-	loading map[string][]byte // the next values, between a reset and the end of its state
+	loading map[string][]byte // collects the new values between EventReset and EventReady
 	stale   error
 }
 

@@ -25,17 +25,17 @@ type Cluster struct {
 	Stores []*Store // store n is Stores[n-1]
 
 	mu     sync.Mutex
-	shards map[ident.ShardID]*shard // those that have split included
+	shards map[ident.ShardID]*shard // includes the shards that have split
 	lastID ident.ShardID
 	script Script
 	hints  bool
-	// oneHashOnly refuses the requests of level 6.
+	// oneHashOnly makes the shards refuse transactions over several hashes, as they do below feature level 6.
 	oneHashOnly bool
-	// requests counts those that each store received.
+	// requests counts the requests that each store has received.
 	requests map[ident.StoreID]int
 	// waits cancels the Waits that stores hold, by their IDs.
 	waits map[uint64]context.CancelFunc
-	// messages counts those that all stores received.
+	// messages counts the messages that all stores have received.
 	messages atomic.Int64
 
 	// changed is closed and replaced when the placement driver has news.
@@ -59,8 +59,8 @@ type shard struct {
 	children []*shard
 }
 
-// New starts stores and cuts the hash space into shards; shard s is led by
-// store s modulo their number. The placement driver tells so at once.
+// New starts the stores, divides the hash space into shards and publishes the routes. The stores take turns in
+// leading the shards.
 func New(t testing.TB, stores, shards int) *Cluster {
 	t.Helper()
 	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return newStore(t, c, id) })
@@ -108,14 +108,14 @@ func (c *Cluster) Reshape(id ident.ShardID, generation uint32, version uint64) {
 	s.epoch.Generation, s.epoch.Version = generation, version
 }
 
-// Hints says whether stores that do not lead a shard tell who does.
+// Hints sets whether a store that does not lead a shard names the leader in its refusal.
 func (c *Cluster) Hints(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.hints = on
 }
 
-// Play replaces the script.
+// Play installs the Script that intercepts requests, in place of the previous one.
 func (c *Cluster) Play(s Script) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,7 +135,7 @@ func (c *Cluster) Applied(key string) int {
 	return n
 }
 
-// Replayed counts the writes that were answered as an earlier attempt was.
+// Replayed counts the retried writes that got the stored result of an earlier attempt.
 func (c *Cluster) Replayed() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,7 +168,7 @@ func (c *Cluster) ShardOf(key string) ident.ShardID {
 	panic("the shards cover the hash space")
 }
 
-// Publish lets the placement driver tell the present state.
+// Publish makes the placement driver send the current routes to the routers.
 func (c *Cluster) Publish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -258,7 +258,7 @@ func (Unreachable) AttachRouter(ctx context.Context, _ *pdpb.RouterReport) error
 	return ctx.Err()
 }
 
-// Trouble says so.
+// Trouble always returns an error.
 func (Unreachable) Trouble() error {
 	return errors.New("placement driver unreachable: connection refused")
 }

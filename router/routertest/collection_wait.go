@@ -43,6 +43,6 @@ func (s *Store) serveWait(ctx context.Context, r *kvpb.Request, send func(*kvpb.
 	s.cluster.endWait(r.GetWait().Id)
 	if answer != nil {
 		answer.Id = r.Id
-		_ = send(&kvpb.Responses{Responses: []*kvpb.Response{answer}}) // fails only with the stream
+		_ = send(&kvpb.Responses{Responses: []*kvpb.Response{answer}}) // an error only means that the stream has ended
 	}
 }

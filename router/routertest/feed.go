@@ -10,7 +10,7 @@ import (
 func (s *Store) servePage(ctx context.Context, r *kvpb.Request, send func(*kvpb.Responses) error) {
 	if answer := s.cluster.awaitPage(ctx, s, r); answer != nil {
 		answer.Id = r.Id
-		_ = send(&kvpb.Responses{Responses: []*kvpb.Response{answer}}) // fails only with the stream
+		_ = send(&kvpb.Responses{Responses: []*kvpb.Response{answer}}) // an error only means that the stream has ended
 	}
 }
 

@@ -13,7 +13,7 @@ func (c *Cluster) Inspect(id ident.ShardID, r *kvpb.Request) *kvpb.Response {
 	return c.shards[id].data.Do(r)
 }
 
-// Answer is what a store says to a request; nil is silence.
+// Answer returns a store's response to a request, or nil if the store sends none.
 func (c *Cluster) Answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	c.mu.Lock()
 	script := c.script

@@ -2,11 +2,12 @@ package routertest
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// sharedFetchBytes is dispatch.LargeValueBytes. The tests of packages below dispatch import this one.
+// sharedFetchBytes repeats dispatch.LargeValueBytes. Importing dispatch would cause a cycle, because the tests
+// of its dependencies import this package.
 const sharedFetchBytes = 256 << 10
 
-// answer is Cluster.Answer, but refuses a Fetch that gets share while a script plays. The router then sends each
-// get alone. Which gets share depends on the scheduler, and what a script sees must not.
+// answer is like Cluster.Answer, but refuses shared fetches while the test has a Script. The router then sends
+// each get alone. Otherwise the requests that a Script sees would depend on Go's scheduler.
 func (s *Store) answer(r *kvpb.Request) *kvpb.Response {
 	if IsSharedFetch(r.GetFetch()) && s.cluster.hasScript() {
 		return Refuse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the test's script expects single gets"))

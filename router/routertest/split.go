@@ -46,9 +46,9 @@ func (c *Cluster) split(parent *shard) (first, second ident.ShardID) {
 	return c.lastID - 1, c.lastID
 }
 
-// Return lets a shard go on from its end, as after a recovery during its split. Its children must
-// not have split. They vanish with all that they have written. The placement driver reports it only
-// after Publish.
+// Return undoes a split, as a recovery of the parent during its split does. The parent serves again with the
+// data that it had at the split, and the children vanish with all that they have written. They must not have
+// split themselves. The placement driver reports the change only after Publish.
 func (c *Cluster) Return(id ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +71,7 @@ func (c *Cluster) ReturnAfterRebuild(id ident.ShardID) {
 func (c *Cluster) Rebuild() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.pdTerm += 1 << 32 // R51
+	c.pdTerm += 1 << 32 // a rebuilt placement driver skips this many terms (R51)
 	c.announce()
 }
 

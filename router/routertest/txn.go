@@ -79,6 +79,6 @@ func (s *Store) notify(r *kvpb.Response) {
 	streams := slices.Collect(maps.Keys(s.streams))
 	s.mu.Unlock()
 	for _, send := range streams {
-		_ = (*send)(&kvpb.Responses{Responses: []*kvpb.Response{r}}) // fails only with the stream
+		_ = (*send)(&kvpb.Responses{Responses: []*kvpb.Response{r}}) // an error only means that the stream has ended
 	}
 }

@@ -61,7 +61,7 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 		"ranges held: true", "ranges held: false", "local read",
 		"shared fetch: answered", "shared fetch: lost", "shared fetch: refused", "shared fetch: met a lock",
 	}
-	if *seeds >= 400 { // only one seed in about twenty has it
+	if *seeds >= 400 { // this event happens about once in 30 seeds
 		events = append(events, "shared fetch: met a split")
 	}
 	for _, event := range events {

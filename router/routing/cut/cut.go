@@ -18,7 +18,7 @@ import (
 type Cut struct {
 	Cluster ident.ClusterID
 	ID      uint64
-	// Pins ascend by their hashes, and together have all.
+	// Pins are sorted by their hashes, and together cover the whole hash space.
 	Pins []Pin
 }
 
@@ -29,7 +29,8 @@ type Pin struct {
 	Store  ident.StoreID
 	// Index is that of the last log entry in the snapshot.
 	Index uint64
-	// Position is that of a held history (B8). A token lacks it.
+	// Position is where the shard's change history stood, if the cut holds that history for a continuous backup
+	// (B8). It is not part of the token.
 	Position *kvpb.FeedPosition
 }
 
@@ -61,7 +62,7 @@ func (c *Cut) Get(p Pin, get *kvpb.GetRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinGet{PinGet: &kvpb.PinGetRequest{Cut: c.ID, Index: p.Index, Get: get}}}
 }
 
-// Positions returns those of a cut that holds the history, and nil for any other.
+// Positions returns the position of each shard's change history, or nil if the cut does not hold that history.
 func (c *Cut) Positions() (all []*kvpb.CutPosition) {
 	for _, p := range c.Pins {
 		if p.Position != nil {
@@ -81,12 +82,12 @@ func ChangesOf(page *kvpb.ScanPageResponse) *kvpb.CutChangesResponse {
 	return &kvpb.CutChangesResponse{Records: page.GetRecords(), Edits: page.GetEdits(), Reached: page.GetReached()}
 }
 
-// Renewals keep all pins for another lifetime (B5).
+// Renewals returns the steps that restart the expiry of all pins (B5).
 func (c *Cut) Renewals(deadline time.Time) []*Step {
 	return c.steps(kvpb.CutStep_CUT_STEP_RENEW, deadline)
 }
 
-// Releases end all pins.
+// Releases returns the steps that release all pins.
 func (c *Cut) Releases(deadline time.Time) []*Step {
 	return c.steps(kvpb.CutStep_CUT_STEP_RELEASE, deadline)
 }

@@ -13,12 +13,13 @@ import (
 
 // Config holds the timing of a Maker. Only Random is required.
 type Config struct {
-	// DrainTimeout bounds the first step: 1.5 s, a little more than a store drains. StepTimeout
-	// bounds each other one: 500 ms, more than a store pauses.
+	// DrainTimeout bounds the first step of an attempt. Its default of 1.5 s is a little longer than a store
+	// waits for open transactions. StepTimeout bounds each other step. Its default of 500 ms is longer than a
+	// store pauses writes.
 	DrainTimeout, StepTimeout time.Duration
 	// FirstBackoff follows the first failed attempt, and doubles up to MaxBackoff: 100 ms and 5 s.
 	FirstBackoff, MaxBackoff time.Duration
-	// HoldHistory makes the cut one of a continuous backup (B8).
+	// HoldHistory makes the shards keep their changes from the cut on, as a continuous backup needs (B8).
 	HoldHistory bool
 	// Random draws IDs and jitter.
 	Random func() uint64
@@ -52,8 +53,8 @@ type Maker struct {
 	config   Config
 	deadline time.Time
 	attempts int
-	attempt  *attempt  // nil between two
-	wakeAt   time.Time // of the next attempt
+	attempt  *attempt  // nil between two attempts
+	wakeAt   time.Time // when the next attempt begins
 }
 
 // attempt is one run of the three steps.
@@ -85,14 +86,14 @@ type Step struct {
 	Deadline time.Time
 
 	attempt *attempt // nil if the response does not matter
-	at      int      // among its pins
+	at      int      // the index of the step's shard in the attempt's pins
 }
 
 // Result ends a Maker with a cut or an error.
 type Result struct {
 	Cut *Cut
 	Err *kvpb.ErrorDetail
-	// Time is when all shards were as pinned.
+	// Time is a moment at which every shard had exactly the state of its snapshot.
 	Time time.Time
 	// Pause is the longest for which a shard held writes back.
 	Pause    time.Duration

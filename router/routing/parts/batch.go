@@ -25,7 +25,7 @@ type Batch struct {
 	writes  []batchWrite
 	answers []*kvpb.WriteAnswer
 
-	unsent, inFlight int // writes in these states
+	unsent, inFlight int // the number of writes in each of these states
 	room             int // bytes left for previous values
 }
 
@@ -102,7 +102,7 @@ func (b *Batch) has(p *BatchPart, state writeState) bool {
 	return slices.ContainsFunc(p.indexes, func(i int) bool { return b.writes[i].state == state })
 }
 
-// start completes a part and marks its writes.
+// start builds the request of a part, and marks its writes as in flight.
 func (b *Batch) start(p *BatchPart) {
 	p.Request = &kvpb.BatchWriteRequest{Writes: make([]*kvpb.Write, len(p.indexes))}
 	for n, i := range p.indexes {

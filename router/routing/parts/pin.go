@@ -33,8 +33,9 @@ type Doubt struct {
 	Session *kvpb.Session
 }
 
-// earlier returns the doubt that was first sent earlier; either may be nil. A shard that has
-// evicted an outcome refuses the writes first sent up to then, so the earlier time is the safe one.
+// earlier returns the doubt whose write was first sent earlier. Either may be nil. The earlier time is the safe
+// one for a retry: a shard that has dropped a stored result refuses the writes that were first sent up to that
+// result's time, and so cannot apply one twice.
 func earlier(a, b *Doubt) *Doubt {
 	if a == nil || b != nil && b.Session.GetFirstSentMs() < a.Session.GetFirstSentMs() {
 		return b

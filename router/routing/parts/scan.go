@@ -58,7 +58,7 @@ const maxGroup = 256
 // ByLeader groups the pieces that one store can merge into a page: whole shards that it leads, in
 // ascending order. Each other piece is a group of its own.
 func ByLeader(pieces []Piece) (groups [][]Piece) {
-	filling := map[ident.StoreID]int{} // positions in groups
+	filling := map[ident.StoreID]int{} // for each leader, the index of the group that is being filled
 	for i, p := range pieces {
 		if p.partial || p.route == nil || p.route.Leader == 0 {
 			groups = append(groups, pieces[i:i+1:i+1])

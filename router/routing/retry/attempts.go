@@ -47,9 +47,10 @@ type Attempts struct {
 	Kind Kind
 	// HoldsLocks is set for a step that must not wait, neither at a lock nor for a leader (X3).
 	HoldsLocks bool
-	// FailFast is set if others wait for the request. It then waits for no leader, unless it is in doubt (X26).
+	// FailFast is set if other work waits for the request. The request then fails instead of waiting for a shard
+	// without a leader, unless an attempt may have taken effect (X26).
 	FailFast bool
-	// OwnSession is set if the router has stamped the write, and so may stamp it again.
+	// OwnSession is set if the write is in the router's session, so that the router may correct its timestamp.
 	OwnSession bool
 
 	// Doubt is set while an attempt may have taken effect. A sender may also inherit it.
@@ -68,7 +69,8 @@ type Attempts struct {
 	backoffs int
 	// failed counts the attempts since the known leader changed, and selects the next replica.
 	failed int
-	// hinted is the store of the next attempt, unless it is zero. followedHint says that the last went there.
+	// hinted, unless zero, is the store that the next attempt must go to. followedHint is set if the last
+	// attempt went to such a store.
 	hinted       ident.StoreID
 	followedHint bool
 	// fastRetries counts the latest retries in a row that had no backoff.
@@ -78,7 +80,7 @@ type Attempts struct {
 	shortBackoffs uint8
 }
 
-// Begin precedes all other methods.
+// Begin initializes the state for a request. It must be called before all other methods.
 func (a *Attempts) Begin(r *kvpb.Request) {
 	a.request = r
 	a.write = request.Writes(r)
@@ -102,7 +104,7 @@ func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 		a.Store = a.hinted
 		a.hinted = 0
 	}
-	merged := a.request.GetScanPage().GetOthers() != nil // only the leader's store is known to have them all
+	merged := a.request.GetScanPage().GetOthers() != nil // only the leader's store is known to have all these shards
 	if a.Count == 0 && a.stale && !merged && len(route.Stores) > 0 {
 		a.Store = route.Stores[c.Random()%uint64(len(route.Stores))]
 	}
@@ -113,15 +115,16 @@ func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 	return true
 }
 
-// Repeat precedes a further attempt of a read that has succeeded. A stale one stays at its replica,
-// because another may be too old.
+// Repeat must be called before a read that has succeeded is sent again. A stale read then goes to the same
+// replica, because another one may be too far behind.
 func (a *Attempts) Repeat() {
 	if a.stale {
 		a.hinted = a.Store
 	}
 }
 
-// Succeeded tells the routes of the leader, unless a deposed one could have given the response.
+// Succeeded records in the routes that the responding store is the leader, unless a deposed leader could have
+// given the same response.
 func (a *Attempts) Succeeded(c *Config, r *kvpb.Response) {
 	if a.needsLeader() && !request.Unconfirmed(a.request) && !slices.Contains(r.GetScanPage().GetLeftOut(), uint64(a.Route.Shard)) {
 		c.Routes.Confirm(a.Route, a.Store)

@@ -15,8 +15,9 @@ const (
 	// other keys of a batch wait for this one.
 	maxFaults = 3
 
-	// electionBackoff bounds the first electionBackoffs backoffs of a search for the leader, and so
-	// how late an election's end is noticed. They last 0.8 s; a longer outage is polled slowly.
+	// During a search for the leader, the first electionBackoffs backoffs last at most electionBackoff each, so
+	// that the end of an election is noticed soon. Together they last 0.8 s. A longer outage is polled more
+	// slowly.
 	electionBackoff  = 50 * time.Millisecond
 	electionBackoffs = 20
 	// The children of a split elect within tens of milliseconds, so an exponential backoff could double

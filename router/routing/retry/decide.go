@@ -21,17 +21,19 @@ const (
 	GiveUp
 	// Now makes the next attempt at once, because something has changed.
 	Now
-	// Restamp is Now, after the write has got a stamp with the store's time, LastErr.NowMs.
+	// Restamp makes the next attempt at once, after the write's timestamp is set to the store's time,
+	// LastErr.NowMs.
 	Restamp
 	// Later makes the next attempt after Decision.Wait.
 	Later
 )
 
-// Decision follows a failed attempt.
+// Decision says what the sender must do after a failed attempt.
 type Decision struct {
 	Action Action
 	Wait   time.Duration
-	// Lock, if set, is in the request's way. The sender has it resolved if it is old enough (X7).
+	// Lock, if set, is the transaction lock that has blocked the request. If it is old enough to count as
+	// abandoned, the sender starts a resolver for it (X7).
 	Lock *kvpb.TxnLock
 }
 
@@ -49,7 +51,7 @@ func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration)
 	case d.Reason == kvpb.Reason_REASON_BUSY:
 		return a.afterBusy(c, age)
 	case d.Reason == kvpb.Reason_REASON_TOO_STALE && (a.Count == 1 || a.followedHint):
-		return a.now(Now) // at the leader
+		return a.now(Now) // the next attempt goes to the leader
 	case Mistimed(d) && a.OwnSession && a.Doubt == nil && a.fastRetries < maxFastRetries:
 		return a.now(Restamp)
 	}
@@ -62,23 +64,25 @@ func Mistimed(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_CLOCK_SKEW || d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && d.NowMs > 0
 }
 
-// afterSplit goes to a child of a shard that has ended, at once (S19).
+// afterSplit handles the refusal of a shard that has split. It puts the children into the routes, and retries at
+// once (S19).
 func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.Duration) Decision {
 	if err := c.Routes.Split(a.Route.Shard, successors); err != nil {
 		a.LastErr.Message += "; " + err.Error()
 	}
 	if parts.PinOf(a.Route).Route(c.Routes.Table()) != nil {
-		return a.later(c, otherStore, 0, age) // the shard has returned, and this store is behind
+		return a.later(c, otherStore, 0, age) // the split was undone, and this store does not know that yet
 	}
 	a.fastRetries = 0 // refusals only raise range versions, so this cannot loop
 	return a.now(Now)
 }
 
-// afterBusy ends a step that holds locks, and a request that the store sheds. Any other is retried,
-// and its client never sees the lock that it has met (X21).
+// afterBusy decides after a BUSY. The request fails if its transaction holds locks, or if the store is shedding
+// load. Any other request is retried. The lock that it has met is removed from the error, because clients must
+// not see it (X21).
 func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 	d := a.LastErr
-	if a.HoldsLocks || d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil { // a cut waits out the rest between two
+	if a.HoldsLocks || d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil { // a cut waits until the shard takes cuts again
 		return Decision{Action: Fail}
 	}
 	lock := d.Lock
@@ -205,7 +209,8 @@ func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) De
 	return Decision{Action: Later, Wait: wait}
 }
 
-// givesUp follows an attempt that has found no leader.
+// givesUp is called after an attempt that has found no leader. It marks the route as leaderless once the search
+// has lasted LeaderlessAfter, and reports whether the request must then fail instead of waiting.
 func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
 	if !a.needsLeader() {
 		return false
@@ -219,7 +224,8 @@ func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
 	return a.HoldsLocks || a.FailFast && a.Doubt == nil
 }
 
-// nextBackoff grows only with backoffs, because a leader transfer causes several retries within a moment.
+// nextBackoff returns the wait before the next attempt. It grows with the number of earlier backoffs, not of
+// attempts, because a leader transfer causes several immediate retries.
 func (a *Attempts) nextBackoff(c *Config, where target) time.Duration {
 	earlier, longest := a.backoffs-int(a.shortBackoffs), c.MaxBackoff
 	switch {

@@ -122,9 +122,9 @@ func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 	})
 }
 
-// Confirm records that a store responded as leader although the route used named another.
-// Responses carry no term. But if the cached term had a known leader, this store leads a later
-// term, so only a later term may override it. It also ends MarkLeaderless.
+// Confirm records that a store has responded as leader, and clears the mark of MarkLeaderless. was is the route
+// that the request used, which may name another leader. Responses carry no term. But if the cached term had
+// another known leader, this store must lead a later term, so only a report of a later term may override it.
 func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
 	if was.Leader == leader && !was.Leaderless {
 		return

@@ -40,7 +40,7 @@ func (t *Table) split(parent *Route, successors []*kvpb.Successor) (*Table, erro
 	for _, child := range children {
 		switch {
 		case !child.supersedes(parent):
-			return t, nil // the parent has returned since
+			return t, nil // the split has been undone since
 		case !parent.Range.Contains(child.Range.First), !parent.Range.Contains(child.Range.Last):
 			return nil, errors.New("one lies outside its range")
 		case len(child.Stores) == 0:
@@ -77,9 +77,10 @@ func (t *Table) merge(offered []*Route) []*Route {
 	return routes
 }
 
-// supersedes reports whether r has taken over hashes from other. Children begin one generation above
-// their parent, and a parent that has ended is never recovered. So one that has reached their generation
-// has returned, even if a rebuilt placement driver did not know that it had to raise the range version.
+// supersedes reports whether r is newer than the overlapping route other. A higher range version is not enough
+// between different shards: r also needs a higher generation. Children begin one generation above their parent,
+// and a parent whose split is complete is never recovered. So if a parent has reached its children's generation,
+// the split was undone, even if a rebuilt placement driver has not raised the parent's range version.
 func (r *Route) supersedes(other *Route) bool {
 	return r.Epoch.Version > other.Epoch.Version && (r.Shard == other.Shard || r.Epoch.Generation > other.Epoch.Generation)
 }

@@ -25,12 +25,12 @@ type Table struct {
 	BackupID uint64
 
 	cover     *partition.Table
-	routes    []*Route // in the order of the cover
+	routes    []*Route // sorted by hash, with the same indexes as cover
 	positions map[ident.ShardID]int
 	addrs     map[ident.StoreID]string
 }
 
-// Route is where requests for one shard go. It never changes either.
+// Route says where the requests for one shard go. It is immutable.
 type Route struct {
 	Shard ident.ShardID
 	Range partition.Range
@@ -247,7 +247,7 @@ func cover(routes []*Route) (*partition.Table, error) {
 	return partition.NewTable(pieces)
 }
 
-// replacing returns the table with another route for the shard of the route.
+// replacing returns a copy of the table in which r replaces the route of its shard.
 func (t *Table) replacing(r *Route) *Table {
 	next := *t
 	next.routes = slices.Clone(t.routes)

@@ -30,17 +30,18 @@ type attempt struct {
 	// thenBytes and elseBytes count the values that the prepared parts return.
 	thenBytes, elseBytes int
 
-	// decide is the TxnDecide, and ask the latest TxnAbort that asks what came of it.
+	// decide is the TxnDecide. If its outcome is unknown, ask is the latest TxnAbort, whose response shows that
+	// outcome.
 	decide, ask *Step
 	askAt       time.Time // when to ask again, if ask is nil
-	lastAsk     bool      // the client has its result, so no further one follows
+	lastAsk     bool      // the client already has its result, so a failed ask is not repeated
 	// decision is nil if the parts are dropped without one.
 	decision *kvpb.TxnDecision
 	// background says that nothing waits for the responses to TxnFinish, so they are not worth a sync (X22).
 	background bool
 }
 
-// participant is a part outside the home.
+// participant is the transaction's part in a shard other than its home shard.
 type participant struct {
 	*write.Part
 	prepare, finish *Step
@@ -128,8 +129,9 @@ func (a *attempt) accept(p participant) {
 	a.elseBytes = limitValues(p.Prepared.ElseBranch, a.elseBytes)
 }
 
-// limitValues adds the values that a branch returns in a part to a sum. Beyond the limit the home
-// will refuse that branch, so they are dropped: the router's memory must not grow with the shards.
+// limitValues adds the size of the values that one shard returns for a branch to sum, and returns the new sum.
+// Beyond the limit it drops the values, because the home shard will refuse that branch anyway. So the router's
+// memory does not grow with the number of shards.
 func limitValues(b *kvpb.TxnBranch, sum int) int {
 	for _, r := range b.GetResults() {
 		sum += len(r.Previous.GetValue())
@@ -157,7 +159,7 @@ func (a *attempt) handleDecide(t *Txn) {
 	switch {
 	case a.decide.succeeded():
 		a.handleDecision(t, a.decide.response.GetTxnDecide())
-	case a.decide.hadNoEffect(), !t.writes(): // parts that only read end alike either way
+	case a.decide.hadNoEffect(), !t.writes(): // without writes, a commit and an abort have the same effect
 		a.abort(t, a.decide)
 	default:
 		a.stage = asking
@@ -206,7 +208,7 @@ func (a *attempt) unknown() *kvpb.ErrorDetail {
 	return d
 }
 
-// handleDecision acts on the home's final word about this attempt.
+// handleDecision acts on the home shard's decision to commit or abort this attempt.
 func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	a.decision = got
 	a.stage = finishing
@@ -297,7 +299,8 @@ func (a *attempt) finish(t *Txn) bool {
 	return ended
 }
 
-// end gives the result that has waited for versions, and leaves what has failed to a Resolver.
+// end runs once every TxnFinish has ended. It gives the client its result, if that has waited for the versions
+// of the writes. Parts that could not be finished are left to a Resolver.
 func (a *attempt) end(t *Txn) {
 	finished := true
 	for _, p := range a.others {
@@ -306,7 +309,7 @@ func (a *attempt) end(t *Txn) {
 			a.noteLock(t, p.prepare.err.GetLock())
 		case p.finish.succeeded():
 			p.Finished = p.finish.response.GetTxnFinish()
-		case p.finish.Deadline.Equal(t.call.Deadline): // it had less time than a lock deserves
+		case p.finish.Deadline.Equal(t.call.Deadline): // the client's deadline cut it short, so try again
 			finished = false
 			t.send(&Step{Request: p.finish.Request, Hash: p.Hash, Deadline: t.limit()})
 		default:
@@ -316,7 +319,7 @@ func (a *attempt) end(t *Txn) {
 	if !a.decision.GetCommitted() {
 		return
 	}
-	if finished { // X8
+	if finished { // the home must keep its decision until every part has applied it (X8)
 		t.work.Forget = a.id
 	}
 	if !t.answered && t.writes() {

@@ -9,12 +9,13 @@ import (
 type Config struct {
 	// Limit bounds an attempt (X1), and each step that cleans up. Default 5 s.
 	Limit time.Duration
-	// FirstPause follows the first abort. Each further one doubles, up to MaxPause. Default 1 ms and
-	// 50 ms.
+	// FirstPause is the wait after the first abort. It doubles with each further abort, up to MaxPause. Default
+	// 1 ms and 50 ms.
 	FirstPause, MaxPause time.Duration
 	// ResolveAfter is the age from which a lock counts as abandoned (X7). Default 500 ms.
 	ResolveAfter time.Duration
-	// Unavailable is how long a shard that lacks level 6 is not asked again (X13). Default 1 s.
+	// Unavailable is how long the router remembers that a shard's feature level is too low for transactions over
+	// shards (X13). Default 1 s.
 	Unavailable time.Duration
 	// Random is the source of IDs and pauses. It is required, and must be safe for the Coordinator's
 	// callers.
@@ -32,15 +33,16 @@ func (c Config) withDefaults() Config {
 
 // For attempt.go.
 const (
-	// maxBackgroundBytes bounds a transaction that ends in the background. It holds its memory in the
-	// router until then, and other requests may be waiting for that of a larger one.
+	// maxBackgroundBytes is the size of the largest transaction whose TxnFinish responses the stores may delay.
+	// A transaction holds its memory in the router until they arrive, and other requests may be waiting for the
+	// memory of a larger one.
 	maxBackgroundBytes = 64 << 10
 )
 
 // For read.go.
 const (
-	// maxReads is how often a transaction reads without locks. Writers can defeat any number of
-	// such reads, but not one under locks.
+	// maxReads is how often a read-only transaction tries to read without locks. After that it takes locks,
+	// because concurrent writes could make every such read fail.
 	maxReads = 2
 	// minFetchBytes is the least share of the values that a shard may return in a first fetch.
 	minFetchBytes = 64 << 10

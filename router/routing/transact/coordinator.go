@@ -31,7 +31,7 @@ func (c *Coordinator) IsAbandoned(lock *kvpb.TxnLock) bool {
 	return lock.GetAttempt() != nil && lock.AgeMs >= uint64(c.config.ResolveAfter.Milliseconds())
 }
 
-// newAttempt draws an ID, and sets the limit by the stores' time (X1).
+// newAttempt returns an attempt with a random ID. Its time limit is in terms of the stores' clocks (X1).
 func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAttempt {
 	id := make([]byte, 16)
 	binary.LittleEndian.PutUint64(id, c.config.Random())
@@ -40,8 +40,9 @@ func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAt
 	return &kvpb.TxnAttempt{Id: id, Home: uint32(home), LimitMs: uint64(limit)}
 }
 
-// syncClock adopts a store's time if that store refuses the limit of an attempt, and reports whether
-// it does. A late response shows a time that is too early, so a passed limit never sets the clock back.
+// syncClock reports whether the time limit of an attempt has passed or is too far ahead by a store's clock. If
+// so, it adopts that store's time. A limit that has passed only moves the estimate forward, because a delayed
+// response shows too early a time.
 func (c *Coordinator) syncClock(a *kvpb.TxnAttempt, storeMs uint64, now time.Time) bool {
 	ahead := int64(storeMs) - now.UnixMilli()
 	switch {

@@ -1,6 +1,10 @@
 // Package transact is the router's side of transactions: it coordinates one over any keys, and
 // completes those that other routers have abandoned. docs/internals/transactions.md has the rules.
 //
+// A part is what a transaction does in one shard, and the home is the shard that decides whether it commits. A
+// step is one request to one shard. What a shard does with a step belongs in shard/fsm. Redis scripts, which
+// read first and then commit through this package, belong in router/internal/redis.
+//
 //	the transaction             runs as                                     file
 //	lies in one shard           one log entry (T1)                          single.go
 //	writes in several shards    prepare, decide, finish, forget (X2)        attempt.go

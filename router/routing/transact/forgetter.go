@@ -14,14 +14,14 @@ import (
 // decisions (X2). The zero value is ready for use.
 type Forgetter struct{ attempts []*kvpb.TxnAttempt }
 
-// Add takes Work.Forget.
+// Add queues a commit that a machine has returned in Work.Forget.
 func (f *Forgetter) Add(a *kvpb.TxnAttempt) { f.attempts = append(f.attempts, a) }
 
 // Len counts the commits since the last Flush.
 func (f *Forgetter) Len() int { return len(f.attempts) }
 
-// Flush returns a TxnForget for each home. Their responses do not matter: a home lists a decision
-// that stays as abandoned (X9).
+// Flush returns a TxnForget for each home shard. Their responses do not matter: if one fails, the shard later
+// lists the decision as abandoned, and a router forgets it then (X9).
 func (f *Forgetter) Flush(deadline time.Time, table *routes.Table) (steps []*Step) {
 	open := map[*routes.Route]*kvpb.TxnForgetRequest{}
 	for _, a := range f.attempts {

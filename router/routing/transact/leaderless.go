@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// leaderWait is the phase of a transaction over shards of which one has no leader (X26). An attempt
-// would lock the keys in the other shards for as long as it waits. A read of that shard locks nothing,
-// and ends as soon as there is a leader.
+// leaderWait is the phase in which a transaction waits for one of its shards to get a leader (X26). An attempt
+// to commit would lock the keys in the other shards for all that time. So this phase only sends a read to the
+// shard, which locks nothing and is answered as soon as there is a leader.
 type leaderWait struct{ step *Step }
 
 // leaderless returns a key whose shard has no leader, or nil.
@@ -53,7 +53,8 @@ func (w leaderWait) advance(t *Txn) bool {
 	return true
 }
 
-// givesUpAt fails a transaction with FailFast if a shard has no leader. No attempt may be able to commit.
+// givesUpAt fails the transaction if it has the option FailFast and the shard has no leader, and reports whether
+// it did. It must be called only while no attempt can still commit.
 func (t *Txn) givesUpAt(shard ident.ShardID) bool {
 	if route := t.table.Shard(shard); !t.call.FailFast || t.doubt != nil || route == nil || !route.Leaderless {
 		return false

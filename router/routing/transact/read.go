@@ -49,7 +49,7 @@ func (t *Txn) beginRead() phase {
 	return r
 }
 
-// needsSecondRound reports whether no records of the first round can give the result alone.
+// needsSecondRound reports whether the read needs a second round whatever the first one returns.
 func (r *read) needsSecondRound() bool { return len(r.fetches) > 1 && len(r.txn.Compare) == 0 }
 
 func newRead(txn *kvpb.TxnRequest, table *routes.Table) *read {
@@ -118,7 +118,7 @@ func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
 	t.fail(why)
 }
 
-// handleFirstRound reports whether the read is over.
+// handleFirstRound acts on the responses of the first round, and reports whether the read is over.
 func (r *read) handleFirstRound(t *Txn) bool {
 	for _, f := range r.fetches {
 		f.first = f.step.response.GetFetch()
@@ -150,8 +150,9 @@ func (r *read) lacksHead() bool {
 	return slices.ContainsFunc(r.txn.ThenOps, lacks) || slices.ContainsFunc(r.txn.ElseOps, lacks)
 }
 
-// resize fetches again from the shards whose values exceeded their share. If they cannot fit, it
-// returns false: shards that evaluate the transaction themselves return only the values that count.
+// resize fetches again from the shards whose values exceeded their share of the response. It returns false if
+// the values cannot fit. The transaction then fails, or runs with locks, where shards evaluate it themselves and
+// return only the values that it needs.
 func (r *read) resize(t *Txn) bool {
 	var total uint64
 	for _, f := range r.fetches {
@@ -187,7 +188,7 @@ func (r *read) isOfOneMoment(validate bool) bool {
 		return true
 	}
 	if r.failedComparison() != nil {
-		return len(r.txn.ElseOps) == 0 // the result is that of the moment at which this key was read
+		return len(r.txn.ElseOps) == 0 // the transaction takes effect when the key of the failed comparison was read
 	}
 	return validate && len(r.txn.ThenOps) == 0 &&
 		!slices.ContainsFunc(r.txn.Compare, func(c *kvpb.Compare) bool { return c.Condition.GetVersion() == 0 })
@@ -236,7 +237,7 @@ func (r *read) answerGet(get *kvpb.GetRequest) *kvpb.TxnAnswer {
 	record := r.record(get.Key, get.Op)
 	switch {
 	case len(get.Op) > 0:
-	case isCollection(record) && !get.OmitValue && !get.WithTypes: // C23
+	case isCollection(record) && !get.OmitValue && !get.WithTypes: // a get that wants a string's value fails on a collection (C23)
 		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: write.WrongType()}}
 	case get.OmitValue && len(record.Value) > 0:
 		record = &kvpb.GetResponse{Found: true, Version: record.Version, ExpiryMs: record.ExpiryMs, TtlMs: record.TtlMs, Length: record.Length}
@@ -285,7 +286,7 @@ func holds(c *kvpb.Condition, record *kvpb.GetResponse) bool {
 	case *kvpb.Condition_Value:
 		return record.Found && !isCollection(record) && bytes.Equal(record.Value, is.Value)
 	}
-	return false // a valid transaction has no other
+	return false // a valid transaction has no other kind of condition
 }
 
 func tooLarge() *kvpb.ErrorDetail {

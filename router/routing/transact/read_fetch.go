@@ -12,8 +12,8 @@ import (
 type fetch struct {
 	route  *routes.Route
 	keys   [][]byte
-	ops    [][]byte // nil unless a key has one; then one for each key
-	values bool     // one of them is needed
+	ops    [][]byte // nil if no key has an op; otherwise one element for each key
+	values bool     // the value of at least one key is needed
 	first  *kvpb.FetchResponse
 	step   *Step // of the current round
 }
@@ -47,7 +47,8 @@ func (f *fetch) lacksValues() bool {
 	return f.values && slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.Length > uint64(len(got.Value)) })
 }
 
-// knownVersion is the version of the first fetch if only a write can change its records, and otherwise zero.
+// knownVersion returns the shard's version at the first fetch, with which the store can answer the second one as
+// unchanged. It returns zero if a record has an expiry, because that record can vanish without a write.
 func (f *fetch) knownVersion() uint64 {
 	if slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.ExpiryMs != 0 }) {
 		return 0

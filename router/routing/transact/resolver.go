@@ -50,7 +50,7 @@ func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
 	}
 	if r.decision != nil && !r.resolved && !slices.ContainsFunc(r.finishes, func(s *Step) bool { return !s.succeeded() }) {
 		r.resolved = true
-		if r.all && len(r.finishes) > 0 { // X8
+		if r.all && len(r.finishes) > 0 { // the home may forget its decision once every part has applied it (X8)
 			r.work.Forget = r.id
 		}
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// answer sets the result, unless there is one. A response from a log settles any doubt.
+// answer sets the result, unless it is already set. Unlike fail it ignores t.doubt, because a response from a
+// shard's log is the true outcome.
 func (t *Txn) answer(r *kvpb.Response) {
 	if t.answered {
 		return
@@ -31,17 +32,19 @@ func (t *Txn) answer(r *kvpb.Response) {
 	t.work.Result = &t.result
 }
 
-// answerTxn is answer for the response to a Txn, whose comparison of failedHash may have failed.
+// answerTxn is like answer, for the response to a Txn. If a comparison has failed, failedHash is the hash of its
+// key.
 func (t *Txn) answerTxn(got *kvpb.TxnResponse, failedHash partition.Hash) {
 	t.answer(&kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: &kvpb.LargeTxnResponse{Txn: got, FailedHash: uint32(failedHash)}}})
 }
 
-// fail ends the transaction with an error that is no outcome. It must not hide a doubt (R36).
+// fail ends the transaction with an error that does not come from a shard's log. If an earlier request may have
+// taken effect, the client gets that unknown outcome instead of a refusal (R36).
 func (t *Txn) fail(d *kvpb.ErrorDetail) {
 	if t.doubt != nil && d.Kind == kvpb.Kind_KIND_REFUSED {
 		d = t.doubt
 	}
-	d.Lock = nil // X21
+	d.Lock = nil // clients must not see the locks of other transactions (X21)
 	t.answer(kvpb.ErrorResponse(d))
 }
 
@@ -72,8 +75,8 @@ func (t *Txn) conflict(lock *kvpb.TxnLock) {
 	t.retry(d)
 }
 
-// lacksTransactions reports whether a refusal shows a shard below level.Transactions. That of a call
-// with ops shows only that it is below level.Collections, and must not stop other transactions.
+// lacksTransactions reports whether a refusal shows that a shard is below level.Transactions. If the call has
+// ops on collections, the shard may only be below level.Collections, which must not stop other transactions.
 func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && !request.HasOps(t.call.Request)
 }

@@ -13,8 +13,8 @@ import (
 // single runs a transaction whose keys lie in one shard, as one command (T1).
 type single struct{ step *Step }
 
-// beginSingle sends the oldest form of the request that can hold it, so that it works at the lowest
-// feature level (X13).
+// beginSingle starts a transaction within one shard. It uses the oldest kind of request that can express the
+// transaction, so that it works at the lowest possible feature level (X13).
 func (t *Txn) beginSingle(route *routes.Route, oneHash bool) phase {
 	t.result.Shards = 1
 	r := t.call.Request
@@ -62,7 +62,7 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 	}
 }
 
-// answerOneHash gives the response to a plain Txn the form that a large one would have.
+// answerOneHash sets the result from the response to a plain Txn, as if a LargeTxn had been sent.
 func (s single) answerOneHash(t *Txn, got *kvpb.TxnResponse) {
 	txn := t.call.Request.GetTxn()
 	if t.call.Quiet {

@@ -42,7 +42,8 @@ type Work struct {
 // The machines rely on R36: a step ends with an error of the kind "refused" only if none of its
 // tries has taken effect or still can.
 type Step struct {
-	// Request has no target. If it writes and has no session, the sender numbers it in its own.
+	// Request has no target yet. If it writes and has no session, the sender numbers it in the sender's own
+	// session.
 	Request *kvpb.Request
 	// Pin is the only shard that may get the request. Without one, it goes to the owner of Hash.
 	Pin      parts.Pin
@@ -58,7 +59,7 @@ type Step struct {
 
 	ended, moved bool
 	response     *kvpb.Response
-	err          *kvpb.ErrorDetail // also the doubt of a step that has moved
+	err          *kvpb.ErrorDetail // for a step that has moved, it is set if a try may have taken effect
 }
 
 // succeeded reports whether the step has ended with a response that is no error.

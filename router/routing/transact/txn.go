@@ -22,7 +22,7 @@ type Call struct {
 	Options
 }
 
-// Options are for callers that need less than a client of gRPC.
+// Options adapt a transaction to callers that need less than a gRPC client, such as Redis commands.
 type Options struct {
 	// Quiet leaves only the answers of gets in the response, so that the outcome of any number of
 	// writes fits the session (X16). Batches ignore it.
@@ -30,8 +30,9 @@ type Options struct {
 	// NoVersions responds as soon as the transaction has committed. Writes outside the home then
 	// have no version.
 	NoVersions bool
-	// Validate says that the compared versions were read before the call. If they all hold, they held
-	// at its start, so a transaction with nothing else needs one read of each shard.
+	// Validate says that the caller has read the compared versions before the call. If they all still hold, they
+	// held together when the call began. A transaction with only comparisons then needs just one read of each
+	// shard.
 	Validate bool
 	// MaxAborts ends the transaction with BUSY once so many attempts have met a lock (X18). Zero means
 	// no limit but the deadline.
@@ -41,8 +42,8 @@ type Options struct {
 	FailFast bool
 	// Until, if set, is the deadline that the caller asks of the router in place of the default one.
 	Until time.Time
-	// CostlyFor, if set, is the user for whom the router makes this write, which it expects to take
-	// CostlyWork. The write then waits among that user's costly ones.
+	// CostlyFor, if set, says that the router makes this write for that user, and expects it to take at least
+	// CostlyWork. The write is then throttled together with the user's other costly writes.
 	CostlyFor string
 }
 
@@ -60,7 +61,7 @@ type Result struct {
 	// it is nil.
 	Conflict *partition.Hash
 
-	// Shards counts those that held its keys.
+	// Shards is the number of shards that held the transaction's keys.
 	Shards int
 	// Attempts counts the runs of the protocol over shards, and Conflicts those that met a lock.
 	Attempts, Conflicts int
@@ -86,18 +87,21 @@ type Txn struct {
 	call    Call
 	session *kvpb.Session // nil if nothing can be written
 
-	phase    phase // nil between two
+	phase    phase // nil between two phases
 	resumeAt time.Time
 	pauses   int
-	// failedReads counts the reads that found a key changed. maxReads ends reading without locks.
+	// failedReads counts the reads without locks that found a key changed. At maxReads the transaction takes
+	// locks.
 	failedReads int
-	// cannotWait is set if a shard has refused the read of a leaderWait. An attempt shows whether that matters.
+	// cannotWait is set if a shard has refused the read of a leaderWait. The transaction then makes an attempt
+	// without waiting, which shows whether the shard refuses that too.
 	cannotWait bool
 
 	// lastErr is the refusal to report if the time runs out.
 	lastErr *kvpb.ErrorDetail
-	// doubt is set once a command in one shard may have taken effect before a split. It has no ID
-	// that could be aborted, so only an outcome settles it.
+	// doubt is set if the transaction was sent as a command to one shard, which then split, and the command may
+	// have taken effect. Such a command has no attempt ID by which it could be aborted, so only a result from
+	// the log ends the doubt.
 	doubt *kvpb.ErrorDetail
 
 	result             Result
@@ -126,7 +130,7 @@ func (t *Txn) Cancel() { t.canceled = true }
 // InDoubt reports, during a pause, whether the transaction may have taken effect.
 func (t *Txn) InDoubt() bool { return t.phase != nil || t.doubt != nil }
 
-// GiveUp ends a pause with a refusal, which the following Next returns. Nothing may be in doubt.
+// GiveUp fails a paused transaction with a refusal, which the following Next returns. InDoubt must be false.
 func (t *Txn) GiveUp(why *kvpb.ErrorDetail) { t.fail(why) }
 
 // Next implements Machine.
@@ -194,7 +198,7 @@ func Hashes(r *kvpb.Request) partition.Range {
 	return hashes
 }
 
-// wide returns the call in the form that only level 6 knows. A batch has one form.
+// wide returns the call as a LargeTxn, which needs level.Transactions. It returns a batch unchanged.
 func (t *Txn) wide() *kvpb.Request {
 	txn := t.call.Request.GetTxn()
 	if txn == nil {
@@ -207,7 +211,7 @@ func (t *Txn) writes() bool { return t.session != nil }
 
 func (t *Txn) isLate() bool { return t.canceled || !t.now.Before(t.call.Deadline) }
 
-// stepDeadline is that of a step of the protocol over shards.
+// stepDeadline returns the deadline for a step of the commit protocol over shards.
 func (t *Txn) stepDeadline() time.Time {
 	if !t.answered && t.call.Deadline.Before(t.limit()) {
 		return t.call.Deadline
@@ -220,7 +224,7 @@ func (t *Txn) retry(why *kvpb.ErrorDetail) {
 	if t.answered || t.givesUpAt(ident.ShardID(why.Shard)) {
 		return
 	}
-	// A phase that the deadline has cut short says less than the refusals before it.
+	// Keep an earlier refusal in place of a timeout, because it explains better why the time ran out.
 	if t.lastErr == nil || why.Reason != kvpb.Reason_REASON_DEADLINE {
 		t.lastErr = why
 	}
@@ -235,8 +239,9 @@ func (t *Txn) nextPause() time.Duration {
 	return t.coordinator.pause(t.pauses - 1)
 }
 
-// restamp gives the router's session a store's time and retries, or else fails. A new time could
-// hide an outcome that the store has evicted, so nothing may be in doubt.
+// restamp retries with a store's time as the session's timestamp. It fails instead if the session is the
+// client's, or if an earlier request may have taken effect: the store may have dropped that result, and would
+// apply the write again under a new timestamp.
 func (t *Txn) restamp(why *kvpb.ErrorDetail, storeMs uint64) {
 	if !t.call.OwnSession || !t.writes() || t.doubt != nil || storeMs == 0 {
 		t.fail(why)

@@ -25,7 +25,7 @@ func NewGatherLimiter(maxBytes int64, d *dispatch.Dispatcher) *GatherLimiter {
 	return &GatherLimiter{budget: budget.Budget{Max: maxBytes}, dispatcher: d}
 }
 
-// Join is budget.Budget.Join.
+// Join puts the limiter under the router's memory ceiling; see budget.Budget.Join.
 func (l *GatherLimiter) Join(a *budget.Account) { l.budget.Join(a) }
 
 // Used returns the bytes that all calls hold.

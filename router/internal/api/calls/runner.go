@@ -66,7 +66,8 @@ func Unwrap(response *kvpb.Response) (*kvpb.Response, error) {
 // effect.
 func ClientGone(ctx context.Context) bool { return !errors.Is(ctx.Err(), context.DeadlineExceeded) }
 
-// Deadline is slightly before the client's, so that the error reaches it in time.
+// Deadline returns the deadline of a request. It is slightly before the client's own, so that the error reaches
+// the client in time.
 func (c *Runner) Deadline(ctx context.Context) time.Time {
 	at, ok := ctx.Deadline()
 	if !ok {

@@ -17,7 +17,8 @@ func ValueCost(size int) int {
 	return size
 }
 
-// AcquireValues keeps large values from taking all the room of medium ones.
+// AcquireValues charges cost to the budget, and reports whether it fits. Large values may not use the last part
+// of the budget, which stays available for smaller ones.
 func AcquireValues(b *budget.Budget, cost int) bool {
 	if cost > budget.FreeBytes {
 		return b.TryAcquireSparing(cost)

@@ -46,8 +46,9 @@ func (c *Console) act(run func(context.Context, actionRequest) (plan, error)) fu
 		}
 		p, err := run(call.onBehalf(), req)
 		if req.Confirm {
-			// The driver of an open cluster may not trust the router, and then records only its address.
-			target, _ := json.Marshal(req) // of plain fields
+			// Audit the action here too. Without authentication the placement driver may not trust the router,
+			// and then logs the router's address instead of the client's.
+			target, _ := json.Marshal(req) // cannot fail for these field types
 			call.caller.AuditAction(call.action, string(target), err)
 		}
 		if err != nil {
@@ -132,8 +133,9 @@ func (c *Console) limit(calls *rate.Limiter) *kvpb.ErrorDetail {
 	return d
 }
 
-// onBehalf returns a context in which the placement driver sees the caller, not the router. In an
-// open cluster the name is empty, and has no rights if the driver has enabled users meanwhile.
+// onBehalf returns a context in which the placement driver sees the caller instead of the router. Without
+// authentication the caller's name is empty. If the driver has enabled users meanwhile, that name has no
+// permissions.
 func (c *call) onBehalf() context.Context {
 	return pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr)
 }

@@ -49,7 +49,7 @@ func checkOrigin(r *http.Request) *kvpb.ErrorDetail {
 	sameOrigin := true
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		sameOrigin = site == "same-origin"
-	} else if origin := r.Header.Get("Origin"); origin != "" { // browsers send only this over plain HTTP
+	} else if origin := r.Header.Get("Origin"); origin != "" { // over plain HTTP, browsers send only this header
 		from, err := url.Parse(origin)
 		sameOrigin = err == nil && from.Host == r.Host
 	}
@@ -93,7 +93,8 @@ func (c *Console) authenticate(call *call) *kvpb.ErrorDetail {
 // checkUnidentified returns why a request is refused if it proves no identity, or "".
 func (c *Console) checkUnidentified(r *http.Request) string {
 	if r.TLS != nil && !tlsconfig.PeerOf(r.TLS).Verified {
-		// The placement driver may require a certificate, and would get the router's.
+		// The placement driver may require a client certificate, and this caller must not get in with the
+		// router's.
 		return "in a cluster with TLS the console needs a user or a client certificate: add users (miructl auth enable), or give the browser a certificate"
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()

@@ -33,7 +33,8 @@ func isolate(h http.Header) {
 	h.Set("Referrer-Policy", "same-origin")
 }
 
-// mediaTypes does not depend on the machine's tables, as package mime would.
+// mediaTypes lists the media types of the page's files. Package mime is not used, because its results depend on
+// the machine.
 var mediaTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
@@ -82,7 +83,7 @@ func (a assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if encoding != "" {
 		w.Header().Set("Content-Encoding", encoding)
 	}
-	_, _ = w.Write(body) // fails only with the connection
+	_, _ = w.Write(body) // an error only means that the client has gone
 }
 
 // compressible is a body that is sent many times.
@@ -91,7 +92,7 @@ type compressible struct{ plain, gzipped []byte }
 func compress(plain []byte) compressible {
 	var gzipped bytes.Buffer
 	w := gzip.NewWriter(&gzipped)
-	_, _ = w.Write(plain) // to memory
+	_, _ = w.Write(plain) // writing to memory cannot fail
 	_ = w.Close()
 	return compressible{plain, gzipped.Bytes()}
 }

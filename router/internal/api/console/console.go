@@ -90,10 +90,10 @@ type call struct {
 	w      http.ResponseWriter
 	r      *http.Request
 	host   rest.Host
-	action string // names it in the audit log
+	action string // the call's name in the audit log
 
-	session       string // its token; empty without one
-	authorization string // the header that the caller, or its session, stands for
+	session       string // the token of the caller's session, or empty
+	authorization string // the Authorization header of the request, or the one stored in its session
 	caller        *guard.Caller
 	standing      guard.Standing
 }
@@ -137,7 +137,7 @@ func (c *call) send(body []byte, encoding string) *kvpb.ErrorDetail {
 	if encoding != "" {
 		c.w.Header().Set("Content-Encoding", encoding)
 	}
-	_, _ = c.w.Write(body) // fails only with the connection
+	_, _ = c.w.Write(body) // an error only means that the client has gone
 	return nil
 }
 

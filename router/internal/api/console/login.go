@@ -12,7 +12,7 @@ import (
 
 // sessionView tells the page what to offer. Each call is checked again.
 type sessionView struct {
-	// HasUsers: the cluster requires authentication.
+	// HasUsers is true if the cluster requires authentication.
 	HasUsers   bool   `json:"has_users"`
 	NeedsLogin bool   `json:"needs_login"`
 	User       string `json:"user"`
@@ -30,7 +30,7 @@ type readable struct {
 	Exact  bool   `json:"exact"`
 }
 
-// maxReadable bounds what the page offers.
+// maxReadable bounds the length of sessionView.Readable.
 const maxReadable = 100
 
 func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {

@@ -18,7 +18,7 @@ type namespaceList struct {
 	latest   atomic.Pointer[listedNamespaces]
 }
 
-// listedNamespaces is immutable.
+// listedNamespaces is the result of one fetch of the namespaces. It is immutable.
 type listedNamespaces struct {
 	at  time.Time
 	all []*pdpb.NamespaceStatus

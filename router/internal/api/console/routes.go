@@ -15,7 +15,7 @@ const apiPath = rest.ConsolePath + "api/"
 type audience int
 
 const (
-	forAdministrators audience = iota // and only with Options.Actions
+	forAdministrators audience = iota // these routes also need Options.Actions
 	forMonitors
 	forUsers // the route checks the permissions on keys and connections
 	forAll

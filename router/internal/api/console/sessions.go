@@ -53,7 +53,7 @@ func (s *sessions) begin(user, authorization string) string {
 	return token
 }
 
-// makeRoom leaves fewer than limit sessions that match. It needs s.mu.
+// makeRoom leaves fewer than limit sessions that match. The caller must hold s.mu.
 func (s *sessions) makeRoom(limit int, matches func(*session) bool) {
 	var oldest sessionKey
 	n := 0

@@ -41,10 +41,10 @@ type snapshots struct {
 
 	fetching singleflight.Group
 	latest   atomic.Pointer[snapshot]
-	counters []countersAt // of rateWindow, oldest first; owned by the running fetch
+	counters []countersAt // the samples within rateWindow, oldest first; owned by the running fetch
 }
 
-// snapshot is immutable.
+// snapshot is the result of one fetch of the cluster's state. It is immutable.
 type snapshot struct {
 	at      time.Time
 	state   *state // the last one that was fetched, or nil
@@ -117,7 +117,8 @@ type answers struct {
 	operations *pdpb.ListOperatorsResponse
 }
 
-// fetch does not use the context of a request, because other requests wait for it too.
+// fetch asks the placement driver for the state of the cluster. It does not use the context of any one request,
+// because several requests may wait for the result.
 func (s *snapshots) fetch() (answers, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()

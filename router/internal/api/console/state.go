@@ -37,7 +37,7 @@ type verdict struct {
 	Clients string `json:"clients"`
 }
 
-// rates are per second, as leader.
+// rates holds reads and writes per second. For a store, they cover the shards that it leads.
 type rates struct {
 	Reads  float64 `json:"reads"`
 	Writes float64 `json:"writes"`

@@ -42,7 +42,7 @@ type sample struct {
 // totals are counts since the start of the router.
 type totals struct {
 	at            time.Time
-	reads, writes float64 // that succeeded
+	reads, writes float64 // successful requests only
 	failures      map[string]float64
 	bounds        []float64 // of the latency buckets
 	within        []float64 // requests that took at most each bound
@@ -96,7 +96,7 @@ func totalsOf(families []*dto.MetricFamily, now time.Time) totals {
 			switch family.GetName() {
 			case "miruvor_router_requests_total":
 				t.addRequests(label(m, "call"), label(m, "outcome"), m.GetCounter().GetValue())
-			case "miruvor_router_read_only_txns_total": // which the call txn counts as writes
+			case "miruvor_router_read_only_txns_total": // the previous case has counted all transactions as writes
 				t.reads += m.GetCounter().GetValue()
 				t.writes -= m.GetCounter().GetValue()
 			case "miruvor_router_request_seconds":
@@ -145,7 +145,7 @@ func (t *totals) addLatencies(call string, h *dto.Histogram) {
 
 func (t *totals) since(before totals) sample {
 	seconds := t.at.Sub(before.at).Seconds()
-	// The counters are read one after the other, so the writes can step back by a read-only transaction.
+	// The counters are not read atomically, so the difference of the writes can be slightly negative.
 	s := sample{
 		AtMs:     t.at.UnixMilli(),
 		rates:    rates{tenths((t.reads - before.reads) / seconds), tenths(max(0, t.writes-before.writes) / seconds)},

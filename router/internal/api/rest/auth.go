@@ -16,7 +16,7 @@ func (h *handler) authenticated(route route) route {
 		return route
 	}
 	serve := route.serve
-	action := route.method + " " + route.pattern // the path may hold a value
+	action := route.method + " " + route.pattern // not the path, which may hold a value that must not be logged
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
 		caller := h.newCaller("http", r, r.Header.Get("Authorization"))
 		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {

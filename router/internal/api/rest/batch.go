@@ -13,11 +13,11 @@ import (
 
 // batchResponse has one answer per operation, in their order.
 type batchResponse struct {
-	// Applied is false if an atomic batch was not.
+	// Applied is false if the batch was atomic and has been rolled back.
 	Applied bool  `json:"applied"`
 	Answers []any `json:"answers"`
 
-	bytes int // of the values read or replaced
+	bytes int // the size of the values that were read or replaced
 }
 
 // found is the answer to a get of a batch.
@@ -45,7 +45,7 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 		return
 	}
 	if !b.hasWithTypes {
-		b.withTypes = keys != nil // programs with full keys rely on the error for a collection
+		b.withTypes = keys != nil // without a selected database, a get of a collection stays an error
 	}
 	response, err := b.execute(ctx, h.config.KV)
 	if err != nil {
@@ -69,7 +69,7 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 // readsAt hold their positions among the operations.
 type batch struct {
 	atomic    bool // all or nothing; there are no reads
-	oneMoment bool // of the reads
+	oneMoment bool // all reads must see one consistent snapshot
 	withTypes bool // a get accepts a collection
 	size      int
 	writes    []*kvpb.Write

@@ -49,10 +49,10 @@ type bodyReader struct {
 	handler   *handler
 	control   *http.ResponseController
 	from      io.Reader
-	announced int64     // -1: it comes in chunks
+	announced int64     // the Content-Length, or -1 for a chunked body
 	until     time.Time // deadline for the whole body
 
-	buf []byte // counted by its capacity
+	buf []byte // the budget is charged for its capacity
 }
 
 func (b *bodyReader) readAll(what string, limit int64) *kvpb.ErrorDetail {

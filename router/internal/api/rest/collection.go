@@ -72,7 +72,7 @@ func (h *handler) collection(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) replyPiece(w http.ResponseWriter, got *kvpb.DumpResponse) {
-	size := 2 * got.SizeVT() // here, and as text
+	size := 2 * got.SizeVT() // the data is held twice: decoded, and as text
 	for _, e := range got.Piece.Elements {
 		size += len(e.Words) * wordBytes
 	}
@@ -107,7 +107,7 @@ func elementOf(t kvpb.ValueType, words [][]byte) (e element, ok bool) {
 		e.Field, e.FieldBase64 = split(words[0])
 		e.Value, e.ValueBase64 = split(words[1])
 		if len(words) > 2 {
-			ms, _ := strconv.ParseUint(string(words[2]), 10, 64) // a store wrote it
+			ms, _ := strconv.ParseUint(string(words[2]), 10, 64) // cannot fail, because a store has formatted the number
 			e.Expires = timestamp(ms)
 		}
 	case kvpb.ValueType_VALUE_TYPE_SET:

@@ -87,12 +87,12 @@ func checkDigests(h http.Header, body []byte) *kvpb.ErrorDetail {
 		if len(items) == 0 {
 			continue
 		}
-		sums := map[string]string{} // so that repeating an algorithm costs nothing
+		sums := map[string]string{} // caches each digest, so that a header cannot make the router compute it twice
 		for _, item := range items {
 			if name == "Content-Md5" {
 				item = "md5=" + item
 			}
-			item, _, _ = strings.Cut(item, ";") // parameters
+			item, _, _ = strings.Cut(item, ";") // drop the item's parameters
 			algorithm, given, _ := strings.Cut(item, "=")
 			algorithm = strings.ToLower(algorithm)
 			if digestAlgorithms[algorithm] == nil {

@@ -24,8 +24,8 @@ type jsonValue []byte
 
 var errUnknownField = errors.New("is not a known field: see /v1/openapi.json")
 
-// fields calls set for each field of an object, with the name in lower case. An
-// error of set continues a sentence that starts with that name.
+// fields calls set for each field of an object, with the name in lower case. An error from set is reported after
+// the field's name, so its text must read as the rest of that sentence.
 func (v jsonValue) fields(set func(name string, value jsonValue) error) error {
 	if v[0] != '{' {
 		return fmt.Errorf("%s is not a JSON object", v)

@@ -21,7 +21,7 @@ const textPartBytes = 4 << 10
 type partEncoder struct {
 	out     *bufio.Writer // keeps the first error
 	part    bytes.Buffer
-	encoder *json.Encoder // into part
+	encoder *json.Encoder // writes into part
 }
 
 func encodeInParts(w io.Writer, body any) error {
@@ -101,7 +101,7 @@ func (e *partEncoder) base64(b []byte) {
 // encode returns bytes that are valid until its next call.
 func (e *partEncoder) encode(v any) []byte {
 	e.part.Reset()
-	_ = e.encoder.Encode(v) // of plain fields
+	_ = e.encoder.Encode(v) // cannot fail for these field types
 	return bytes.TrimSuffix(e.part.Bytes(), []byte("\n"))
 }
 

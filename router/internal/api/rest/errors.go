@@ -56,11 +56,11 @@ func refuseAs(w http.ResponseWriter, status int, d *kvpb.ErrorDetail) {
 		challenge(w)
 	}
 	var body bytes.Buffer
-	_ = encoder(&body).Encode(failed{failureOf(d)}) // of plain fields
+	_ = encoder(&body).Encode(failed{failureOf(d)}) // cannot fail for these field types
 	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(body.Len())) // lets linger send it early
+	w.Header().Set("Content-Length", strconv.Itoa(body.Len())) // so that linger can send the complete response early
 	w.WriteHeader(status)
-	_, _ = body.WriteTo(w) // fails only with the connection
+	_, _ = body.WriteTo(w) // an error only means that the client has gone
 }
 
 // reply writes a JSON response. It ignores errors, which mean that the client is gone.

@@ -172,7 +172,7 @@ func (h *handler) reservePrevious(r writeResponse) (release func()) {
 	if inc := r.GetIncrement(); inc != nil {
 		previous = inc.Previous
 	}
-	release, d := h.reserve(int64(2 * len(previous.GetValue()))) // here, and as text
+	release, d := h.reserve(int64(2 * len(previous.GetValue()))) // the value is held twice: as bytes, and as text
 	if d != nil {
 		previous.Value = nil
 		previous.ValueOmitted = true
@@ -209,7 +209,7 @@ type writeResponse interface {
 	GetIncrement() *kvpb.IncrementResponse
 }
 
-// present is the version that a key has after a write.
+// present returns the version that a key has after a write, whether or not the write was applied.
 func present(applied bool, written uint64, previous *kvpb.Record) uint64 {
 	if applied {
 		return written

@@ -30,7 +30,7 @@ func newMeter(r prometheus.Registerer) *meter {
 	return m
 }
 
-// watch counts the connections that were turned away.
+// watch registers the metric of the connections that the listener has rejected.
 func (m *meter) watch(r prometheus.Registerer, c *listen.Limited) {
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "miruvor_router_http_connections_turned_away_total", Help: "HTTP connections rejected at --http-max-clients.",

@@ -10,5 +10,5 @@ var document []byte
 
 func serveDocument(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(document) // fails only with the connection
+	_, _ = w.Write(document) // an error only means that the client has gone
 }

@@ -73,7 +73,7 @@ func (h *handler) original(w http.ResponseWriter, r *http.Request, request *kvpb
 		refuse(w, detailOf(err))
 		return
 	}
-	release, d := h.reserve(int64(2 * len(response.GetGet().GetValue()))) // here, and as text
+	release, d := h.reserve(int64(2 * len(response.GetGet().GetValue()))) // the value is held twice: as bytes, and as text
 	if d != nil {
 		refuse(w, d)
 		return
@@ -89,5 +89,5 @@ func (h *handler) original(w http.ResponseWriter, r *http.Request, request *kvpb
 func replyText(w http.ResponseWriter, status int, body string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, body) // fails only with the connection
+	_, _ = io.WriteString(w, body) // an error only means that the client has gone
 }

@@ -64,7 +64,7 @@ func (q *query) bytes(name string) []byte {
 	return []byte(value)
 }
 
-// flag is set by ?name as well as by ?name=true.
+// flag parses a boolean parameter. Both ?name and ?name=true set it.
 func (q *query) flag(name string) bool { return q.flagOr(name, false) }
 
 func (q *query) flagOr(name string, otherwise bool) bool {
@@ -116,7 +116,7 @@ func (q *query) int(name string, otherwise int64) int64 {
 	return n
 }
 
-// duration takes 90s, 1h30m, or whole seconds: 90. It is more than zero.
+// duration parses a positive duration, such as 90s or 1h30m. A plain number counts as seconds.
 func (q *query) duration(name string) time.Duration {
 	value, given := q.read(name)
 	if !given {
@@ -137,7 +137,7 @@ func parseDuration(s string) (time.Duration, bool) {
 	return d, err == nil && d > 0
 }
 
-// expiry is nil if the record shall live forever.
+// expiry parses the parameters that set an expiry. It returns nil if the record must not expire.
 func (q *query) expiry() *kvpb.Expiry {
 	ttl, keep := q.duration("ttl"), q.flag("keep_ttl")
 	switch {

@@ -39,12 +39,13 @@ func (h *handler) scan(w http.ResponseWriter, r *http.Request) {
 	out.end(err)
 }
 
-// reserveScanned charges the large records of a message. The number of scans bounds the others.
+// reserveScanned charges the large records of a message to the budget. Small records need no charge, because the
+// limit on concurrent scans bounds their memory.
 func (h *handler) reserveScanned(ctx context.Context, records []*kvpb.Record) (release func(), d *kvpb.ErrorDetail) {
 	size := 0
 	for _, r := range records {
 		if len(r.Value) > partBytes {
-			size += 2 * len(r.Value) // here, and as text
+			size += 2 * len(r.Value) // the value is held twice: as bytes, and as text
 		}
 	}
 	if h.budget.Scarce() {
@@ -67,12 +68,12 @@ func (h *handler) reserveScanned(ctx context.Context, records []*kvpb.Record) (r
 type scanOutput struct {
 	w        http.ResponseWriter
 	control  *http.ResponseController
-	timeout  time.Duration // for the client to take a part
+	timeout  time.Duration // how long the client may take to read each part
 	keysOnly bool
 	asLines  bool
 
 	buf     bytes.Buffer
-	encode  *json.Encoder // into buf
+	encode  *json.Encoder // writes into buf
 	records int
 	token   []byte
 	begun   bool
@@ -139,7 +140,8 @@ func (o *scanOutput) record(r *kvpb.Record) error {
 	return encodeInParts(o.w, recordOf(r, o.keysOnly))
 }
 
-// flush keeps the last byte back: it is the newline that a comma goes before.
+// flush sends the buffer. Except in line mode it keeps the final newline back, because a comma must go before
+// that if another record follows.
 func (o *scanOutput) flush() error {
 	if err := o.control.SetWriteDeadline(time.Now().Add(o.timeout)); err != nil {
 		return err
@@ -166,7 +168,7 @@ func (o *scanOutput) end(err error) {
 		f := failureOf(detailOf(err))
 		end.Error = &f
 	}
-	encoded, _ := json.Marshal(end) // of plain fields
+	encoded, _ := json.Marshal(end) // cannot fail for these field types
 	fields := string(encoded[1 : len(encoded)-1])
 	switch {
 	case o.asLines && fields != "":
@@ -177,5 +179,5 @@ func (o *scanOutput) end(err error) {
 		o.buf.WriteString("]}\n")
 	}
 	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // on error the write fails too
-	_, _ = io.Copy(o.w, &o.buf)                               // fails only with the connection
+	_, _ = io.Copy(o.w, &o.buf)                               // an error only means that the client has gone
 }

@@ -77,7 +77,8 @@ func (s *Server) Drain(ctx context.Context) {
 // Close releases the port if Serve was never called.
 func (s *Server) Close() { _ = s.listener.Close() }
 
-// remoteKey has the address of a request's connection, which leads to its slot.
+// remoteKey is the context key for the remote address of a request's connection. Package listen finds the
+// connection's slot through that address.
 type remoteKey struct{}
 
 func withSlot(ctx context.Context, c net.Conn) context.Context {

@@ -19,7 +19,7 @@ type record struct {
 	KeyBase64   []byte  `json:"key_base64,omitempty"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"`
-	// ValueOmitted: there was no room for the value in the answer.
+	// ValueOmitted is true if the response had no room for the value.
 	ValueOmitted bool      `json:"value_omitted,omitempty"`
 	Version      number    `json:"version"`
 	Expires      timestamp `json:"expires,omitempty"`
@@ -28,7 +28,7 @@ type record struct {
 	Event string `json:"event,omitempty"`
 }
 
-// typeName is empty for a string.
+// typeName returns the name of a collection's type, or "" for a string.
 func typeName(t kvpb.ValueType) string {
 	if t == kvpb.ValueType_VALUE_TYPE_STRING {
 		return ""

@@ -7,8 +7,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 )
 
-// traced continues the trace of a request with a sampled traceparent. The span has the name of the
-// route, because the path may hold a key. Watches have no end, and the document needs no credentials.
+// traced wraps a route so that it continues the trace of a request with a sampled traceparent. The span is named
+// after the route, because the path may hold a key. Watches are not traced, because they never end, and neither
+// are the routes that need no credentials.
 func (h *handler) traced(route route) route {
 	if h.config.Tracer == nil || route.pattern == watchPath || isPublic(route) {
 		return route

@@ -31,7 +31,7 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
 		q.fail(invalid("the parameter key is empty: leave it out to watch all keys"))
 	}
 	token, _ := q.read("resume_token")
-	if last := r.Header.Get("Last-Event-ID"); last != "" { // a browser repeats the URL, with the token that it began with
+	if last := r.Header.Get("Last-Event-ID"); last != "" { // a reconnecting browser still has its first token in the URL
 		token = last
 	}
 	var err error
@@ -75,7 +75,8 @@ func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *k
 	}
 }
 
-// startsOver reports whether the state makes up for the failure of a watch.
+// startsOver reports whether a failed watch can start again without its token. It can if its history is gone and
+// it has asked for the current state, which replaces the missed changes.
 func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
 	return request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
 }
@@ -106,14 +107,14 @@ func isEventSource(r *http.Request) bool {
 type eventOutput struct {
 	w              http.ResponseWriter
 	control        *http.ResponseController
-	timeout        time.Duration // for the client to take a message
+	timeout        time.Duration // how long the client may take to read each message
 	keysOnly       bool
 	forEventSource bool
 
 	buf    bytes.Buffer
-	encode *json.Encoder // into buf
+	encode *json.Encoder // writes into buf
 	begun  bool
-	ready  bool // the event of that name is sent
+	ready  bool // set once the event "ready" has been sent
 }
 
 var eventNames = map[kvpb.ChangeKind]string{
@@ -142,7 +143,7 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 		return err
 	}
 	if m.StateBegins {
-		o.buf.WriteString("id:\nevent: reset\ndata: {}\n\n") // an earlier token would resume half a state
+		o.buf.WriteString("id:\nevent: reset\ndata: {}\n\n") // clears the ID: an older token would skip the rest of the state
 	}
 	for _, c := range m.Changes {
 		if err := o.change(c); err != nil {
@@ -192,7 +193,8 @@ func (o *eventOutput) change(c *kvpb.Change) error {
 	return encodeInParts(o.w, data)
 }
 
-// flush ends the write deadline, because HTTP/2 would enforce it on a watch that is merely idle.
+// flush sends the buffer. It then clears the write deadline, because HTTP/2 would enforce that on a watch that
+// is merely idle.
 func (o *eventOutput) flush() error {
 	if _, err := o.buf.WriteTo(o.w); err != nil {
 		return err
@@ -213,8 +215,8 @@ func (o *eventOutput) fail(d *kvpb.ErrorDetail, startOver bool) {
 		o.buf.WriteString("id:\n")
 	}
 	o.buf.WriteString("event: failure\ndata: ")
-	_ = o.encode.Encode(failed{failureOf(d)}) // of plain fields
+	_ = o.encode.Encode(failed{failureOf(d)}) // cannot fail for these field types
 	o.buf.WriteByte('\n')
 	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // on error the write fails too
-	_, _ = o.buf.WriteTo(o.w)                                 // fails only with the connection
+	_, _ = o.buf.WriteTo(o.w)                                 // an error only means that the client has gone
 }

@@ -58,7 +58,8 @@ func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
 		service := grpc.ServiceDesc{ServiceName: all.ServiceName, HandlerType: (*any)(nil), Metadata: all.Metadata}
 		for _, m := range all.Methods {
 			method := "/" + all.ServiceName + "/" + m.MethodName
-			// Tools tell a router from a driver by the lack of PD.Discover, which is for all.
+			// The calls that are open to all, such as PD.Discover, are not forwarded: tools recognize a router
+			// by its lack of them.
 			if audience := pd.AudienceOf(method); audience != pd.ForProcesses && audience != pd.ForAll {
 				service.Methods = append(service.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.handler(method)})
 			}
@@ -105,7 +106,8 @@ func (p *adminProxy) forward(ctx context.Context, method string, receive func(an
 	defer cancel()
 	err = p.driver.Forward(ctx, method, req, resp)
 	if caller := guard.From(ctx); changes && !caller.Standing().Identified && !isNode(ctx) {
-		// The driver of an open cluster may not trust the router, and then records only its address.
+		// Audit the action here too. Without authentication the placement driver may not trust the router, and
+		// then logs the router's address instead of the client's.
 		caller.AuditAction(actionOf(path.Base(method)), "the cluster", err)
 	}
 	if status.Code(err) == codes.Unauthenticated && isNode(ctx) && !p.kv.config.TLS.RequireRole {
@@ -128,7 +130,7 @@ func (p *adminProxy) admit(ctx context.Context, method string) error {
 		return status.Error(codes.Unimplemented, "through a router, this call needs a node certificate as --tls-cert and --tls-key")
 	}
 	if isNode(ctx) {
-		return nil // routers know it as no user, but it has every right at the driver
+		return nil // a node certificate is not a user, but has every permission at the placement driver
 	}
 	return p.authorize(ctx, method)
 }

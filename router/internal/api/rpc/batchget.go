@@ -79,7 +79,8 @@ type batch struct {
 	enough   func() // ends the wait for more values
 	missing  atomic.Int64
 	complete chan struct{} // closed when nothing is missing
-	// omitStrings drops values that were read only because a get of a head cannot omit them.
+	// omitStrings drops the values of strings. They were read only because a get that asks for the head of a
+	// collection cannot omit values.
 	omitStrings bool
 }
 
@@ -91,8 +92,9 @@ func (b *batch) put(i int, r *kvpb.Response) {
 	}
 }
 
-// resultOf drops values that no longer fit the message, so they do not pile up in memory. It
-// also cancels the remaining reads, which would only delay other clients.
+// resultOf converts the response for one key. Once the values exceed the size of a message, it replaces them by
+// errors, so that they do not pile up in memory. It then also cancels the remaining reads, which would only
+// delay other clients.
 func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	if got := r.GetGet(); b.omitStrings && got != nil && got.Type == kvpb.ValueType_VALUE_TYPE_STRING {
 		got.Value = nil

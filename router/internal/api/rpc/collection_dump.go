@@ -91,7 +91,8 @@ func dumpResponse(r *kvpb.Response) (*kvpb.DumpResponse, error) {
 	}
 }
 
-// refusalOfOp converts an error reply, whose first word is for Redis clients.
+// refusalOfOp converts the error reply of a collection op. The first word of its text is an error code that only
+// Redis clients need.
 func refusalOfOp(why collection.Reason, text []byte) *kvpb.ErrorDetail {
 	_, message, _ := strings.Cut(string(text), " ")
 	if why == collection.TooLarge {

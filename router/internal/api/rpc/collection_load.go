@@ -58,9 +58,10 @@ func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvp
 	return &kvpb.BatchLoadResponse{Answers: answers}, nil
 }
 
-// loadTogether answers the loads that a batch can hold, which cannot tie an expiry to its piece. It also
-// leaves those to the caller that were too large together: a condition that fails on a string returns
-// its value, and a session keeps no large outcome of ops (C12).
+// loadTogether sends the loads without an expiry as one batch, and returns their answers. A nil answer means
+// that the caller must send that load by itself. A load with an expiry needs a transaction. Others may be
+// refused as too large together: a condition that fails on a string returns its value, and a shard keeps no
+// large result of ops for retries (C12).
 func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadline time.Time) []*kvpb.BatchLoadAnswer {
 	answers, writes := make([]*kvpb.BatchLoadAnswer, len(loads)), &kvpb.BatchWriteRequest{}
 	var places []int
@@ -116,7 +117,8 @@ func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([
 	return requests, calls.ChargeMany(ctx, "load", writes, bytes)
 }
 
-// requestOfLoad is a transaction, so that the expiry is set only if the piece is stored.
+// requestOfLoad builds the request for one load. It is a transaction, so that the expiry is set only if the
+// piece is stored.
 func requestOfLoad(r *kvpb.LoadRequest) (*kvpb.Request, *kvpb.ErrorDetail) {
 	piece := write.PieceOf(r.GetPiece())
 	if !piece.Type.IsCollection() {

@@ -74,24 +74,26 @@ const (
 	// maxAdminCalls bounds the calls in flight of administrators, of monitors and of other users.
 	// Each group has its own, so that none can lock out a more privileged one.
 	maxAdminCalls = 8
-	// The largest request of an administrator holds all users and roles, in up to 1 MiB. That of
-	// another user lists shards.
+	// These bound the size of a forwarded request. An administrator's largest one holds all users and roles, in
+	// up to 1 MiB. The largest one of any other user is a list of shards.
 	maxChangeBytes = 2 << 20
 	maxViewBytes   = 64 << 10
 )
 
 const (
-	// maxCutTime bounds the attempts of one call. It outlasts an election, a split, and several of
-	// the rests that a shard takes after a failed attempt.
+	// maxCutTime bounds how long one CreateCut keeps trying. It outlasts an election, a split, and several of
+	// the periods for which a shard refuses cuts after a failed attempt.
 	maxCutTime = 30 * time.Second
 	// renewPinsEvery is a quarter of the time for which stores keep an unused pin (B5).
 	renewPinsEvery = 30 * time.Second
 )
 
-// maxRenewedCuts is far above the pins that a shard keeps.
+// maxRenewedCuts bounds the cuts whose last renewal is remembered. It is far above the number of snapshots that
+// a shard keeps.
 const maxRenewedCuts = 64
 
-// maxReceivingBytes has room to decode the largest message.
+// maxReceivingBytes returns the memory budget for receiving requests. It always has room to decode the largest
+// message.
 func maxReceivingBytes(maxInflightBytes int64) int64 {
 	return max(maxInflightBytes, 2*callstream.MaxMessageBytes)
 }

@@ -81,7 +81,7 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	if !r.HoldHistory { // a continuous backup would fill the log
+	if !r.HoldHistory { // the frequent cuts of a continuous backup would flood the audit log
 		s.config.Log.Info("made a cut", "shards", len(made.Cut.Pins), "attempts", made.Attempts, "pause", made.Pause)
 	}
 	return &kvpb.CreateCutResponse{
@@ -106,7 +106,7 @@ func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 		deadline = s.calls.Deadline(ctx)
 	}
 	maker := cut.NewMaker(cut.Config{HoldHistory: holdHistory, Random: rand.Uint64}, deadline)
-	var mu sync.Mutex // of maker
+	var mu sync.Mutex // guards maker
 	answered := make(chan struct{}, 1)
 	for {
 		mu.Lock()
@@ -193,7 +193,8 @@ func (s *service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
 	return c, d
 }
 
-// ScanCut is Scan over the pins of a cut (B4). It needs the same rights, because the token has none.
+// ScanCut is like Scan, but reads the snapshots of a cut (B4). It checks the same permissions, because a cut's
+// token grants none.
 func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	ctx, r := stream.Context(), cmp.Or(call.Scan, &kvpb.ScanRequest{})
 	if r.Stale != nil {
@@ -223,7 +224,8 @@ func (s *service) scanCut(ctx context.Context, token []byte, r *kvpb.ScanRequest
 	})
 }
 
-// renewPins keeps the pins from which a slow scan needs no page for a long time.
+// renewPins renews all snapshots of a cut until done is closed. A slow scan may otherwise leave one unread until
+// it expires.
 func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	due := time.NewTicker(renewPinsEvery)
 	defer due.Stop()
@@ -237,7 +239,8 @@ func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	}
 }
 
-// renewIfDue keeps the other pins of a cut while a long dump reads only one of them.
+// renewIfDue renews all snapshots of a cut, unless that was done recently. A long dump reads only one of them,
+// and the others would expire.
 func (s *service) renewIfDue(c *cut.Cut) {
 	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {

@@ -94,7 +94,8 @@ func (d *diagnostics) authorize(ctx context.Context, page diagpb.Page) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, cause)
 }
 
-// knows keeps a client from making the router connect to an address of the client's choice.
+// knows reports whether an address belongs to a process of this cluster. Without this check a client could make
+// the router connect anywhere.
 func (d *diagnostics) knows(addr string) bool {
 	t := d.config.Calls.Routes.Table()
 	return t != nil && (slices.Contains(t.PDs, addr) || slices.Contains(slices.Collect(maps.Values(t.Addrs())), addr) ||

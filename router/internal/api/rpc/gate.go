@@ -30,7 +30,8 @@ func (s *service) newGate() *untrusted.Gate {
 	})
 }
 
-// trustOf may wait for a hash. Every caller of an open cluster is a user.
+// trustOf classifies the caller as a node, a user or unknown. It may wait for a password to be hashed. Without
+// authentication every caller counts as a user.
 func trustOf(ctx context.Context) untrusted.Trust {
 	switch method, _ := grpc.Method(ctx); {
 	case method == relaypb.Relay_Forward_FullMethodName && tlsconfig.PeerFrom(ctx).Node:
@@ -79,7 +80,8 @@ func claimSlot(ctx context.Context) *kvpb.ErrorDetail {
 	return guard.From(ctx).ClaimConnection(slot)
 }
 
-// slotKey has the slot of a call's connection, if that was not claimed when the call began.
+// slotKey is the context key for the slot of a call's connection. It is set only if no namespace had claimed the
+// slot when the call began.
 type slotKey struct{}
 
 // actionOf names a method as the audit log does: BatchGet is batch_get.

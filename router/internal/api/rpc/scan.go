@@ -44,7 +44,7 @@ func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.
 func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) error {
 	size := 0
 	if n := len(m.Records); n > 0 {
-		size = len(m.Records[n-1].Value) // a large one ends its message
+		size = len(m.Records[n-1].Value) // only the last record of a message can be large
 	}
 	if size <= scan.MessageBytes {
 		return stream.SendMsg(m)

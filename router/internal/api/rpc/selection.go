@@ -16,14 +16,16 @@ import (
 // A call of the KV service may select a namespace and a database. Each method then translates its keys
 // with the caller's Keyspace before it checks them. Package watch does so for watches.
 
-// registerPlainKV serves KV under its second name.
+// registerPlainKV also serves the KV service under the name that clients with a selected namespace or database
+// call.
 func registerPlainKV(services grpc.ServiceRegistrar, s *service) {
 	plain := kvpb.KV_ServiceDesc
 	plain.ServiceName = plainkeys.Service
 	services.RegisterService(&plain, s)
 }
 
-// describedServices hides that name from reflection, which has no descriptor for it.
+// describedServices hides the second name of the KV service from gRPC reflection, which has no descriptor for
+// it.
 type describedServices struct{ *grpc.Server }
 
 // GetServiceInfo implements reflection.ServiceInfoProvider.
@@ -49,7 +51,8 @@ func confirmSelection(ctx context.Context, keys *plainkeys.Keyspace) {
 	}
 }
 
-// fullKey translates the key of a call that returns none.
+// fullKey adds the prefix of the selected namespace and database to a key. It is for calls whose responses
+// contain no key to translate back.
 func fullKey(ctx context.Context, action string, key []byte) ([]byte, *kvpb.ErrorDetail) {
 	keys, d := guard.From(ctx).Keyspace(action)
 	if d != nil {
@@ -58,7 +61,8 @@ func fullKey(ctx context.Context, action string, key []byte) ([]byte, *kvpb.Erro
 	return keys.FullKey(key)
 }
 
-// refuseSelection guards a call that carries the keys of all namespaces.
+// refuseSelection refuses a caller that has selected a namespace or database. It is for calls that work on the
+// keys of all namespaces.
 func refuseSelection(ctx context.Context, action string) *kvpb.ErrorDetail {
 	keys, d := guard.From(ctx).Keyspace(action)
 	if keys != nil {

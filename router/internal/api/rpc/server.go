@@ -67,7 +67,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes})
 	loadpb.RegisterLoadServer(f.services, c.Load)
 	healthpb.RegisterHealthServer(f.services, f.health)
-	reflection.Register(describedServices{f.server}) // it has only streams
+	reflection.Register(describedServices{f.server}) // reflection has only streaming methods
 	if err := s.registerAdmin(f.services); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.
 	if d := cmp.Or(s.calls.CheckServing(), caller.AuthorizeAdmin("set_mode"), write.CheckSetMode(r)); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	if r.Mode != nil && r.Mode.Kind != kvpb.ModeKind_MODE_KIND_STANDBY { // a standby would fill the log
+	if r.Mode != nil && r.Mode.Kind != kvpb.ModeKind_MODE_KIND_STANDBY { // a standby's frequent calls would flood the audit log
 		defer func() { caller.Audit("set_mode", r.Mode.Kind.String(), err) }()
 	}
 	for deadline := s.calls.Deadline(ctx); ; {
@@ -33,7 +33,8 @@ func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.
 	}
 }
 
-// askShards returns nil without an error if a shard has split, whose children must then be asked.
+// askShards sends the request to every shard, and returns their distinct modes. It returns nil and no error if a
+// shard has split, and the caller must then try again.
 func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadline time.Time) (*kvpb.SetModeResponse, error) {
 	table, d := s.calls.Dispatcher.Routes()
 	if d != nil {
@@ -88,7 +89,8 @@ func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest)
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a standby's write needs an epoch, and a load, an edit or a batch that is not atomic")
 }
 
-// withoutValues keeps a response too small for the budget of unread ones.
+// withoutValues removes the previous values from a response. It is then so small that it need not be charged to
+// the budget for unread responses.
 func withoutValues(r *kvpb.BatchWriteResponse) *kvpb.BatchWriteResponse {
 	for _, answer := range r.GetAnswers() {
 		if previous := write.ResultOf(answer).Previous; previous != nil {

@@ -14,7 +14,8 @@ type modeObserver struct {
 	newest *pdpb.ObservedMode
 }
 
-// ObservedMode returns nil until a mode that was ever changed is set or read. The result must not be changed.
+// ObservedMode returns the newest mode that shards have reported to this router. It is nil if the router has
+// seen none, or the cluster's mode was never changed. The caller must not modify the result.
 func (f *Server) ObservedMode() *pdpb.ObservedMode {
 	o := &f.kv.mode
 	o.mu.Lock()
@@ -22,8 +23,8 @@ func (f *Server) ObservedMode() *pdpb.ObservedMode {
 	return o.newest
 }
 
-// observe takes the answers to one call. One shard that refuses writes decides the mode, so that an
-// interrupted change never counts as writable.
+// observe records the modes that the shards have returned for one call. The cluster counts as writable only if
+// all shards have said so, so that an interrupted change of mode is not mistaken for a complete one.
 func (o *modeObserver) observe(modes []*kvpb.Mode, fromAllShards bool) {
 	writable, highest := fromAllShards, uint64(0)
 	for _, m := range modes {

@@ -84,7 +84,8 @@ func (p *Pool) newRelay(s *store) *relay {
 	r := &relay{since: time.Now()}
 	config := p.config.streamConfig()
 	config.Open = func(ctx context.Context) (callstream.Wire, error) { return p.openRelay(ctx, s, r) }
-	// The store is most likely down, and calls must not wait for it while another is elected.
+	// Calls must not wait for the relay to connect. The store is most likely down, and its shards are electing
+	// other leaders.
 	config.ConnectWait = time.Nanosecond
 	var err error
 	r.stream, err = callstream.New(config)
@@ -106,7 +107,7 @@ func (p *Pool) openRelay(ctx context.Context, s *store, r *relay) (callstream.Wi
 		return nil, err
 	}
 	r.via.Store(uint64(via.id))
-	if s.directErr() != nil { // both connect at about the same time when a store starts
+	if s.directErr() != nil { // when a store starts, the relay and the direct link connect at about the same time
 		p.config.Log.Info("reaching the store through another one", "store", s.id, "addr", s.addr, "via", via.id)
 	}
 	return wire, nil

@@ -75,7 +75,7 @@ func (c Config) streamConfig() callstream.Config {
 // Pool sends calls to stores. It is safe for concurrent use.
 type Pool struct {
 	config Config
-	// stores is replaced, never changed.
+	// stores points to an immutable map, which writers replace as a whole.
 	stores atomic.Pointer[map[ident.StoreID]*store]
 
 	mu     sync.Mutex // orders the writers of stores

@@ -60,8 +60,9 @@ func (a *admission) acquire(bytes int, largeWrite bool) *kvpb.ErrorDetail {
 		a.bytes.Limit()>>20, a.bytes.Explain())
 }
 
-// acquireBytes keeps large writes from taking the room of small requests. A request that exceeds
-// the whole budget is admitted when it is alone.
+// acquireBytes charges the bytes of a request, and reports whether they fit. Large writes may not use the last
+// part of the budget, which stays available for small requests. A request that exceeds the whole budget is
+// admitted when it is alone.
 func (a *admission) acquireBytes(bytes int, largeWrite bool) bool {
 	if largeWrite {
 		return a.bytes.TryAcquireSparing(bytes) || a.bytes.TryAcquireAlone(bytes)

@@ -15,7 +15,7 @@ type batchWrite struct {
 	dispatcher  *Dispatcher
 	ctx         context.Context
 	session     *kvpb.Session
-	routerWrite *session.Write // of all parts, if the client has no session
+	routerWrite *session.Write // numbers all parts in the router's session, if the client has none
 	deadline    time.Time
 	respond     func(*kvpb.Response)
 
@@ -66,9 +66,9 @@ func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	return nil
 }
 
-// endPart records how a part ended. Even a response can make a part due: that of a parent which has
-// returned. The caller may be a store's stream and authorizing may block, so another goroutine
-// starts the new parts.
+// endPart records how a part has ended, and starts the parts that are due now. Even a response can make one due,
+// if a split was undone and the parent's part has waited for those of its children. The new parts start on
+// another goroutine, because authorizing them may block and the caller may be a store's stream.
 func (w *batchWrite) endPart(record func()) {
 	if due := w.advance(record); len(due) > 0 {
 		go w.start(due)

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// StartWait asks the leader of a key to answer once the key's version is no longer seen, which is zero
-// for an absent key (C19). respond is called exactly once and must not block. The response says "not
-// changed" after waitTime, and at once when ctx ends.
+// StartWait asks the leader of a key to respond once the key's version differs from seen (C19). An absent key
+// has version zero. respond is called exactly once and must not block. The response says "not changed" after
+// waitTime, and at once when ctx ends.
 //
 // Like a page of changes, a Wait takes no admission slot, and is neither timed nor logged as slow. It
 // checks no rights: it serves all users that wait for the key, and each of their tries is checked.

@@ -81,7 +81,7 @@ type Dispatcher struct {
 	pool    Stores
 	local   LocalStore       // may be nil
 	claims  Claims           // may be nil
-	session *session.Session // of writes whose clients have none
+	session *session.Session // deduplicates the writes of clients that have no session
 
 	retries     *retry.Config
 	coordinator *transact.Coordinator
@@ -154,8 +154,9 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 	}
 }
 
-// StartInternal is Start for a request of one hash that the router makes for jobs. Of the options it takes
-// FailFast and CostlyFor. The response keeps the work that stores have reported, for the caller to charge.
+// StartInternal is like Start, for a request that the router makes on behalf of scripts and other jobs. All its
+// keys must have one hash. Only the options FailFast and CostlyFor apply. The response includes the work that
+// stores have reported, so that the caller can charge it to a quota.
 func (d *Dispatcher) StartInternal(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(*kvpb.Response)) {
 	d.launch(&flight{
 		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
@@ -210,7 +211,7 @@ func (d *Dispatcher) launch(f *flight) {
 	ops, keys := request.Parts(f.req)
 	f.keys = int32(max(1, keys))
 	f.memory = int(f.bytes) + ops*opBytes
-	denied := f.authorize(guard.NoWait) // may wait for a hash, so it holds no slot
+	denied := f.authorize(guard.NoWait) // comes before admission, because it may wait for a password hash
 	mustWait := denied == guard.ErrMustWait
 	if denied == nil || mustWait {
 		denied = d.admit(f)

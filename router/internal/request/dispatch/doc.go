@@ -32,10 +32,12 @@
 //	which replica is tried                         router/routing/retry/attempts.go
 //	what a broken connection means                 flight.go (handleUnsent, handleLost)
 //	which reads a store in this process may serve  local.go
+//	which gets share one request to a store        sharedfetch.go
 //	any limit or time that has no flag             limits.go
 //	the error message at the deadline              deadline.go
 //	when the router answers BUSY                   admission.go
 //	writes that wait for a quota or for eviction   quota.go
+//	writes that wait for the claim of a script     claims.go
 //	memory for large reads; for large writes       largevalues.go; largewrites.go
 //	costly writes: their pace; which may be one    throttle.go; throttle_subjects.go, shard/collection/cost.go
 //	the Go client's own backoff; its write window  router/client/do.go; router/client/largewrites.go
@@ -50,7 +52,7 @@
 //	what miructl top learns of a request           load.go
 //	a request's validation, routing key or name    shard/request/kinds.go
 //	default timeout, queue delay, slow threshold   router/config.go
-//	how many requests may be in flight             the same two files
+//	how many requests may be in flight             router/config.go
 //	how many bytes may be in flight                internal/process/memory/router.go
 //
 // The package knows no listener and must not import one.

@@ -51,20 +51,21 @@ type flight struct {
 	step *transact.Step
 
 	// Set by launch.
-	name        string // of the request's kind
+	name        string // the name of the request's kind, for metrics and logs
 	caller      *guard.Caller
-	bytes       int64 // of the request
+	bytes       int64 // the encoded size of the request
 	memory      int   // what admission charges
 	began       time.Time
 	reservation *guard.Reservation // for the quotas of storage
-	hold        guard.Hold         // on the caller's namespace
+	hold        guard.Hold         // delays the removal of the caller's namespace
 	admitted    bool
 	keys        int32 // as load.CountKeys counts them
 
 	attempts retry.Attempts
 	// waiting is set once admission counts the flight among those that wait, in a backoff or for a quota.
 	waiting bool
-	// urgent is set if it releases locks. It then passes the limits that their waiters may fill (X8).
+	// urgent is set if the request releases locks. It then bypasses the limits on requests, which those waiting
+	// for the locks may have filled (X8).
 	urgent bool
 	// routerWrite is the write in the router's session, if the client has none.
 	routerWrite *session.Write
@@ -73,15 +74,17 @@ type flight struct {
 	releaseMemory func()
 
 	permit *permit // nil unless the write may be costly
-	// costlyFor is the user in whose name a write of the router passes the throttle.
+	// costlyFor names the user whom the throttle charges for a write that the router makes on that user's
+	// behalf.
 	costlyFor string
-	// reportsWork is set if the response keeps the work of the stores.
+	// reportsWork is set if the response must include the work that the stores have reported.
 	reportsWork bool
 	cost        cost
 
 	trace *flightTrace // nil unless the call is traced
 
-	// Timing of the last attempt that was sent. The store reports took.
+	// roundTrip is the duration of the last attempt that was sent. took is the part of it that the store reports
+	// as its own.
 	roundTrip, took time.Duration
 
 	// call is the first attempt. Later ones need calls of their own: the old one
@@ -89,7 +92,8 @@ type flight struct {
 	call callstream.Call
 }
 
-// begin precedes the first attempt. It numbers a write that has no session in that of the router.
+// begin prepares the first attempt. If a write has no session, it gets a sequence number in the router's
+// session.
 func (f *flight) begin() {
 	f.attempts.Begin(f.req)
 	if f.attempts.Writes() && f.req.Session.GetClient() == 0 && f.routerWrite == nil {
@@ -132,7 +136,8 @@ func (f *flight) attempt() {
 	}
 }
 
-// find returns nil if other routes have replaced the shard of a pinned flight, or of a page of changes.
+// find returns the route for the next attempt. It returns nil if the flight is tied to a shard that has been
+// replaced, as a pinned flight or a page of changes can be.
 func (f *flight) find(table *routes.Table) *routes.Route {
 	switch {
 	case f.attempts.Kind == retry.AtStore:
@@ -143,7 +148,7 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 		return f.pin.Route(table)
 	case f.step != nil:
 		return table.FindHash(f.step.Hash)
-	case f.req.GetScanPage() != nil: // of a job, whose range has one hash (X30)
+	case f.req.GetScanPage() != nil: // only jobs send unpinned scan pages, and their ranges have one hash (X30)
 		return table.Find(f.req.GetScanPage().Start)
 	}
 	return table.Find(request.Key(f.req))
@@ -151,7 +156,7 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 
 func (f *flight) send(table *routes.Table) {
 	c, a := &f.call, &f.attempts
-	if a.Count > 1 || f.waiting { // it is too late for the Delay of a step
+	if a.Count > 1 || f.waiting { // a new call also drops a step's Delay, because its group has left
 		c = &callstream.Call{}
 	}
 	c.Request.Target = a.Route.Target
@@ -195,12 +200,14 @@ func (f *flight) session() *kvpb.Session {
 	return f.req.Session
 }
 
-// followsWriteInterval includes the pages of watches, which writes make due. Steps have their groups.
+// followsWriteInterval reports whether the request waits for --write-interval. Writes do, and so do the requests
+// for pages of changes, because each write causes one. The steps of transactions are batched by txnGroups
+// instead.
 func (f *flight) followsWriteInterval() bool {
 	return f.step == nil && (f.attempts.Writes() || f.attempts.Kind == retry.FeedPage)
 }
 
-// Settled takes the end of an attempt, usually from the stream that carried it.
+// Settled handles the result of an attempt. It is usually called by the stream that carried the attempt.
 func (f *flight) Settled(c *callstream.Call) {
 	switch c.Fate {
 	case callstream.Answered:
@@ -230,7 +237,7 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 	}
 	f.attempts.Succeeded(f.dispatcher.retries, r)
 	if f.valueOmitted(r) {
-		go f.reserve(r.GetGet().Length) // transfers ownership
+		go f.reserve(r.GetGet().Length) // the flight now belongs to another goroutine
 		return
 	}
 	f.finish(r)
@@ -309,7 +316,7 @@ func (f *flight) follow(next retry.Decision) {
 
 // backOff makes the next attempt after a wait, which ends at the deadline at the latest.
 func (f *flight) backOff(wait time.Duration) {
-	if !f.waiting && f.attempts.Kind != retry.KeyWait { // those have a budget of their own
+	if !f.waiting && f.attempts.Kind != retry.KeyWait { // waits for keys have a budget of their own
 		frees := f.urgent || f.req.GetEvict() != nil // other waiting requests may wait for this one
 		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || frees); d != nil {
 			f.fail(d)
@@ -319,7 +326,7 @@ func (f *flight) backOff(wait time.Duration) {
 	}
 	f.dispatcher.metrics.retry(f.attempts.LastErr.Reason)
 	f.unreserve()
-	time.AfterFunc(min(wait, time.Until(f.deadline)), f.attempt) // transfers ownership
+	time.AfterFunc(min(wait, time.Until(f.deadline)), f.attempt) // the flight now belongs to another goroutine
 }
 
 // expire fails a flight whose deadline passed before its next attempt was sent.
@@ -335,7 +342,7 @@ func (f *flight) finish(r *kvpb.Response) {
 	if f.routerWrite != nil {
 		f.routerWrite.End()
 	}
-	if f.step == nil { // a step's transaction is charged
+	if f.step == nil { // the cost of a step is charged through its transaction
 		f.cost.charge(f.caller)
 	}
 	if f.reportsWork {

@@ -27,7 +27,8 @@ func (f *flight) valueLimit() uint32 {
 	return LargeValueBytes
 }
 
-// getsString is false for an op. Only building its reply shows the length, so the store's budget paces those.
+// getsString reports whether the request is a plain get, as opposed to an op on a collection. The size of an
+// op's reply is unknown until it is built, so only the store's own budget limits those.
 func (f *flight) getsString() bool { return f.req.GetGet() != nil && len(f.req.GetGet().Op) == 0 }
 
 // valueOmitted reports whether the value exceeded the attempt's valueLimit.

@@ -7,7 +7,7 @@ import (
 
 func (f *flight) isLargeWrite() bool { return f.attempts.Writes() && f.bytes > budget.FreeBytes }
 
-// attemptWithRoom makes the first attempt, of a large write once the window has room.
+// attemptWithRoom makes the first attempt. A large write first waits for room in the window of large writes.
 func (f *flight) attemptWithRoom() {
 	bytes := f.bytes + f.permit.createdBytes()
 	if f.attempts.Writes() && bytes > budget.FreeBytes {
@@ -28,7 +28,7 @@ func (f *flight) attemptInWindow(bytes int64) {
 		f.attempt()
 		return
 	}
-	go func() { // transfers ownership
+	go func() { // the flight now belongs to another goroutine
 		if leave := d.largeWrites.Enter(f.ctx, bytes, stores, f.deadline); leave != nil {
 			f.holdRoom(leave)
 		} else if f.ctx.Err() == nil {
@@ -40,8 +40,9 @@ func (f *flight) attemptInWindow(bytes int64) {
 	}()
 }
 
-// holdRoom leaves the window when the flight ends, or at a first backoff for an unavailable shard.
-// A write that waits for a busy store keeps its room, or that store would get further ones.
+// holdRoom arranges for leave to free the flight's room in the window when the flight ends, or when it backs off
+// because its shard is unavailable. A write that backs off for a busy store keeps its room, so that the store
+// does not get even more large writes.
 func (f *flight) holdRoom(leave func()) {
 	if f.txn != nil {
 		f.txn.leaveWindow = leave

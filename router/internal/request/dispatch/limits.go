@@ -30,15 +30,16 @@ const (
 
 // Gets that share a Fetch (sharedfetch.go).
 const (
-	// Gets share only while minSharedGets requests are in flight for each shard. With 8, sharing saves nothing.
+	// Gets share a Fetch only while the router has at least minSharedGets requests in flight for each shard. At
+	// 8 requests per shard, sharing saved nothing.
 	minSharedGets = 10
 	// maxSharedGets is small because one reader of the store serves a Fetch. Keys on disk need many readers.
 	maxSharedGets = 16
-	// sharedFetchTime bounds how long one key delays the others. A get must have minTimeToShare, so that
-	// it can afford that.
+	// sharedFetchTime is the timeout of a shared Fetch, and so bounds how long one slow key delays the others. A
+	// get shares only if its own timeout is at least minTimeToShare.
 	sharedFetchTime = 100 * time.Millisecond
 	minTimeToShare  = 10 * sharedFetchTime
-	// sharingPause follows a Fetch that has failed.
+	// sharingPause is how long gets are sent singly after a shared Fetch has failed.
 	sharingPause = 5 * time.Second
 )
 
@@ -52,20 +53,24 @@ const MaxResponseBytes = 11 << 20
 
 // Costly writes (throttle.go).
 const (
-	// A window has room for windowWork of writes like its last one.
+	// A subject's window starts at firstWindow writes. It grows until that many writes, each as expensive as the
+	// last one, add up to windowWork.
 	firstWindow, windowWork = 2, 4 << 20
-	// maxTimePerWork bounds the time that a write counts, which an election may have lengthened.
+	// maxTimePerWork caps the measured duration of a write for each unit of its work, because an election may
+	// have delayed the write.
 	maxTimePerWork = 60 * time.Nanosecond
 
-	// A lane stays taken for a multiple of a write's duration, but for at most maxTaken. That of a shard
-	// rises by one for each factorStep, because a longer write delays the shard's other requests more.
+	// A costly write occupies a lane for minFactor times its duration, but for at most maxTaken. In a shard's
+	// lane the factor is the duration divided by factorStep, between minFactor and maxShardFactor, because a
+	// longer write delays the shard's other requests more.
 	minFactor, maxShardFactor = 2, 8
 	factorStep                = 20 * time.Millisecond
 	maxTaken                  = 4 * time.Second
 	// maxFurtherWait bounds the wait of a write whose user has another one waiting.
 	maxFurtherWait = time.Second
 
-	// maxRemembered bounds costs, and the lanes that are free.
+	// maxRemembered bounds the entries of throttle.costs. Beyond it, the throttle also forgets the lanes that
+	// are free.
 	maxRemembered = 4096
 )
 
@@ -79,8 +84,8 @@ const (
 	minGrouped = 16
 	// maxGroup bounds a group, so that under more load the router works on one while stores work on another.
 	maxGroup = 64
-	// A group leaves once it has this many times as many transactions as are still unanswered. The rest
-	// would otherwise let the slowest step set the pace.
+	// A group is sent once its transactions outnumber those with unanswered steps by groupRatio. Waiting for all
+	// responses would let the slowest step set the pace.
 	groupRatio = 10
 	// maxGroupDelay is about what a full group takes on a busy machine.
 	maxGroupDelay = 5 * time.Millisecond
@@ -88,11 +93,12 @@ const (
 
 // The work on transactions that no client waits for (txn_background.go).
 const (
-	// maxResolvers bounds those for locks, and separately those for lists: transactions whose home is
-	// down must not keep a lock from being resolved. Each takes about 2 KiB.
+	// maxResolvers bounds the running resolvers, each of which takes about 2 KiB. Those for locks that requests
+	// have met and those for transactions that stores have listed are counted separately. Otherwise listed
+	// transactions whose home shard is down could keep a lock from being resolved.
 	maxResolvers = 512
-	// Commits are forgotten after forgetAfter, well before their homes list them as abandoned (3 s),
-	// or once maxUnforgotten are waiting.
+	// The router tells home shards to forget finished commits after forgetAfter, or once maxUnforgotten are
+	// waiting. That is well before the shards would list them as abandoned (3 s).
 	forgetAfter    = 500 * time.Millisecond
 	maxUnforgotten = 4096
 	forgetTimeout  = 5 * time.Second
@@ -100,14 +106,16 @@ const (
 
 // Waits for keys (collection_wait.go).
 const (
-	// waitTime is how long a store holds a Wait. It holds none beyond half of its timeout.
+	// waitTime is how long a store holds a Wait. A store holds a request for at most half of its timeout, so
+	// waitTimeout is more than twice as long.
 	waitTime    = 20 * time.Second
 	waitTimeout = 2*waitTime + 5*time.Second
-	// cancelTimeout is short, because a Wait that is not canceled only lasts its time.
+	// cancelTimeout bounds the request that cancels a Wait. It can be short, because the Wait ends after
+	// waitTime anyway.
 	cancelTimeout = time.Second
 
-	// Each Wait counts as waitBytes and its key. maxWaitBytes keeps those of a router well below the
-	// calls and the bytes that a store accepts on one stream.
+	// Each Wait is charged waitBytes plus the length of its key. maxWaitBytes keeps a router's Waits well below
+	// the number of calls and bytes that a store accepts on one stream.
 	waitBytes    = 1 << 10
 	maxWaitBytes = 16 << 20
 )

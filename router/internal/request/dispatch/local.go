@@ -24,7 +24,7 @@ func (f *flight) readLocally(c *callstream.Call) bool {
 	if cluster, store := d.local.Identity(); store != f.attempts.Store || cluster != d.cache.Cluster() {
 		return false
 	}
-	began := time.Since(f.began) // time.Now would read a second clock
+	began := time.Since(f.began) // cheaper than time.Now, which also reads the wall clock
 	r := d.local.ReadNow(&c.Request)
 	if r == nil {
 		return false

@@ -40,7 +40,7 @@ func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	switch {
 	case p.Doubt != nil:
 		f.req = &kvpb.Request{Call: p.Request.Call, Session: p.Doubt.Session}
-		f.attempts.Doubt = proto.CloneOf(p.Doubt.Err) // other parts have it too
+		f.attempts.Doubt = proto.CloneOf(p.Doubt.Err) // copied because other parts share the error
 	case p.RouterWrite != nil:
 		f.routerWrite = p.RouterWrite.Fork()
 	}

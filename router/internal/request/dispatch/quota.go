@@ -30,7 +30,7 @@ func (f *flight) beginQuotaWait() {
 		return
 	}
 	f.waiting = true
-	go f.awaitQuota() // transfers ownership
+	go f.awaitQuota() // the flight now belongs to another goroutine
 }
 
 func (f *flight) awaitQuota() {

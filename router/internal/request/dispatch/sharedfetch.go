@@ -21,7 +21,8 @@ import (
 // alone, and so meets its own errors. A Fetch is as slow as its slowest key, which may be locked or on disk.
 // It therefore has little time, and after a failure no gets share one for a while.
 //
-// With 64 connections and pipelines of 16 over 16 shards, a GET takes 0.85 of the CPU (median of nine pairs).
+// With 64 connections and pipelines of 16 over 16 shards, sharing cuts the CPU time of a GET to 0.85
+// (median of nine paired runs).
 type getQueue struct {
 	always      bool // Config.AlwaysShareGets
 	pausedUntil atomic.Pointer[time.Time]
@@ -137,7 +138,7 @@ func (s *sharedFetch) pause() {
 // sendAlone sends the attempt that the getQueue has taken over.
 func (f *flight) sendAlone() { f.queue(f.dispatcher.cache.Table(), &f.call) }
 
-// responseToGet takes one allocation.
+// responseToGet wraps a record of a Fetch as the response to a get, with a single allocation.
 func responseToGet(got *kvpb.GetResponse, tookUs uint32) *kvpb.Response {
 	var a struct {
 		response kvpb.Response

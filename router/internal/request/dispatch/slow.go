@@ -22,7 +22,7 @@ type stages struct {
 	wire, store time.Duration
 }
 
-// stages of a flight that ends now.
+// stages returns the latency breakdown of a flight that ends now.
 func (f *flight) stages() stages {
 	s := stages{total: time.Since(f.began)}
 	s.store = min(f.took, f.roundTrip)

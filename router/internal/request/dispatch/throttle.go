@@ -24,20 +24,21 @@ import (
 // Writes whose work follows from their size have no subject, and never come here.
 type throttle struct {
 	mu      sync.Mutex
-	windows map[subject]*window       // of the subjects with writes in flight
-	costs   map[subject]time.Duration // of those whose last write was costly
+	windows map[subject]*window       // one for each subject with writes in flight
+	costs   map[subject]time.Duration // the duration of each subject's last write, if that was costly
 	freeAt  map[lane]time.Time
 	waiting map[string]int // by user, the writes that wait for their reserved time
 }
 
-// lane is a shard, or else a user's share of three stores.
+// lane is a resource on which costly writes reserve time, one after the other. It stands either for a shard, or
+// for one user's share of a group of three stores.
 type lane struct {
 	shard ident.ShardID
 	user  string
 	group uint64
 }
 
-// takenBy returns how long the lane is taken from the start of a write with this duration.
+// takenBy returns how long a write of the given duration occupies the lane, counted from its start.
 func (l lane) takenBy(write time.Duration) time.Duration {
 	factor := minFactor
 	if l.user == "" {
@@ -55,21 +56,22 @@ type window struct {
 // permit is one write's passage through the throttle.
 type permit struct {
 	user    string
-	targets []target // at least one; the first has the window
+	targets []target // at least one; the write uses the window of the first
 	// groups is how many costly writes the cluster can run on different stores.
 	groups uint64
 
 	// Guarded by throttle.mu.
-	window   *window       // in which it runs, if any
+	window   *window       // the window in which the write runs, if any
 	wake     chan struct{} // closed when it leaves the queue of a window
-	shard    ident.ShardID // whose lane pays for it
+	shard    ident.ShardID // the shard in whose lane the write reserves time
 	reserved time.Duration // the time that it is expected to take
 	startAt  time.Time
 	joined   bool // other writes of its subject were in flight
 }
 
-// createdBytes is at most what the write adds to strings beyond its own size. Nothing counts for one
-// that has joined others, with which it shares the rewrite of the value. x may be nil.
+// createdBytes returns an upper bound on the bytes that the write adds to strings beyond its own size, as
+// SETRANGE does at a high offset. It is zero if other writes of the same subject were in flight, because they
+// share the rewrite of the value. x may be nil.
 func (x *permit) createdBytes() (bytes int64) {
 	if x == nil || x.joined && len(x.targets) == 1 {
 		return 0
@@ -96,19 +98,22 @@ type place int
 
 const (
 	mayStart place = iota
-	// inQueue: it enters again when wake is closed, or calls leaveQueue.
+	// inQueue means that the write waits for room in a window. It must call enter again when wake is closed, or
+	// else leaveQueue.
 	inQueue
-	// inLanes: it calls endWait at startAt, or when it gives up.
+	// inLanes means that the write has reserved a later time. It must call endWait at startAt, or when it gives
+	// up.
 	inLanes
 	turnedAway
 )
 
-// enter finds a place for a write. One that has a place must call leave in the end.
+// enter decides whether a write starts, waits or is turned away. A write that gets to start or to reserve a time
+// must call leave in the end.
 func (t *throttle) enter(x *permit, now, deadline time.Time) place {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x.startAt, x.shard = now, x.targets[0].shard
-	if x.window != nil { // it was handed over
+	if x.window != nil { // wakeQueue has already given the write room in the window
 		return mayStart
 	}
 	for _, target := range x.targets {
@@ -154,7 +159,8 @@ func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
 	return inLanes
 }
 
-// endWait returns the reserved time if the write has given up before it.
+// endWait ends a write's wait for its reserved time. If the write has given up early, that time is freed for
+// others.
 func (t *throttle) endWait(x *permit, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -175,7 +181,8 @@ func (t *throttle) leaveQueue(x *permit) {
 	}
 }
 
-// leave ends a permit. Unless the write has succeeded, a small work says nothing about its subjects.
+// leave ends a permit, and learns from the work that the write has taken. Little work marks its subjects as
+// cheap only if the write has succeeded.
 func (t *throttle) leave(x *permit, now time.Time, work int, succeeded bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -198,7 +205,7 @@ func (t *throttle) leave(x *permit, now time.Time, work int, succeeded bool) {
 	if succeeded {
 		w.size = max(1, min(w.size+1, windowWork/max(1, work)))
 	} else {
-		w.size = max(1, w.size/2) // it may still be running, beyond its deadline
+		w.size = max(1, w.size/2) // a write that has timed out may still be running at its store
 	}
 	t.wakeQueue(x.targets[0].subject, w)
 }
@@ -207,7 +214,7 @@ func (t *throttle) remember(x *permit, took time.Duration) {
 	for _, target := range x.targets {
 		t.costs[target.subject] = took
 	}
-	for s := range t.costs { // any will do: it only passes through a window again
+	for s := range t.costs { // evict arbitrary entries: a forgotten subject just starts with a small window again
 		if len(t.costs) <= maxRemembered {
 			break
 		}
@@ -235,8 +242,8 @@ func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	}
 }
 
-// wakeQueue hands the room of a window to its oldest writes. If the subject has turned out costly, it
-// wakes them all without any.
+// wakeQueue gives the free room of a window to the writes that have waited longest. If the subject has turned
+// out costly, it wakes all of them without room, so that they reserve time in the lanes instead.
 func (t *throttle) wakeQueue(s subject, w *window) {
 	costly := t.costs[s] > 0
 	for len(w.queue) > 0 && (costly || w.running < w.size) {

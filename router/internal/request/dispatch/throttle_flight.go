@@ -21,7 +21,7 @@ func (f *flight) attemptWithPermit() {
 		f.attemptWithRoom()
 		return
 	}
-	go func() { // transfers ownership
+	go func() { // the flight now belongs to another goroutine
 		if d := f.awaitPermit(at); d != nil {
 			f.fail(d)
 			return
@@ -30,9 +30,9 @@ func (f *flight) attemptWithPermit() {
 	}()
 }
 
-// newPermit returns nil if the flight needs none. A write of the router needs one only if its job has
-// found it costly: the ops of hundreds of cheap jobs in one commit would look costly too. A part whose
-// outcome is unknown needs none.
+// newPermit returns the flight's permit for the throttle, or nil if the flight bypasses the throttle. A write of
+// the router itself bypasses it unless its job has found it costly, because one commit of hundreds of cheap jobs
+// would look costly too. So does a write whose earlier attempt has an unknown outcome.
 func (f *flight) newPermit() *permit {
 	if !f.attempts.Writes() || f.attempts.Doubt != nil {
 		return nil
@@ -55,7 +55,8 @@ func (f *flight) newPermit() *permit {
 	return &permit{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
 }
 
-// awaitPermit returns nil when the flight may make an attempt, which fails if the client has gone.
+// awaitPermit waits until the throttle lets the write start, or returns the refusal. It may also return nil
+// because the client has gone, which the attempt then notices.
 func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
 	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if at == inQueue {

@@ -35,7 +35,7 @@ func (t *target) resolve(user string, table *routes.Table) {
 	t.shard = table.Find(t.key).Shard
 }
 
-// appendTargets appends those of a request that writes, without user and shard.
+// appendTargets appends the targets of a request that writes. Their user and shard are not set yet.
 func appendTargets(targets []target, r *kvpb.Request) []target {
 	targets = appendWrite(targets, r.GetGeneric(), r.GetSetRange())
 	for _, w := range r.GetBatchWrite().GetWrites() {
@@ -51,7 +51,8 @@ func appendTargets(targets []target, r *kvpb.Request) []target {
 	return targets
 }
 
-// appendWrite takes the two forms of a write that can have a target. Both may be nil.
+// appendWrite appends the target of one write, if it has one. Only generic writes and SetRange can, and both
+// arguments may be nil.
 func appendWrite(targets []target, generic *kvpb.GenericWrite, setRange *kvpb.SetRangeRequest) []target {
 	switch {
 	case setRange != nil:

@@ -16,7 +16,8 @@ type flightTrace struct {
 	queued time.Time // when the wait for the next attempt began
 }
 
-// beginTrace must precede any change of the flight's context.
+// beginTrace starts tracing the flight if its context has a span. It must be called before that context is
+// replaced.
 func (f *flight) beginTrace() {
 	if span := f.dispatcher.tracer.From(f.ctx); span != nil {
 		f.trace = &flightTrace{span: span, queued: f.began}

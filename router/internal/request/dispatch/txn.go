@@ -27,8 +27,8 @@ type transaction struct {
 	answered    bool
 }
 
-// StartTxn is Start for a Txn or an atomic batch over any keys, with options. The request must be
-// within the limits of X16.
+// StartTxn is like Start, for a Txn or an atomic batch over any keys, with options. The request must be within
+// the size limits of transactions over shards (X16).
 func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(transact.Result)) {
 	if req.GetBatchWrite() != nil && !hasOneHash(req) {
 		d.metrics.multiHashBatches.Inc()

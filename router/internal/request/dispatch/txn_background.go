@@ -15,7 +15,8 @@ import (
 // background is the work on transactions that no client waits for. All of it may be dropped, because
 // stores list what is left as abandoned (X9).
 type background struct {
-	// active counts the runs and the TxnForget in flight, for Drain.
+	// active counts the running state machines and the TxnForget requests in flight. Drain waits until it is
+	// zero.
 	active atomic.Int64
 
 	mu        sync.Mutex
@@ -33,7 +34,8 @@ const (
 	numResolveCauses
 )
 
-// resolution names a part of an attempt, or with shard zero its decision.
+// resolution identifies the work of one resolver: the part that a transaction's attempt has in one shard or, if
+// shard is zero, the attempt's decision.
 type resolution struct {
 	id    string
 	shard ident.ShardID
@@ -45,8 +47,8 @@ func (d *Dispatcher) resolve(lock *kvpb.TxnLock) {
 	d.startResolver(causeLock, part, d.coordinator.Resolve(lock))
 }
 
-// Adopt completes the abandoned transactions that a store has listed in a response to no request
-// (X9). It does not block.
+// Adopt completes the abandoned transactions in a list that a store has sent on its own initiative (X9). It does
+// not block.
 func (d *Dispatcher) Adopt(list *kvpb.Response) {
 	if d.cache.Table() == nil {
 		return
@@ -123,7 +125,8 @@ func (d *Dispatcher) Drain(ctx context.Context) {
 	b.awaitIdle(ctx)
 }
 
-// awaitIdle polls, so that a transaction pays no more than a counter for it.
+// awaitIdle waits until no background work is active, or ctx ends. It polls, so that transactions need only
+// update a counter.
 func (b *background) awaitIdle(ctx context.Context) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()

@@ -28,11 +28,14 @@ type txnGroups struct {
 	// open is the group that transactions join, and waiting is its size.
 	open    groupID
 	waiting int
-	// ending counts those of the waiting transactions that leave when the group is sent.
+	// ending counts the waiting transactions that came through joinAndLeave. They stop being counted once their
+	// group is sent.
 	ending int
-	// sent counts the transactions of the groups after overdue, whose steps are not all answered.
+	// sent counts the transactions that still have unanswered steps, in the sent groups that are newer than
+	// overdue.
 	sent int
-	// overdue is the last group that has been waited for in vain.
+	// overdue is the newest group whose responses took longer than maxDelay. No later group waits for it or for
+	// older ones.
 	overdue groupID
 	timer   *time.Timer // runs while waiting is positive
 }
@@ -54,7 +57,8 @@ func (g *txnGroups) join(former groupID) groupID {
 	return g.add(former)
 }
 
-// joinAndLeave is join for last steps whose responses a store may hold back. No group waits for those.
+// joinAndLeave is like join, for the last steps of a transaction. A store may delay the responses to those, so
+// no later group waits for them.
 func (g *txnGroups) joinAndLeave(former groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -74,7 +78,7 @@ func (g *txnGroups) add(former groupID) groupID {
 	return joined
 }
 
-// leave is for a transaction that has no step in flight any more.
+// leave removes a transaction from its group once it has no step in flight.
 func (g *txnGroups) leave(id groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -84,7 +88,8 @@ func (g *txnGroups) leave(id groupID) {
 	}
 }
 
-// expire sends a group that has waited long enough. What it has waited for delays no further group.
+// expire sends the open group when it has waited for maxDelay. The earlier groups that are still unanswered then
+// delay no further group.
 func (g *txnGroups) expire() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -33,7 +33,7 @@ type run struct {
 	inFlight int
 
 	// Owned by the driver.
-	group      groupID // zero while it is in none
+	group      groupID // the run's group in txnGroups, or zero
 	wakeAt     time.Time
 	cleaningUp bool // the client has its result, and the run holds an admission slot of its own
 }
@@ -72,7 +72,8 @@ func (r *run) drive() {
 	r.driving = false
 }
 
-// next needs the lock.
+// next asks the machine for its next work, after canceling it if the client has gone or the router stops. The
+// caller must hold the lock.
 func (r *run) next() transact.Work {
 	if r.txn != nil && !r.txn.answered && (r.ctx.Err() != nil || r.dispatcher.closed.Load()) {
 		r.txn.machine.Cancel()
@@ -102,7 +103,8 @@ func (r *run) do(work *transact.Work) {
 	for _, lock := range work.Resolve {
 		d.resolve(lock)
 	}
-	// The steps come first, so that the client's next request follows the TxnFinish on its stream.
+	// Send the steps before the result. The client's next request is then queued behind the TxnFinish that
+	// releases the locks.
 	r.startSteps(work.Steps)
 	if work.Result != nil {
 		r.cleaningUp = !work.Done
@@ -181,8 +183,8 @@ func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.drive()
 }
 
-// syncClock gives the router's session the time of a store that has refused a step for its stamp.
-// A flight does that only for the writes that it has numbered itself.
+// syncClock adopts a store's time for the router's session, if the store has refused a step because of its
+// timestamp. The step's flight does not do that, unless it has numbered the write itself.
 func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	if failure := r.GetError(); failure != nil && retry.Mistimed(failure) && failure.NowMs > 0 {
 		d.session.SyncClock(failure.NowMs)

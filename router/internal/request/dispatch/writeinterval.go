@@ -21,7 +21,7 @@ type writeInterval struct {
 	mu      sync.Mutex
 	timer   *time.Timer
 	running bool // an interval has begun with the last flush
-	queued  bool // a write waits for its end
+	queued  bool // a write is waiting for the end of the interval
 }
 
 func newWriteInterval(length time.Duration, flush func()) *writeInterval {
@@ -31,7 +31,7 @@ func newWriteInterval(length time.Duration, flush func()) *writeInterval {
 	return w
 }
 
-// add follows the queueing of a write.
+// add is called after a write has been queued. It flushes at once, unless an interval is running.
 func (w *writeInterval) add() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -19,9 +19,9 @@ type Config struct {
 }
 
 const (
-	// MessageBytes is the size at which a message of a scan leaves.
+	// MessageBytes is the size at which a scan sends the records that it has collected as one message.
 	MessageBytes = 64 << 10
-	// messageRecords is the most records in one.
+	// messageRecords bounds the records in one such message.
 	messageRecords = 512
 )
 
@@ -34,15 +34,16 @@ const (
 // maxCounterReads bounds the shards that one read of counters asks at once.
 const maxCounterReads = 64
 
-// maxDoublings bounds how far pages grow beyond the share.
+// maxDoublings bounds how often the record limit of a cursor's pages doubles, starting from cursor.share.
 const maxDoublings = 16
 
-// maxMergedPages ends the merging at stores for a long scan. Each merged page seeks in all its shards
-// and has one reader, while single shards are read in parallel and ahead.
+// maxMergedPages is how many pages a scan lets a store merge from several shards. After that it reads each shard
+// separately. That is faster for a long scan: a merged page seeks in all its shards on one goroutine, while
+// single shards are read in parallel and ahead.
 const maxMergedPages = 3
 
 // deleteStep is how many keys one command removes.
 const deleteStep = 512
 
-// maxMeasured keys of one count are measured at once.
+// maxMeasured bounds how many keys one count asks for their sizes concurrently.
 const maxMeasured = 8

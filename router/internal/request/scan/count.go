@@ -49,7 +49,8 @@ func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.R
 	})
 }
 
-// popUpToUnsized returns the next records, of which at most maxMeasured lack a size that is needed.
+// popUpToUnsized returns the next records of a merge. If sizes are wanted, it stops after maxMeasured records
+// that lack one.
 func popUpToUnsized(m *merge, sized bool) (records []*kvpb.Record, err error) {
 	for unsized := 0; unsized < maxMeasured && len(records) < messageRecords; {
 		record, err := m.pop()

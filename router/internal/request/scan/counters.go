@@ -30,7 +30,7 @@ func (s *Scanner) ReadCounters(ctx context.Context, namespaces ...keyspace.Names
 type counterRead struct {
 	pin       parts.Pin
 	request   kvpb.CountersRequest
-	positions []int          // of its namespaces in the results
+	positions []int          // the indexes of its namespaces in the results
 	response  *kvpb.Response // nil if the shard has moved
 }
 

@@ -75,9 +75,9 @@ func (x *deletion) run() error {
 	return x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted()})
 }
 
-// session numbers a step above all steps of the deletion's earlier calls, so that shards
-// reject those from now on. A step carries the timestamp of its call, so a shard that has
-// dropped the session still rejects it as too old.
+// session returns the session for the next step. Its sequence is above all those of the deletion's earlier
+// calls, so shards reject late steps of those calls from now on. A step also carries the timestamp of its call,
+// so a shard that has dropped the session still rejects it as too old.
 func (x *deletion) session() *kvpb.Session {
 	call := x.request.Session
 	if call.GetClient() == 0 {

@@ -39,9 +39,9 @@ type merge struct {
 	ctx     context.Context
 	span    span
 	limit   uint64 // records still to return
-	shards  int    // pieces, those that have ended included
-	hashes  uint64 // of those pieces
-	ofAll   bool   // it awaits the first page of every shard, so each further shard would add one (S25)
+	shards  int    // the number of pieces, including those that have ended
+	hashes  uint64 // the number of hashes that those pieces cover
+	ofAll   bool   // set while it asks all shards for a first page, a cost that grows with each split (S25)
 	from    source
 	held    *calls.Gathering // the records that exceed the window
 	cursors []*cursor        // a heap by the first record; none is empty
@@ -126,7 +126,7 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 		c := &cursor{
 			merge:     m,
 			pieces:    group,
-			target:    group[rand.IntN(len(group))], // the router's statistics count a page for its target
+			target:    group[rand.IntN(len(group))], // random, because load statistics count the page for this shard
 			merged:    len(group) > 1,
 			remaining: s,
 			perShard:  perShard,
@@ -140,8 +140,8 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 	}
 }
 
-// reopen gives each of some pieces of a cursor new cursors, which continue from its position with
-// their part of the window.
+// reopen creates new cursors for the given pieces of c. They continue from the position of c, each with its part
+// of the window.
 func (m *merge) reopen(c *cursor, pieces []parts.Piece) {
 	for i, p := range pieces {
 		m.shards--
@@ -249,17 +249,17 @@ func (m *merge) Pop() any { panic("only fixHeap removes cursors") }
 type cursor struct {
 	merge     *merge
 	pieces    []parts.Piece
-	target    parts.Piece // the one whose route the requests take
-	merged    bool        // it began with several pieces
-	reduced   bool        // a page has left some out
+	target    parts.Piece // the piece whose route the requests take
+	merged    bool        // the cursor began with several pieces
+	reduced   bool        // the store has left some pieces out of a page
 	perShard  int         // bytes of a page that the window allows for each piece
 	remaining span        // the range not yet received
 	page      int         // bytes of the next page; doubles up to max
 	max       int
-	pages     int // requested
+	pages     int // how many pages have been requested
 
 	records  []*kvpb.Record
-	held     int                 // the excess of their page
+	held     int                 // bytes charged to merge.held for the current page; see excess
 	more     bool                // the shard may have more records
 	next     chan *kvpb.Response // the page in flight
 	fetching bool                // a page is in flight
@@ -288,7 +288,7 @@ func (c *cursor) requestPage() {
 		Start: c.remaining.start, End: c.remaining.end, Limit: limit, MaxBytes: uint32(c.page),
 		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
 		FirstOfAll: c.pages == 0 && c.merge.ofAll,
-		WithTypes:  true, // only pop knows whether the scan gets as far as a collection
+		WithTypes:  true, // pop refuses a collection if needed, because the scan may end before it
 		WithHeads:  c.remaining.withPieces,
 	}
 	if c.merged {
@@ -359,8 +359,8 @@ func (c *cursor) nextPage() (bool, error) {
 	return len(c.records) > 0, nil
 }
 
-// releaseLeftOut gives up the pieces that a page does not cover. The cursor must still be at the
-// start of that page.
+// releaseLeftOut moves the pieces that the store has left out of a page to new cursors. It must be called before
+// c advances past the start of that page.
 func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
 	covered, leftOut := parts.Covered(c.pieces, c.target.Pin.Shard, page)
 	c.pieces, c.reduced = covered, len(leftOut) > 0

@@ -20,7 +20,7 @@ func checkRange(prefix, start, end []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// bounds returns the start and the exclusive end of a range that is given either way.
+// bounds returns the start and the exclusive end of a range that is given either as a prefix or by its bounds.
 func bounds(prefix, start, end []byte) (from, to []byte) {
 	if len(prefix) > 0 {
 		return prefix, kvpb.PrefixEnd(prefix)

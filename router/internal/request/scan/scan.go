@@ -33,7 +33,7 @@ func (s *Scanner) Send(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb
 	return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
-// Each yields the merged records of all shards until yield has enough.
+// Each passes the records of all shards to yield, in key order, until yield returns false.
 func (s *Scanner) Each(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
 	return s.scan(ctx, r, func(m *merge) error {
 		for {

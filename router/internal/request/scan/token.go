@@ -35,7 +35,7 @@ func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
 	case len(token) <= tokenHead || len(token) > tokenHead+4+command.MaxKey+1:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token has an invalid length of %d bytes: pass it unchanged", len(token))
 	case token[0] == splitTokenFormat:
-		return nil, foreignToken() // a range deletion's
+		return nil, foreignToken() // the token belongs to a range deletion
 	case token[0] != tokenFormat:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT,
 			"the page token has format %d, this router knows %d: restart without a token", token[0], tokenFormat)
@@ -63,7 +63,7 @@ func scanChecksum(r *kvpb.ScanRequest) uint32 {
 
 func scanToken(r *kvpb.ScanRequest, last []byte) []byte { return token(scanChecksum(r), last) }
 
-// lastKey is where the scan of a token ended.
+// lastKey returns the key in a scan's page token, which is the last one of the previous page.
 func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
 	last, d := position(r.PageToken, scanChecksum(r))
 	start, end := bounds(r.Prefix, r.Start, r.End)
@@ -97,7 +97,7 @@ func deleteToken(r *kvpb.DeleteRangeRequest, hash partition.Hash, key []byte) []
 	return token(deleteChecksum(r), append(binary.BigEndian.AppendUint32(nil, uint32(hash)), key...))
 }
 
-// deletedTo is where the range deletion of a token goes on.
+// deletedTo returns the hash and the key at which a range deletion resumes, according to its token.
 func deletedTo(r *kvpb.DeleteRangeRequest) (hash partition.Hash, key []byte, d *kvpb.ErrorDetail) {
 	at, d := position(r.PageToken, deleteChecksum(r))
 	start, _ := bounds(r.Prefix, r.Start, r.End)

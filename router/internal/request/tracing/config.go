@@ -16,14 +16,15 @@ type Config struct {
 }
 
 const (
-	// maxQueuedSpans takes less than 3 MiB, because all spans have one size.
+	// maxQueuedSpans bounds the spans that wait for export. They take less than 3 MiB, because all have the same
+	// size.
 	maxQueuedSpans = 16384
 	// maxBatchSpans keeps a message far below the 4 MiB that collectors accept.
 	maxBatchSpans = 1024
 	// batchDelay is how long a span waits for others to share its message.
 	batchDelay    = 200 * time.Millisecond
 	exportTimeout = 5 * time.Second
-	// flushTimeout is what a connected collector gets for the last spans of a stopping router.
+	// flushTimeout is how long a stopping router tries to send its last spans to a connected collector.
 	flushTimeout = 200 * time.Millisecond
 
 	firstReconnectPause = 100 * time.Millisecond

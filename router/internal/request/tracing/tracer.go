@@ -145,7 +145,7 @@ func (t *Tracer) export(ctx context.Context, router *resourcepb.Resource, batch 
 	t.failing = err != nil
 }
 
-// enqueue never blocks.
+// enqueue queues a span for export, or drops it if the queue is full. It never blocks.
 func (t *Tracer) enqueue(r record) {
 	select {
 	case t.queue <- r:

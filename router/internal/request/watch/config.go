@@ -41,7 +41,8 @@ const (
 const (
 	// maxMessageBytes bounds a message that has more than one change.
 	maxMessageBytes = 64 << 10
-	// freeMessageBytes are not charged. The limit on watches bounds such messages.
+	// freeMessageBytes is the size up to which a message is not charged to a budget. The limit on watches bounds
+	// the memory of such messages.
 	freeMessageBytes = 2 << 10
 	// maxRoomWait bounds the wait for the memory of a message.
 	maxRoomWait = 30 * time.Second
@@ -56,23 +57,24 @@ const (
 	idleTokenBytes = 1 << 20
 	// idleTokenEvery also keeps proxies from closing the connection.
 	idleTokenEvery = 20 * time.Second
-	// A round of tokens pauses after each group, so that changes pass it.
+	// When the hub sends tokens to all idle watches, it pauses after every tokenGroup watches, so that changes
+	// are not delayed.
 	tokenGroup      = 100
 	tokenGroupPause = 5 * time.Millisecond
-	// valuesShare divides Config.RingBytes for Hub.values.
+	// Hub.values gets 1/valuesShare of Config.RingBytes.
 	valuesShare = 4
-	// The bounds of a page, which takes a quarter of a share of the ring.
+	// A page is a quarter of a cursor's share of the ring memory, within these bounds.
 	minPageBytes = 4 << 10
 	maxPageBytes = 256 << 10
-	// busyPause precedes another request after the router itself was too busy for one.
+	// busyPause is the wait before a request is repeated that this router has refused as BUSY.
 	busyPause = 50 * time.Millisecond
 )
 
 // For pace.go.
 const (
-	// promptTime is how long a cursor follows every batch after a change that a watch has wanted.
+	// promptTime is how long a cursor asks for pages without pauses after a change that some watch has selected.
 	promptTime = 100 * time.Millisecond
-	// unwantedEvery is the interval of its pages after that.
+	// unwantedEvery is the interval between a cursor's pages once promptTime has passed without such a change.
 	unwantedEvery = 20 * time.Millisecond
 )
 
@@ -80,7 +82,7 @@ const (
 const (
 	// maxQueueBytes bounds the events that cursors queue for one watch.
 	maxQueueBytes = 32 << 10
-	// maxReplayBytes bounds those that it takes from rings in one turn.
+	// maxReplayBytes bounds the events that a watch which is behind takes from rings in one turn.
 	maxReplayBytes = 64 << 10
 )
 
@@ -101,7 +103,8 @@ const (
 const (
 	// maxPositionReads bounds the shards that one watch asks at once.
 	maxPositionReads = 32
-	// maxSplitRetries bounds how often it starts over because a shard has split meanwhile.
+	// maxSplitRetries bounds how often a watch asks for the shards' positions again because one has split
+	// meanwhile.
 	maxSplitRetries = 4
 )
 
@@ -113,14 +116,15 @@ const (
 
 // For token_timers.go.
 const (
-	// timerSpread is how early a token may be asked for. That leaves it after tokenEvery.
+	// timerSpread is how much too early a shared timer may fire for a watch. It is small enough that tokenEvery
+	// has still passed.
 	timerSpread = 100 * time.Millisecond
 )
 
 // For values.go.
 const (
 	maxValueReads = 512
-	// valueOverhead is the memory of a known read beside its key and value.
+	// valueOverhead is the memory that a cached read takes in addition to its key and value.
 	valueOverhead = 512
 )
 

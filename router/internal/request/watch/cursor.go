@@ -33,8 +33,8 @@ type cursor struct {
 
 	// Owned by run.
 	matches     []*watch
-	round       uint64 // of the hub's tokens
-	passedBytes int64  // in that round
+	round       uint64 // the value of Hub.round that the cursor last saw
+	passedBytes int64  // the bytes of changes read since that round began
 	pace        pace
 }
 
@@ -145,7 +145,7 @@ func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
 	switch {
 	case c.retired():
 	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE, d.Reason == kvpb.Reason_REASON_HISTORY_GONE:
-		// Its watches bind to new cursors. The stores then judge each one's own position.
+		// The watches then bind to new cursors, and the stores check the position of each watch separately.
 		c.retire()
 	default:
 		for _, w := range c.hub.index.all() {
@@ -195,7 +195,7 @@ func (c *cursor) join(w *watch, p *part) []page {
 func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	r := &kvpb.FeedPageRequest{After: from.message()}
 	if verified {
-		r.WaitMs = uint32(busyPause.Milliseconds()) // there are changes, unless a deposed leader answers
+		r.WaitMs = uint32(busyPause.Milliseconds()) // only a deposed leader lacks the changes, and so waits
 	}
 	got, d := c.hub.fetch(c.ctx, c.hashes, r)
 	c.hub.metrics.olderPages.Inc()
@@ -218,7 +218,7 @@ func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	c.wakeWaiters()
 }
 
-// wakeWaiters needs mu.
+// wakeWaiters notifies and forgets all waiting watches. The caller must hold mu.
 func (c *cursor) wakeWaiters() {
 	for w := range c.waiters {
 		w.notify()

@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 )
 
-// sendEvents sends the events in as few messages as they fit, the last one with the token. Clients
-// that do not read can fill the budget for good, so it prefers free messages while that is scarce.
+// sendEvents sends the events in as few messages as possible, and puts the token into the last one. Clients that
+// do not read can fill the memory budget indefinitely. So while the budget is scarce, it sends messages that are
+// too small to be charged.
 func (w *watch) sendEvents(events []*event, token []byte, reachesTarget bool) error {
 	for {
 		n, bytes := fitting(events, maxMessageBytes)
@@ -66,7 +67,7 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	if err := w.send(m, charged); err != nil {
 		return err
 	}
-	runtime.KeepAlive(reads) // for the watches that send the same values meanwhile
+	runtime.KeepAlive(reads) // so that other watches can share these values meanwhile
 	w.hub.metrics.changes.Add(float64(len(events)))
 	// The dispatcher has charged the reads of the state.
 	if w.caller.Metered() && len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
@@ -108,7 +109,7 @@ func (w *watch) reserve(bytes int) (charged int, err error) {
 // fill adds the changes of the events to a message. It reads the values that they lack, all at once.
 func (w *watch) fill(m *kvpb.WatchResponse, events []*event) ([]*valueRead, *kvpb.ErrorDetail) {
 	var reads []*valueRead
-	var deadline time.Time // of them all, however long they wait for their turns
+	var deadline time.Time // one deadline for all reads, including their wait for a slot
 	for _, e := range events {
 		if e.unread == 0 {
 			continue

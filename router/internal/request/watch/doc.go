@@ -1,5 +1,9 @@
 // Package watch sends the changes of keys to their watchers (docs/internals/watch.md).
 //
+// A page is a batch of one shard's changes. A token encodes a watch's position in each shard, from which a
+// client can resume. The state is the set of current records that a watch may send before any change.
+// Recording the changes belongs to the stores, and reconnecting to router/client.
+//
 // Hub.Watch runs one watch, for the gRPC and HTTP listeners and for any other part of a router
 // that must learn of changes. With a guard.Trusted context it needs no rights and uses no quota.
 // Hub.Serve runs many on one stream.

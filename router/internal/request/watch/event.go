@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// event is a change as watches send it. All that it is queued for share it, and none modifies it.
+// event is a change in the form in which watches send it. It is shared by all watches that have queued it, and
+// is immutable.
 type event struct {
 	change kvpb.Change
 	// unread is the length of a value that the change does not hold (F1), or zero. It is read only when a

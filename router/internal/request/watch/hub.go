@@ -30,11 +30,12 @@ type Hub struct {
 	// trusted is the context of the hub's own requests. running also ends when the hub stops.
 	trusted, running context.Context
 	stop             context.CancelFunc
-	// passedBytes is the most that a cursor has read since all watches were last sent a token.
+	// passedBytes is set by a cursor that has read at least idleTokenBytes of changes since all watches were
+	// last sent a token.
 	passedBytes atomic.Int64
-	round       atomic.Uint64 // counts those times
+	round       atomic.Uint64 // how often all watches have been sent a token
 	tokenTimers tokenTimers
-	// allCursors are those that a watch of all hashes has last been bound to.
+	// allCursors is the slice of cursors that the watches of all hashes share; see share.
 	allCursors atomic.Pointer[[]*cursor]
 
 	mu      sync.Mutex
@@ -112,7 +113,8 @@ func (h *Hub) acquire(hashes partition.Range) *cursor {
 	return c
 }
 
-// share returns the cursors of all hashes as the slice that other watches have, if that is equal.
+// share returns allCursors if that equals cursors, and otherwise stores cursors there. The watches of all hashes
+// thus share one slice.
 func (h *Hub) share(cursors []*cursor) []*cursor {
 	if last := h.allCursors.Load(); last != nil && slices.Equal(*last, cursors) {
 		return *last
@@ -121,7 +123,8 @@ func (h *Hub) share(cursors []*cursor) []*cursor {
 	return cursors
 }
 
-// unlist makes sure that no further watch acquires the cursor, unless one uses it and it may stay.
+// unlist removes a cursor from the hub, so that no further watch acquires it. It does nothing and returns false
+// if the cursor is in use, unless evenIfUsed is set.
 func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -135,7 +138,7 @@ func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	return true
 }
 
-// shards returns the hashes of each shard that has some of these.
+// shards returns the hash range of each shard that overlaps the given range.
 func (h *Hub) shards(of partition.Range) ([]partition.Range, *kvpb.ErrorDetail) {
 	table, d := h.config.Dispatcher.Routes()
 	if d != nil {
@@ -156,7 +159,8 @@ func intersection(a, b partition.Range) partition.Range {
 	return partition.Range{First: max(a.First, b.First), Last: min(a.Last, b.Last)}
 }
 
-// ringShare is the memory of the live pages of one cursor, and again of its older ones.
+// ringShare returns the memory that one cursor may use for its live pages. It may use as much again for its
+// older pages.
 func (h *Hub) ringShare() int {
 	table, d := h.config.Dispatcher.Routes()
 	if d != nil {

@@ -10,7 +10,7 @@ import (
 type index struct {
 	mu             sync.RWMutex
 	keys, prefixes map[string][]*watch
-	// lengths are those of the prefixes, ascending, once for each prefix.
+	// lengths holds the length of each listed prefix, in ascending order.
 	lengths []int
 	count   int
 	closed  bool

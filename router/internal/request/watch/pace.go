@@ -5,7 +5,7 @@ import "time"
 // pace spaces out the pages of a shard whose changes no watch wants (F14). A page for each batch
 // of a busy shard costs about a tenth as much as its writes.
 type pace struct {
-	wanted     bool // a change of the current page
+	wanted     bool // some watch has selected a change of the current page
 	lastWanted time.Time
 }
 

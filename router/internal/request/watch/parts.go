@@ -19,12 +19,13 @@ type part struct {
 	mark
 	cursor *cursor // nil until it is bound, and after its cursor was retired
 	live   bool
-	// verified: a store has accepted the position. That of a token may be gone or foreign.
+	// verified is set once a store has accepted the position. A position from a token may be too old, or from
+	// another history.
 	verified bool
-	// listed: it is in watch.ahead.
+	// listed is set while the part is in watch.ahead.
 	listed bool
-	// until is the version at which the state is complete, or a resumed watch has caught up. The part does
-	// not go live before, because nothing would tell it when a cursor passes that.
+	// until is the version at which the initial state is complete, or at which a resumed watch has caught up.
+	// The part does not go live before that, because a live part is not told when its cursor passes a version.
 	until uint64
 }
 
@@ -36,7 +37,7 @@ func (p *part) reached() position {
 	return p.position
 }
 
-// reviewAhead removes the parts that are not beyond their cursors any more. It needs mu.
+// reviewAhead removes from w.ahead the parts that are no longer ahead of their cursors. The caller must hold mu.
 func (w *watch) reviewAhead() {
 	w.ahead = slices.DeleteFunc(w.ahead, func(p *part) bool {
 		p.listed = p.live && p.reached() != *p.cursor.position.Load()
@@ -44,7 +45,8 @@ func (w *watch) reviewAhead() {
 	})
 }
 
-// noteAhead follows each change that may take a live part beyond its cursor. It needs mu.
+// noteAhead adds a part to w.ahead. It must be called whenever a live part may have got ahead of its cursor. The
+// caller must hold mu.
 func (w *watch) noteAhead(p *part) {
 	if !p.listed {
 		p.listed = true
@@ -52,8 +54,8 @@ func (w *watch) noteAhead(p *part) {
 	}
 }
 
-// cut divides the parts at the bounds of ranges, which cover them. It calls each, with the index of
-// its range, for every new part. No part may be bound.
+// cut divides the parts at the bounds of ranges, which must cover them. For every new part it calls the function
+// each with the index of the part's range. None of the parts may be bound to a cursor.
 func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
 	pieces := make([]part, 0, len(parts)+len(ranges)-1)
 	at := 0
@@ -102,7 +104,7 @@ func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	return nil
 }
 
-// unbind needs mu.
+// unbind detaches parts from their cursors, and keeps their positions. The caller must hold mu.
 func (w *watch) unbind(parts []part) {
 	for i := range parts {
 		p := &parts[i]
@@ -118,14 +120,14 @@ func (w *watch) unbind(parts []part) {
 	}
 }
 
-// fallBehind ends the live delivery of a part. It needs mu.
+// fallBehind ends the live delivery of a part. The caller must hold mu.
 func (w *watch) fallBehind(p *part, at position) {
 	p.position = at
 	p.live = false
 	w.behind++
 }
 
-// partsIn returns the parts that have some of the hashes. It needs mu.
+// partsIn returns the parts that have some of the hashes. The caller must hold mu.
 func (w *watch) partsIn(hashes partition.Range) []part {
 	first := sort.Search(len(w.parts), func(i int) bool { return w.parts[i].hashes.Last >= hashes.First })
 	end := first
@@ -154,7 +156,7 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 		case w.queuedBytes >= maxQueueBytes:
 			w.fallBehind(p, position{at.generation, at.version - 1})
 			w.hub.metrics.overflows.Inc()
-			w.notify() // it may have looked for parts that are behind already, and be about to sleep
+			w.notify() // the watch may have just found no part behind, and be about to sleep
 		default:
 			p.position = at
 			w.noteAhead(p)
@@ -164,14 +166,14 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	}
 }
 
-// enqueue needs mu.
+// enqueue adds an event to the watch's queue. The caller must hold mu.
 func (w *watch) enqueue(e *event) {
 	w.queue = append(w.queue, e)
 	w.queuedBytes += e.queuedBytes()
 }
 
-// goLive makes a part live if it is not behind its cursor, which is at the given position or at
-// none yet. The caller holds the cursor's lock.
+// goLive makes a part live unless it is behind its cursor. at is the cursor's position, or nil if that has none
+// yet. The caller holds the cursor's lock.
 func (w *watch) goLive(p *part, at *position) (from position, verified, live bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -219,8 +221,8 @@ func (w *watch) failIfBound(c *cursor, d *kvpb.ErrorDetail) {
 	}
 }
 
-// catchUp queues up to room bytes for the parts that are behind, and makes those live that are
-// not any more. It reports whether it could go on at once.
+// catchUp queues up to room bytes of changes for the parts that are behind, and makes those live that have
+// reached their cursors. It reports whether another call would find more to do at once.
 func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	behind, unbound := w.behind, w.unbound
@@ -233,7 +235,7 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 			return false, d
 		}
 	}
-	w.turn++ // each part comes first in turn
+	w.turn++ // rotates which part is served first
 	for i := range w.parts {
 		p := &w.parts[(w.turn+i)%len(w.parts)]
 		w.mu.Lock()

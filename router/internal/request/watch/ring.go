@@ -14,8 +14,8 @@ type page struct {
 // pageOverhead is the memory of a page beside its changes.
 const pageOverhead = 96
 
-// continues reports whether the page has the next changes after a position. A store has accepted
-// the generation at which the page begins, and so would accept every later one up to its own.
+// continues reports whether the page has the next changes after a position. The position may have any generation
+// from the page's first to its last: a store has accepted the first, and so would accept the later ones too.
 func (p *page) continues(at position) bool {
 	return p.after.version <= at.version && at.version < p.reached.version &&
 		p.after.generation <= at.generation && at.generation <= p.reached.generation
@@ -53,7 +53,7 @@ type pages struct {
 	bytes int
 }
 
-// add keeps the new page even if it exceeds the limits.
+// add appends a page, and drops the oldest ones beyond the limits. It always keeps the new page.
 func (q *pages) add(p page, maxBytes, maxPages int) {
 	q.list = append(q.list, p)
 	q.bytes += len(p.changes) + pageOverhead

@@ -16,7 +16,8 @@ import (
 // selection is the keys of a watch.
 type selection struct {
 	span guard.Span
-	// prefix begins all its keys. If exact, it is the only one. If whole, all that begin so are selected.
+	// prefix is what all selected keys begin with. If exact is set, the prefix itself is the only selected key.
+	// If whole is set, every key with the prefix is selected.
 	prefix       []byte
 	exact, whole bool
 	// skipsReserved is set for a watch of the root's database 0 whose span includes other databases.
@@ -24,7 +25,8 @@ type selection struct {
 	hashes        partition.Range
 }
 
-// selectionOf takes a request with full keys, and the keyspace that its client has selected, if any.
+// selectionOf validates a request with full keys, and returns the keys that it selects. keys is the keyspace
+// that the client has chosen, or nil.
 func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kvpb.ErrorDetail) {
 	ways := min(1, len(r.Key)) + min(1, len(r.Prefix)) + min(1, len(r.Start)+len(r.End))
 	longest := max(len(r.Key), len(r.Prefix), len(r.Start), len(r.End))
@@ -72,7 +74,7 @@ func (s *selection) holds(key []byte) bool {
 	return bytes.Compare(key, s.span.Start) >= 0 && (len(s.span.End) == 0 || bytes.Compare(key, s.span.End) < 0)
 }
 
-// checksum tells the tokens of other selections apart.
+// checksum identifies the selection in a token, so that the token of a watch on other keys is refused.
 func (s *selection) checksum() uint32 {
 	b := binary.AppendUvarint(nil, uint64(len(s.span.Start)))
 	b = append(append(b, s.span.Start...), s.span.End...)

@@ -13,7 +13,7 @@ import (
 
 // Stream is the transport of Hub.Serve.
 type Stream struct {
-	// Receive returns the client's next message. It must return once Serve has.
+	// Receive returns the client's next message. It must not go on blocking after Serve has returned.
 	Receive func() (*kvpb.WatchesRequest, error)
 	// Send sends an encoded kvpb.WatchesResponse, which it must not keep. It may block. It must
 	// release the charged bytes of Budget.
@@ -61,7 +61,8 @@ func (h *Hub) Serve(ctx context.Context, stream Stream) error {
 	return nil
 }
 
-// run goes on after an error until all members have ended, because it also runs their last turns.
+// run is the stream's goroutine. After an error it goes on until all members have ended, because it also runs
+// their last turns.
 func (s *shared) run() {
 	var ready []*member
 	for done := false; !done; {
@@ -103,7 +104,7 @@ func (s *shared) signal() {
 	}
 }
 
-// receive obeys the client until there is an error.
+// receive handles the client's messages until there is an error.
 func (s *shared) receive() error {
 	var lastID uint64
 	for {
@@ -127,7 +128,8 @@ func (s *shared) receive() error {
 	}
 }
 
-// control ignores a watch that has ended, because the client may not know that yet.
+// control applies a client's control message to its watch. It ignores one for a watch that has ended, because
+// the client may not know that yet.
 func (s *shared) control(c *kvpb.WatchControl) {
 	s.mu.Lock()
 	m := s.members[c.Id]
@@ -141,7 +143,8 @@ func (s *shared) control(c *kvpb.WatchControl) {
 	}
 }
 
-// start waits for room in the batch, so that the refusals for a client that does not read are bounded.
+// start begins a watch, or sends its refusal. It first waits for room in the batch, so that refusals cannot pile
+// up for a client that does not read.
 func (s *shared) start(id uint64, r *kvpb.WatchRequest) error {
 	if err := s.batch.awaitRoom(s.ctx); err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// batchBytes fill a batch. That is one frame of HTTP/2.
+	// batchBytes is the size at which a batch is full. It equals one frame of HTTP/2.
 	batchBytes = 16 << 10
 	// maxBatchBytes bounds what is sent as one message of gRPC, unless a single change is larger.
 	maxBatchBytes = 1 << 20
@@ -21,7 +21,7 @@ const (
 
 // batch collects the messages of a stream. It encodes them at once, because a watch reuses its message.
 //
-// Those who wait for room all add a message when they get it. So the bound on what it holds is one
+// All watches that wait for room add a message when there is some. So the bound on what it holds is one
 // message for each watch, as if each had its own stream.
 type batch struct {
 	mu     sync.Mutex

@@ -22,12 +22,13 @@ type member struct {
 	unread       atomic.Int64
 	acknowledged chan struct{}
 
-	// The owner's.
+	// Only the member's current owner uses the following fields.
 	onStream bool // the owner is the stream's goroutine, which must not wait
 	inState  bool
 }
 
-// The states of a member. They are one word, so that an owner is done with it the moment it parks.
+// The states of a member. They share one atomic word, so that a single operation both parks the member and ends
+// its ownership.
 const (
 	running  = iota
 	notified // scheduled, or running and due for another turn
@@ -90,14 +91,15 @@ func (m *member) resume(now time.Time) {
 // unpark begins a turn, which covers all notifications so far.
 func (m *member) unpark() { m.state.Store(running) }
 
-// park gives up the ownership.
+// park ends the caller's ownership of the member.
 func (m *member) park() {
 	if !m.state.CompareAndSwap(running, parked) {
 		m.stream.schedule(m)
 	}
 }
 
-// wake reports whether the member was parked, so that no goroutine waits for the notification.
+// wake marks the member as notified, and schedules it if it was parked. It reports whether it was, in which case
+// no goroutine needs to be woken.
 func (m *member) wake() bool {
 	wasParked := m.state.Swap(notified) == parked
 	if wasParked {
@@ -130,8 +132,9 @@ func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	return nil
 }
 
-// awaitRoom waits until the client has read enough of this watch, and of the stream. The state has
-// a timeout, because it holds the slot of a scan. A router that stops does not wait for a slow watch.
+// awaitRoom waits until the client has read enough of this watch, and of the stream. While the initial state is
+// sent the wait has a timeout, because the watch holds one of the router's scan slots. A router that stops does
+// not wait for a slow watch.
 func (m *member) awaitRoom() error {
 	ctx := m.watch.ctx
 	if timeout := m.stream.stream.StateTimeout; m.inState {

@@ -22,13 +22,14 @@ func (w *watch) start(r *kvpb.WatchRequest) error {
 	if err != nil {
 		return err
 	}
-	// The cursors also keep the shards recording, however long the state takes.
+	// Bind to the cursors first. Their requests keep the shards recording changes, however long it takes to send
+	// the state.
 	if d := w.bind(func([]part) []part { return partsAt(now, true) }); d != nil {
 		return kvpb.Error(d)
 	}
 	if !r.WithState {
-		// The first token precedes all changes. A client that had some of them and no token would
-		// begin again after a failure, and so miss the next ones.
+		// Send a token before any change. After a failure, a client without a token would start a new watch, and
+		// miss the changes in between.
 		return w.flush()
 	}
 	return w.sendState(now)

@@ -8,7 +8,7 @@ import (
 // bitWriter appends bits to bytes, the highest first.
 type bitWriter struct {
 	bytes []byte
-	free  int // bits of the last byte
+	free  int // the unused bits of the last byte
 }
 
 // write appends the lowest n bits of v.

@@ -22,8 +22,9 @@ type issuer struct {
 	scratch []byte
 }
 
-// markFor returns what a token with these ranges has after its format. A token names only the last hash of
-// each range. Without the first in its signature, the position of one key could pass for that of all lower hashes.
+// markFor returns the field that follows the format byte of a token: the cluster's ID, or a signature. The
+// signature also covers first, the lowest hash, because a token names only the last hash of each range.
+// Otherwise the position of one key could pass for that of all lower hashes.
 func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
 	if i.mac == nil {
 		return uint64(i.cluster)
@@ -37,7 +38,7 @@ func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
 	return binary.BigEndian.Uint64(i.scratch)
 }
 
-// sign marks a plain token that lacks only its checksum.
+// sign writes the result of markFor into an unpacked token that is complete except for its checksum.
 func (i *issuer) sign(first partition.Hash, token []byte) {
 	binary.BigEndian.PutUint64(token[1:], i.markFor(first, token[tokenHeadBytes:]))
 }

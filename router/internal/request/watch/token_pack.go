@@ -21,7 +21,8 @@ import (
 // answers HISTORY_GONE, from which clients recover, and not INVALID_ARGUMENT, at which they give up.
 const (
 	packedMark = math.MaxUint64
-	// maxPlainRanges have a plain token of 7,490 characters in base64. Proxies commonly allow 8 KiB.
+	// maxPlainRanges is the most ranges that a token has without being packed. It then takes 7,490 characters in
+	// base64, and proxies commonly allow 8 KiB.
 	maxPlainRanges = 350
 )
 

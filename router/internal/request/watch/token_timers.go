@@ -22,7 +22,7 @@ type sharedTimer struct {
 	watches [64]tokenTimer
 }
 
-// tokenTimer is the place of one watch.
+// tokenTimer is the entry of one watch in a sharedTimer.
 type tokenTimer struct{ watch atomic.Pointer[watch] }
 
 func (t *tokenTimers) start(w *watch, now time.Time) *tokenTimer {
@@ -42,7 +42,7 @@ func (t *tokenTimers) start(w *watch, now time.Time) *tokenTimer {
 
 func (t *tokenTimers) fire(s *sharedTimer) {
 	t.mu.Lock()
-	s.used = len(s.watches) // a caller of start may have been held up since it read the time
+	s.used = len(s.watches) // mark the timer as full, so that a delayed call of start cannot join it now
 	t.mu.Unlock()
 	for i := range s.watches {
 		if w := s.watches[i].watch.Swap(nil); w != nil {
@@ -51,7 +51,7 @@ func (t *tokenTimers) fire(s *sharedTimer) {
 	}
 }
 
-// stop may be called on nil.
+// stop cancels the timer for its watch. t may be nil.
 func (t *tokenTimer) stop() {
 	if t != nil {
 		t.watch.Store(nil)

@@ -17,11 +17,11 @@ import (
 type values struct {
 	// slots holds an element for each running read.
 	slots chan struct{}
-	// maxBytes bounds newer, and again older.
+	// maxBytes bounds each of the maps newer and older.
 	maxBytes int
 
 	mu sync.Mutex
-	// A read joins newer. When that is full, it replaces older.
+	// These maps are two generations of a cache. New reads go into newer. When newer is full, it replaces older.
 	newer, older map[valueID]knownRead
 	newerBytes   int
 }
@@ -29,11 +29,11 @@ type values struct {
 type valueID struct {
 	key     string
 	version uint64
-	cause   kvpb.ChangeCause // the state has the same version with another cause
+	cause   kvpb.ChangeCause // the initial state may have the same version as a change
 }
 
-// knownRead keeps a small value alive. A large one is shared only while some watch is sending it,
-// because only then is it charged.
+// knownRead is a cached read. It keeps a small value in memory. A large value is available only while some watch
+// is sending it, because only then is it charged to a budget.
 type knownRead struct {
 	read weak.Pointer[valueRead]
 	kept *valueRead

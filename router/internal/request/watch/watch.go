@@ -33,23 +33,23 @@ type watch struct {
 	selection selection
 	keysOnly  bool
 	wake      chan struct{}
-	slot      int // in its list of the index, which guards it
-	// member is unused unless the watch is on a shared stream. It and the parts are values, because each
-	// pointer that a change follows to thousands of watches is a cache miss for each.
+	slot      int // the watch's position in its list of the index, whose lock guards it
+	// member is unused unless the watch is on a shared stream. It and the parts are stored by value: a change
+	// may go to thousands of watches, and each pointer would cost a cache miss for each of them.
 	member member
 
 	mu          sync.Mutex
 	parts       []part    // ascending; only the watch's goroutine replaces them
-	cursors     []*cursor // those of parts, if each has the hashes of its cursor; shared with other watches
+	cursors     []*cursor // the cursors of the parts, or nil unless each part covers its whole cursor; shared
 	behind      int       // parts that are not live
 	ahead       []*part   // includes all live parts that are beyond their cursors
 	aheadRoom   [2]*part
 	unbound     bool // some part has no cursor
 	queue       []*event
-	firstRoom   [2]*event // of queue and spare, which mostly have one event
+	firstRoom   [2]*event // initial storage for queue and spare, which mostly hold one event
 	queuedBytes int
 	tokenDue    bool
-	err         error // ends it
+	err         error // why the watch must end, or nil
 
 	// Owned by the goroutine that runs the watch's turns.
 	ctx      context.Context
@@ -64,8 +64,9 @@ type watch struct {
 	// ignoreContext stops the end of ctx from failing the watch.
 	ignoreContext func() bool
 	releaseQuota  func()
-	owner         string // of its slot
-	// stateBegins and incomplete are set until the beginning and the end of the state are sent.
+	owner         string // the user to whom its slot in Hub.slots is charged
+	// stateBegins is set until the beginning of the initial state has been sent, and incomplete until its end
+	// has.
 	stateBegins, incomplete bool
 	// catchingUp is set from a resume until the message that says that the watch has caught up (F20).
 	catchingUp bool
@@ -195,8 +196,8 @@ type delivery struct {
 	at     time.Time
 	events []*event
 	token  *[]byte // from tokenBuffers; nil if none is due
-	ending error   // follows them
-	// reachesTarget: with its token the state is complete, or a resumed watch has caught up.
+	ending error   // if set, the watch ends with it after the events
+	// reachesTarget is set if this delivery completes the initial state, or brings a resumed watch up to date.
 	reachesTarget bool
 }
 
@@ -209,7 +210,7 @@ func (w *watch) flush() error {
 	return w.deliver(due)
 }
 
-// take needs mu.
+// take empties the queue into a delivery, and adds a token if one is due. The caller must hold mu.
 func (w *watch) take(now time.Time) delivery {
 	due := delivery{at: now, ending: w.err}
 	if w.err != nil && kvpb.DetailOf(w.err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
@@ -230,7 +231,8 @@ func (w *watch) take(now time.Time) delivery {
 	return due
 }
 
-// takeSmall takes a delivery if it is all there is to do, and waits for no value, memory or quota.
+// takeSmall is like take, but only if the watch is up to date and sending cannot wait for a value, for memory or
+// for a quota. It locks mu itself.
 func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
 	if w.caller.Metered() {
 		return due, false
@@ -260,7 +262,7 @@ func (w *watch) deliver(due delivery) error {
 	return due.ending
 }
 
-// wantsToken needs mu.
+// wantsToken reports whether the next delivery should carry a token. The caller must hold mu.
 func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	if w.incomplete {
 		return !w.hasTarget
@@ -268,14 +270,14 @@ func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
 }
 
-// Watches borrow the memory of a token and of a message while they send. That of their own would
-// be cold, and a change may go to thousands.
+// Watches borrow the buffers for a token and a message while they send. A change may go to thousands of watches,
+// and buffers of their own would not be in the CPU's cache.
 var (
 	tokenBuffers = sync.Pool{New: func() any { return new([]byte) }}
 	messages     = sync.Pool{New: func() any { return new(kvpb.WatchResponse) }}
 )
 
-// token needs mu.
+// token encodes the current positions into a buffer from tokenBuffers. The caller must hold mu.
 func (w *watch) token() *[]byte {
 	buffer := tokenBuffers.Get().(*[]byte)
 	b := w.appendMarks(beginToken(*buffer, w.issuer.cluster, w.checksum, len(w.parts)))
@@ -284,8 +286,9 @@ func (w *watch) token() *[]byte {
 	return buffer
 }
 
-// appendMarks reads the parts only if it must. The cursors are in the CPU's cache, whereas the parts of
-// thousands of watches are not. It needs mu.
+// appendMarks appends the position of each part to a token. If all parts are at their cursors, it reads the
+// cursors instead: those are in the CPU's cache, whereas the parts of thousands of watches are not. The caller
+// must hold mu.
 func (w *watch) appendMarks(b []byte) []byte {
 	if w.cursors == nil || w.behind > 0 || len(w.ahead) > 0 {
 		for i := range w.parts {

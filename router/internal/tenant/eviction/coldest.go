@@ -25,7 +25,8 @@ type comparison struct {
 	toScan []*part
 }
 
-// compareParts takes a random number in [0, 1).
+// compareParts chooses the parts that should evict, and those that should look for cold keys first. random is in
+// [0, 1).
 func compareParts(all []*part, random float64) (c comparison) {
 	able := slices.DeleteFunc(slices.Clone(all), func(p *part) bool { return !p.answered() || p.got.Exhausted })
 	if len(able) < 2 {
@@ -39,7 +40,7 @@ func compareParts(all []*part, random float64) (c comparison) {
 		c.minIdleMs = max(c.minIdleMs, keys.GetIdleMs()-keys.GetIdleMs()/idlePart)
 		c.largestBytes = max(c.largestBytes, keys.GetLargestBytes())
 	}
-	if len(c.toScan) > 0 { // they may have the coldest keys
+	if len(c.toScan) > 0 { // evict nothing yet, because the unscanned parts may have the coldest keys
 		return c
 	}
 	for i, p := range able {
@@ -53,8 +54,8 @@ func compareParts(all []*part, random float64) (c comparison) {
 	return c
 }
 
-// coldKeys is nil if the store does not report them. It is also nil while the shard refuses to evict, so
-// that the others do not wait for it.
+// coldKeys returns the shard's report on its coldest keys, or nil if its store sends none. It is also nil while
+// the shard refuses to evict, so that the other shards do not wait for it.
 func (p *part) coldKeys() *kvpb.ColdKeys {
 	if p.refusing {
 		return nil

@@ -41,11 +41,11 @@ const (
 	// measureTimeout is how long the shards of a cache wait for one that does not report its size. It is well
 	// below the time for which a write waits for eviction.
 	measureTimeout = 2 * time.Second
-	// refusedPause follows a step that no shard has accepted, unless a new policy arrives first.
+	// refusedPause is the wait after an eviction step that no shard has accepted. A new policy ends it early.
 	refusedPause = 250 * time.Millisecond
 )
 
-// Evictor is safe for concurrent use.
+// Evictor asks the shards of caches to evict keys, and counts what they remove. It is safe for concurrent use.
 type Evictor struct {
 	// shardsOf and send reach the cluster. Tests replace them.
 	shardsOf func(prefix []byte) ([]parts.Pin, error)
@@ -74,7 +74,7 @@ func New(runner *calls.Runner, g *guard.Guard, metrics prometheus.Registerer) *E
 type part struct {
 	pin    parts.Pin
 	target *kvpb.EvictTarget
-	// got is the shard's last response. After err it is that of an earlier call, or nil.
+	// got is the shard's last response. If err is set, got is from an earlier call, or nil.
 	got *kvpb.EvictResponse
 	err error
 	// refusing says that the shard's last step has failed.
@@ -85,7 +85,7 @@ type part struct {
 // It does not wait long for an unavailable shard, so that the others go on.
 func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.CacheSize, error) {
 	changed := e.guard.Changed()
-	// The quota must come from the revision that the requests name. record may be older.
+	// Take the quota from the policy whose revision goes into the requests, because record may be older.
 	n, policy := guard.NamespaceOf(record), e.guard.Policy()
 	var quota *pdpb.Quota // without limits, unless the namespace is still this cache
 	if current := policy.Namespace(n.Name); current.GetId() == n.ID && access.Evicts(current.GetQuota()) {
@@ -138,12 +138,12 @@ func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.
 	}
 	all, asked := e.recall(n, pins)
 	othersWait := len(asked) > 1
-	if len(asked) == 0 { // no shard is available, so a long wait holds up no other
+	if len(asked) == 0 { // all shards have failed before, so waiting for them delays no healthy one
 		asked = all
 	}
 	e.askAll(ctx, n, request, asked, othersWait)
 	if slices.ContainsFunc(all, func(p *part) bool { return errors.Is(p.err, errMoved) }) {
-		return e.measure(ctx, n, request) // the routes have its children now
+		return e.measure(ctx, n, request) // a shard has split, and the routes have its children now
 	}
 	e.probeUnavailable(ctx, n, request, all)
 	if slices.ContainsFunc(all, (*part).answered) {
@@ -152,7 +152,8 @@ func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.
 	return nil, asked[0].err
 }
 
-// recall returns the parts with their last responses, and those among them that were available. It forgets other shards.
+// recall returns a part for each shard in pins, with its last response, and separately the parts whose shards
+// answered last time. It forgets the shards that are not in pins.
 func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -243,7 +244,7 @@ type Status struct {
 	Exhausted bool
 }
 
-// Status asks no shard.
+// Status returns what the router already knows of a namespace, without asking any shard.
 func (e *Evictor) Status(id uint64) Status {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -254,7 +255,8 @@ func (e *Evictor) Status(id uint64) Status {
 	return Status{t.evicted, t.expired, t.exhausted}
 }
 
-// tallyOf needs e.mu. With each new tally it drops those of removed namespaces.
+// tallyOf returns the tally of a namespace. Whenever it has to create one, it drops those of removed namespaces.
+// The caller must hold e.mu.
 func (e *Evictor) tallyOf(n guard.Namespace) *tally {
 	if t := e.byID[n.ID]; t != nil {
 		return t

@@ -33,7 +33,7 @@ func (t *tally) add(shard ident.ShardID, got *kvpb.EvictResponse) {
 		before = nil
 	}
 	if got.EvictedInTerm < before.GetEvictedInTerm() || got.ExpiredInTerm < before.GetExpiredInTerm() {
-		return // a later response has overtaken it
+		return // a newer response has already been counted
 	}
 	t.evicted += got.EvictedInTerm - before.GetEvictedInTerm()
 	t.expired += got.ExpiredInTerm - before.GetExpiredInTerm()

@@ -62,7 +62,7 @@ func capUnavailable(all []*part, quota *pdpb.Quota) {
 	}
 }
 
-// excess is what must be evicted under a limit, which is zero if there is none.
+// excess returns how much must be evicted to bring size a little below limit. A limit of zero means no limit.
 func excess(size, limit uint64) uint64 {
 	if limit == 0 || size <= limit {
 		return 0

@@ -20,7 +20,7 @@ func namespaceAccount(name string) string { return namespacePrefix + name }
 
 // account is the usage of a user's, a namespace's or the cluster's quotas. A limit that is not set is nil.
 type account struct {
-	owner           string // for messages
+	owner           string // names the user, namespace or cluster in error messages
 	requests, bytes *bucket
 	data            *dataQuota
 	watches         *watchQuota

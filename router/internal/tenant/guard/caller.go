@@ -31,7 +31,7 @@ type Caller struct {
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
 	reportTo *atomic.Pointer[string] // see ReportUserTo; may be nil
-	claimed  atomic.Pointer[view]    // under which ClaimConnection has last succeeded
+	claimed  atomic.Pointer[view]    // the view under which ClaimConnection last succeeded
 
 	defaultNamespace string // see SetDefaultNamespace
 	standbyEpoch     uint64 // see ForStandby
@@ -50,12 +50,13 @@ type view struct {
 	untilMs  int64 // Unix time at which it is outdated; zero means never
 	err      error // why the caller may do nothing
 	name     string
-	user     *access.User // nil without err: the caller may do everything
-	accounts []*account   // that it is charged to
+	user     *access.User // if both user and err are nil, the caller may do everything
+	accounts []*account   // the quotas that the caller's requests are charged to
 
 	namespace *pdpb.Namespace // nil is the root
 
-	// With a selection: its namespace, and the translation of its keys.
+	// If the caller has selected a namespace or database, these are that namespace and the translation of its
+	// keys.
 	selected *pdpb.Namespace
 	keys     *plainkeys.Keyspace
 }
@@ -124,7 +125,8 @@ func (c *Caller) setCredentials(credentials *access.Credentials) {
 	c.view.Store(c.selection.apply(c.resolve()))
 }
 
-// Authenticate refuses a caller that may do nothing.
+// Authenticate refuses a caller that has no access at all, for example because its credentials are wrong or
+// missing.
 func (c *Caller) Authenticate(action, target string) *kvpb.ErrorDetail {
 	if v := c.current(); v.err != nil {
 		return c.refuseCaller(v, action, target)
@@ -135,7 +137,7 @@ func (c *Caller) Authenticate(action, target string) *kvpb.ErrorDetail {
 // Err returns why Authenticate would refuse, such as access.ErrNoCredentials, and records nothing.
 func (c *Caller) Err() error { return c.current().err }
 
-// Name returns the user of the last check. It does not block.
+// Name returns the name of the user that the caller's last check has found. It does not block.
 func (c *Caller) Name() string {
 	if v := c.view.Load(); v != nil && v.name != "" {
 		return v.name
@@ -158,7 +160,8 @@ func (c *Caller) current() *view {
 	return v
 }
 
-// resolve needs c.mu.
+// resolve checks the caller's credentials under the current policy, and returns its view. The caller must hold
+// c.mu.
 func (c *Caller) resolve() *view {
 	for {
 		s := c.guard.state.Load()
@@ -177,7 +180,8 @@ func (c *Caller) resolve() *view {
 				continue
 			}
 		}
-		// Rights may have been revoked during the wait for a hash.
+		// Start over if the policy has changed while the password was hashed, because permissions may have been
+		// revoked.
 		if v.err != nil || s == c.guard.state.Load() {
 			return v.withDefault(c.defaultNamespace)
 		}
@@ -220,7 +224,7 @@ func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail 
 		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", v.err)
 	case errors.Is(v.err, ErrNoNamespace):
 		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", v.err)
-	case kvpb.DetailOf(v.err) != nil: // about the selection
+	case kvpb.DetailOf(v.err) != nil: // the selected namespace or database was refused
 		return proto.CloneOf(kvpb.DetailOf(v.err))
 	case errors.Is(v.err, access.ErrBusy):
 		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "%v", v.err)
@@ -282,7 +286,7 @@ func ForStandby(ctx context.Context, epoch uint64) context.Context {
 	return With(ctx, c)
 }
 
-// StandbyEpoch is that of ForStandby, and zero for any other caller.
+// StandbyEpoch returns the epoch that was given to ForStandby, or zero for any other caller.
 func (c *Caller) StandbyEpoch() uint64 { return c.standbyEpoch }
 
 // From returns the caller of a context. Without one it returns a caller that may do nothing.

@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// NewShares returns the limit of a port, whose tenants are the namespaces and the root. The flag sets it.
+// NewShares returns the connection limit of a port, which the namespaces and the root share. flag names the
+// command-line flag that sets the limit.
 //
 // Without authentication and namespaces all clients are alike, so a silent one is never evicted.
 func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
@@ -17,19 +18,21 @@ func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
 	return &listen.Shares{Max: connections, Flag: flag, MayEvict: mayEvict, OnEvict: g.evictions.Inc}
 }
 
-// ClaimConnection counts the caller's connection for its namespace, or refuses it with BUSY. It does
-// nothing for a caller that may do nothing. A repeated call compares one pointer.
+// ClaimConnection counts the caller's connection towards its namespace's share, or refuses it with BUSY. It does
+// nothing for a caller that has not authenticated. A repeated call costs only the comparison of a pointer.
 func (c *Caller) ClaimConnection(slot *listen.Slot) *kvpb.ErrorDetail {
 	v := c.current()
 	if v.err != nil || v == c.claimed.Load() {
 		return nil
 	}
-	// Without authentication every client administers the cluster, but operators connect to the root.
+	// Without authentication every client is an administrator. Only those in the root then count as such here,
+	// because that is where operators connect.
 	administers := v.allows((*access.User).Administers) && (v.user != nil || v.namespace == nil)
 	return c.claim(slot, v, administers)
 }
 
-// ClaimConnectionAsGuest counts the connection of a caller that is served without credentials for the root.
+// ClaimConnectionAsGuest is for a caller that is served without credentials. It counts the connection towards
+// the root's share.
 func (c *Caller) ClaimConnectionAsGuest(slot *listen.Slot) *kvpb.ErrorDetail {
 	return c.claim(slot, c.current(), false)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// amount is some keys and their bytes.
+// amount is a number of keys and a number of bytes.
 type amount struct{ keys, bytes uint64 }
 
 // dataQuota limits the keys and the bytes in some spans. Stores do not know who wrote a key, and
@@ -23,19 +23,20 @@ type amount struct{ keys, bytes uint64 }
 // to empty their queues, which can add a little, so those writes pass up to the ceiling. A scan ends
 // there.
 type dataQuota struct {
-	limit amount // a zero is not set
+	limit amount // a field that is zero sets no limit
 	spans []Span
-	// counted and scanned divide the spans.
+	// counted holds the spans for which shards keep counters, and scanned the others.
 	counted countedSpans
 	scanned []Span
 
 	keys, bytes atomic.Uint64 // at the last count
-	uncounted   uncounted     // used under a limit of bytes
+	uncounted   uncounted     // used only if bytes are limited
 	rounds      countRounds
 	cache       *cacheGate // nil unless the namespace evicts
 }
 
-// newDataQuota takes the record of a cache, or nil.
+// newDataQuota returns a quota that has not been counted yet. cache is the namespace's record if that evicts
+// keys, and otherwise nil.
 func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota {
 	q := &dataQuota{
 		limit: limit, spans: spans,
@@ -55,7 +56,8 @@ func (q *dataQuota) ceiling() amount {
 	return amount{twice(q.limit.keys), twice(q.limit.bytes)}
 }
 
-// reaches reports which of the bounds that are set the last count has reached. A cache that can evict has reached none.
+// reaches reports whether the last count has reached the bound on keys, and the bound on bytes. A bound of zero
+// is never reached. Neither is any bound of a cache that can still evict.
 func (q *dataQuota) reaches(bound amount) (keys, bytes bool) {
 	if q.cache != nil && !q.cache.exhausted.Load() {
 		return false, false
@@ -105,7 +107,7 @@ func (c *Caller) AtQuota() bool {
 	return false
 }
 
-// accounts returns those of the last check.
+// accounts returns the quota accounts that applied at the caller's last check.
 func (c *Caller) accounts() []*account {
 	if v := c.view.Load(); v != nil {
 		return v.accounts
@@ -156,8 +158,9 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	return nil
 }
 
-// needsRecount reports whether a write should wait for a count. If the last one has reached a bound, data may have
-// been deleted since, so the counters are read again. A scan would take too long, and is only asked for.
+// needsRecount reports whether a write should wait for a new count before it is refused. It should if the last
+// count has reached the bound, because data may have been deleted since. If counting needs a scan, which takes
+// too long, it only requests one and returns false.
 func (q *dataQuota) needsRecount(bound amount) bool {
 	switch keys, bytes := q.reaches(bound); {
 	case !keys && !bytes:

@@ -32,15 +32,16 @@ type CacheSize struct {
 type cacheGate struct {
 	record    *pdpb.Namespace
 	limit     amount
-	needed    signal // of the quota's rounds
+	needed    signal // asks for a count; it is the quota's countRounds.needed
 	exhausted atomic.Bool
-	// turn is raised while no write waits. It keeps the waiting writes in order, and spares a count waking them all.
+	// turn is a token that one waiting write holds at a time. The others queue for it, so they stay in order and
+	// a count wakes only one of them.
 	turn signal
 
 	mu sync.Mutex
 	// size is from the last count, and allowance what all routers may add until the next.
 	size, allowance amount
-	// Uncounted writes are in flight, or else have ended.
+	// These sum up the writes that no count has included yet: those still in flight, and those that have ended.
 	inFlight, ended amount
 	strings         uncounted     // only its lengths are used
 	counted         chan struct{} // closed by the next count; nil once counts have stopped
@@ -62,7 +63,8 @@ func (q *dataQuota) cacheRecord() *pdpb.Namespace {
 	return q.cache.record
 }
 
-// sameCache reports whether two records, which may be nil, are those of one cache with one policy.
+// sameCache reports whether two records, which may be nil, describe the same namespace with the same eviction
+// policy.
 func sameCache(a, b *pdpb.Namespace) bool {
 	return a.GetId() == b.GetId() && a.GetQuota().GetEviction() == b.GetQuota().GetEviction()
 }
@@ -74,7 +76,8 @@ type cacheReservation struct {
 	inFlight amount // the part of growth that the gate has counted
 }
 
-// reserveInCache adds a growth to the reservation, or settles that and refuses.
+// reserveInCache waits for room for the growth in a cache, and adds it to the reservation. If there is no room
+// in time, it settles the whole reservation and returns the refusal.
 func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *Wait) *kvpb.ErrorDetail {
 	var ok bool
 	if r.cache, ok = a.data.cache.reserve(growth, uint64(r.caller.guard.routers.Load()), isJob, w); ok {
@@ -139,7 +142,8 @@ func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r ca
 	return r, nil
 }
 
-// usesUp reports whether an amount reaches one of so many shares of the allowance. It needs the lock.
+// usesUp reports whether used reaches the allowance divided by shares, in keys or in bytes. The caller must hold
+// the lock.
 func (g *cacheGate) usesUp(used amount, shares uint64) bool {
 	return used.keys*shares >= g.allowance.keys || used.bytes*shares >= g.allowance.bytes
 }
@@ -159,7 +163,8 @@ func (r *cacheReservation) settle(routers uint64) {
 	g.ended = g.ended.plus(r.growth)
 }
 
-// count is one round of a cache's quota. Like any count it forgets the ended writes even if it fails.
+// count measures the cache, which also evicts if it is over its quota. The writes that had ended before stop
+// using up the allowance even if that fails, as in countOnce.
 func (g *cacheGate) count(ctx context.Context, q *dataQuota, shrink Shrink) error {
 	g.mu.Lock()
 	ended, before := g.ended, g.size
@@ -195,8 +200,10 @@ func (g *cacheGate) endCount(seen, size amount) {
 	g.counted = make(chan struct{})
 }
 
-// allowanceAt needs the lock, and g.size of the count before. Far above its quota, as after that was lowered, a
-// cache admits half of what it has lost since then. It shrinks, and yet no writer waits for all of the eviction.
+// allowanceAt returns what may be written until the next count, given the cache's new size. A cache that is far
+// above its quota, as after that was lowered, admits at most half of what it has lost since the previous count.
+// So it shrinks, but no writer waits for all of the eviction. The caller must hold the lock, and g.size must
+// still be the previous size.
 func (g *cacheGate) allowanceAt(size amount) amount {
 	allowance := func(size, before, limit uint64) uint64 {
 		usual := max(1, limit/cacheAllowancePart)
@@ -211,7 +218,8 @@ func (g *cacheGate) allowanceAt(size amount) amount {
 	return amount{allowance(size.keys, g.size.keys, g.limit.keys), allowance(size.bytes, g.size.bytes, g.limit.bytes)}
 }
 
-// stop follows the last count. The quota has been replaced, so the gate admits the writes that still wait.
+// stop is called when counting has ended because the quota was replaced. The gate then admits the writes that
+// still wait.
 func (g *cacheGate) stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

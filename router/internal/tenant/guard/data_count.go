@@ -16,11 +16,12 @@ import (
 // the bytes that the key takes.
 type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, bytes uint64) bool) error
 
-// Sources tell how much data a quota covers. Scan serves what has no counters.
+// Sources are the functions that measure the data under a quota. Scan is used for the spans that have no
+// counters.
 type Sources struct {
 	Counters ReadCounters
 	Scan     Scan
-	// Shrink serves caches.
+	// Shrink measures a cache, and evicts from it.
 	Shrink Shrink
 }
 
@@ -29,7 +30,7 @@ type counting struct {
 	guard   *Guard
 	sources Sources
 	log     *slog.Logger
-	slots   chan struct{} // semaphore of maxScans
+	slots   chan struct{} // a semaphore that admits maxScans scans
 	// scanning counts the quotas that pause after a scan.
 	scanning atomic.Int64
 }
@@ -92,8 +93,9 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 	}
 }
 
-// pauseAfterCounters lets an idle quota cost little. A count may have missed the writes that started it, so
-// one more follows. A count that has failed is repeated.
+// pauseAfterCounters waits until the shards' counters should be read again. An idle quota waits for up to
+// idleInterval. If there were writes before the last count, the next comes after countInterval, because they may
+// not have ended in time for it. A failed count is repeated after failedCountPause.
 func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, written bool) {
 	rounds := &q.rounds
 	if last.err != nil {
@@ -108,7 +110,7 @@ func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, wri
 	}
 	select {
 	case <-rounds.written:
-		rounds.written.raise() // for the next count to take
+		rounds.written.raise() // put the signal back, because the next count looks at it
 	case <-rounds.needed:
 	case <-time.After(idleInterval - countInterval):
 	case <-ctx.Done():
@@ -137,7 +139,8 @@ func (c *counting) pauseAfterScan(ctx context.Context, rounds *countRounds, last
 	}
 }
 
-// pause reports whether a signal, which may be nil, has ended it early.
+// pause waits for d, or until ctx ends or until is raised. It reports whether that signal, which may be nil, has
+// ended the wait.
 func pause(ctx context.Context, d time.Duration, until signal) bool {
 	select {
 	case <-until:
@@ -148,8 +151,8 @@ func pause(ctx context.Context, d time.Duration, until signal) bool {
 	return false
 }
 
-// countOnce forgets the settled writes even if it fails. Otherwise one unavailable shard would stop
-// the writes to all others.
+// countOnce measures the data under a quota. The writes that had ended before stop using up the allowance even
+// if the count fails. Otherwise one unavailable shard would stop the writes to all others.
 func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countResult) {
 	if q.cache != nil {
 		return countResult{err: q.cache.count(ctx, q, c.sources.Shrink)}

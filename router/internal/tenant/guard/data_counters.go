@@ -28,7 +28,7 @@ type ReadCounters func(ctx context.Context, namespaces ...keyspace.Namespace) []
 // countedSpans are the spans of a quota that have counters: whole namespaces, and whole databases of them.
 type countedSpans struct {
 	spans      []countedSpan
-	namespaces []keyspace.Namespace // each once
+	namespaces []keyspace.Namespace // without duplicates
 }
 
 type countedSpan struct {
@@ -49,7 +49,7 @@ func divideSpans(all []Span) (counted countedSpans, scanned []Span) {
 	return counted, scanned
 }
 
-// add reports whether the span has counters.
+// add adds a span if shards keep counters for it, and reports whether they do.
 func (c *countedSpans) add(s Span) bool {
 	n, rest, _ := keyspace.NamespaceOf(s.Start)
 	if n.IsRoot() || !bytes.Equal(s.End, kvpb.PrefixEnd(s.Start)) {

@@ -17,7 +17,7 @@ func (s signal) raise() {
 	}
 }
 
-// take reports whether it was raised, and lowers it.
+// take lowers the signal, and reports whether it was raised.
 func (s signal) take() bool {
 	select {
 	case <-s:
@@ -29,12 +29,12 @@ func (s signal) take() bool {
 
 // countRounds connects the writes under one quota with the goroutine that counts for it.
 type countRounds struct {
-	// needed asks for a count as soon as possible. written and refused only say that there have been
-	// such writes.
+	// needed asks for a count as soon as possible. written says that a write has arrived, and refused that one
+	// was refused.
 	needed, written, refused signal
 
 	mu sync.Mutex
-	// next is closed when the next count to begin has ended. It is nil while no goroutine counts.
+	// next is closed at the end of the first count that has not begun yet. It is nil while no goroutine counts.
 	next chan struct{}
 	// began is the start of the count under way, or zero.
 	began time.Time
@@ -50,7 +50,7 @@ type countResult struct {
 	err     error
 }
 
-// begin precedes a count. The caller passes its result to end.
+// begin records the start of a count. The caller must pass the count's result to the returned function.
 func (r *countRounds) begin() (end func(countResult)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,7 +68,7 @@ func (r *countRounds) begin() (end func(countResult)) {
 	}
 }
 
-// stop follows the last count.
+// stop is called when counting has ended for good. It wakes the writes that wait for a count.
 func (r *countRounds) stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,8 +85,9 @@ func (r *countRounds) scans() bool {
 	return r.last.scanned
 }
 
-// await reports whether a count that began after a time has ended by the limit, and asks for one if needed. The zero
-// time is now. It does not wait while counts fail or take too long, so an unavailable shard does not hold up every write.
+// await waits until limit for the end of a count that began later than after, and reports whether there was one.
+// A zero after means now. It asks for a count if needed. It does not wait while counts fail or take too long, so
+// that an unavailable shard does not hold up every write.
 func (r *countRounds) await(w *Wait, after, limit time.Time) bool {
 	r.mu.Lock()
 	ended := r.next

@@ -21,17 +21,17 @@ import (
 // A count is sure to see only the writes that had ended when it began, so only those are forgotten.
 type uncounted struct {
 	mu      sync.Mutex
-	room    uint64 // below the limit, at the last count; zero before the first
+	room    uint64 // the bytes left under the limit at the last count; zero before the first
 	bytes   uint64
 	settled uint64 // the part of bytes whose writes have ended
 	// lengths has what is counted already for the strings that were written at an offset, by keyHash.
 	// Without it each SETBIT would count as its whole bitmap.
 	lengths map[uint64]uint64
-	// lengthsAt is when a count last replaced them.
+	// lengthsAt is when a count last replaced lengths.
 	lengthsAt time.Time
 	// changed is closed when a write ends or the room grows. It is nil unless a write has asked for it.
 	changed chan struct{}
-	// stalled says that a write has waited for that in vain, so the next ones do not wait.
+	// stalled is set when a write's wait for changed has timed out. Later writes then do not wait.
 	stalled bool
 }
 
@@ -39,7 +39,7 @@ type uncounted struct {
 type Growth struct {
 	keys    uint64
 	bytes   uint64
-	offsets map[uint64]uint64 // the highest of each key, by keyHash
+	offsets map[uint64]uint64 // the highest offset written in each string, by keyHash
 }
 
 // Add adds the writes of a request.
@@ -64,7 +64,8 @@ func (g *Growth) Add(r *kvpb.Request, move Move) {
 	}
 }
 
-// AddDeliveries adds what only the response to a request shows.
+// AddDeliveries adds the growth that only the response shows: the stream entries that a read has made pending in
+// a consumer group.
 func (g *Growth) AddDeliveries(r *kvpb.Request, response *kvpb.Response) {
 	g.bytes += uint64(request.AddedByDeliveries(r, response))
 }
@@ -86,7 +87,8 @@ type reservedPart struct {
 	bytes uint64
 }
 
-// LimitsStorage reports whether a quota of storage, or any of a cache, applied at the caller's last check. It does not block.
+// LimitsStorage reports whether the caller had a storage quota at its last check, or was in a cache with any
+// limit on its data. It does not block.
 func (c *Caller) LimitsStorage() bool {
 	return slices.ContainsFunc(c.accounts(), (*account).limitsStorage)
 }
@@ -162,7 +164,8 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *
 	return r, waited, nil
 }
 
-// AddDeliveries adds what only the response to the request shows. It must precede Settle.
+// AddDeliveries adds the growth that only the response shows; see Growth.AddDeliveries. It must be called before
+// Settle.
 func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) {
 	if r == nil {
 		return
@@ -191,8 +194,9 @@ func (r *Reservation) Settle() {
 	r.cache.settle(uint64(r.caller.guard.routers.Load()))
 }
 
-// awaitAllowance repeats reserve while counts renew the allowance. It refuses a job if a count reaches the
-// quota meanwhile, because only another run can tell whether its writes may pass.
+// awaitAllowance tries reserve again after each count, for at most maxCountWait. It refuses a job, such as a
+// script, if a count reaches the quota meanwhile: the job's writes were checked against the older count, and it
+// must run again.
 func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool, w *Wait) (bytes uint64, ok bool) {
 	_, wasFull := q.reaches(q.limit)
 	limit := time.Now().Add(maxCountWait)
@@ -235,7 +239,8 @@ func (q *dataQuota) addUnasked(bytes, routers uint64) {
 	q.add(bytes, routers)
 }
 
-// add needs the lock.
+// add records uncounted bytes, and asks for a count once half of the allowance is used. The caller must hold the
+// lock.
 func (q *dataQuota) add(bytes, routers uint64) {
 	u := &q.uncounted
 	u.bytes += bytes
@@ -244,12 +249,13 @@ func (q *dataQuota) add(bytes, routers uint64) {
 	}
 }
 
-// allowance needs the lock.
+// allowance returns the bytes that this router may admit between two counts. The caller must hold the lock.
 func (q *dataQuota) allowance(routers uint64) uint64 {
 	return max(1, max(q.limit.bytes/allowancePart, min(q.uncounted.room, maxTrustedRoom))/routers)
 }
 
-// extend returns the bytes by which offsets exceed the known lengths, and remembers them. It needs the lock.
+// extend returns the bytes by which offsets exceed the known lengths, and remembers them. The caller must hold
+// the lock.
 func (u *uncounted) extend(offsets map[uint64]uint64) (bytes uint64) {
 	for hash, offset := range offsets {
 		length, known := u.lengths[hash]
@@ -272,8 +278,8 @@ func (u *uncounted) settle(bytes uint64) {
 	u.wake()
 }
 
-// progress reports whether a count would renew some of the allowance. It also returns what to wait for
-// otherwise, or nil while the writes in flight are stalled.
+// progress reports whether some uncounted writes have ended, so that a count would free a part of the allowance.
+// It also returns the channel changed to wait on, or nil while stalled is set.
 func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -286,7 +292,7 @@ func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	return u.settled > 0, u.changed
 }
 
-// stall follows a wait for a channel of progress that has taken too long.
+// stall records that a wait on the channel from progress has timed out, unless something has changed since.
 func (u *uncounted) stall(awaited <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -295,7 +301,7 @@ func (u *uncounted) stall(awaited <-chan struct{}) {
 	}
 }
 
-// wake needs the lock.
+// wake wakes the writes that wait on changed, and clears stalled. The caller must hold the lock.
 func (u *uncounted) wake() {
 	if u.changed != nil {
 		close(u.changed)
@@ -339,7 +345,8 @@ func (u *uncounted) endCount(m *countMark) {
 		u.wake()
 	}
 	u.room = m.room
-	// Counters tell no lengths. The known ones are then kept for as long as between two routine scans.
+	// Only a scan finds the lengths of strings. After a read of counters, keep the known lengths until
+	// countInterval has passed.
 	if m.scanned || time.Since(u.lengthsAt) >= countInterval {
 		u.lengths, u.lengthsAt = m.lengths, time.Now()
 	}

@@ -15,14 +15,14 @@ type Wait struct {
 	Arrived  time.Time
 	Context  context.Context
 	Deadline time.Time
-	// Pacer is told of each wait, so that a script holds no slice of the CPU meanwhile.
+	// Pacer is told of each wait, so that a waiting script gives up its turn on the CPU.
 	Pacer interface{ Blocked(wait func()) }
 }
 
 var (
 	// NoWait makes a check return ErrMustWait instead of waiting.
 	NoWait = &Wait{}
-	// ErrMustWait is no refusal. The caller repeats the check on a goroutine that may wait.
+	// ErrMustWait must not reach a client. It tells the caller to repeat the check on a goroutine that may wait.
 	ErrMustWait = kvpb.Detail(kvpb.Reason_REASON_BUSY, "the write must wait for a count of its quota: try again")
 )
 

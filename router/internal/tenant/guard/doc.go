@@ -1,5 +1,9 @@
 // Package guard enforces the access policy in a router (docs/operations/security.md).
 //
+// That covers authentication, permissions and quotas. The rules of users, roles and passwords belong in
+// internal/security/access, and choosing which shards of a cache evict in package eviction. An open cluster is
+// one without authentication, and the root is the keyspace outside all namespaces.
+//
 // A Guard holds the last policy that the placement driver sent. A listener creates a Caller
 // for each connection or call, and puts it into the context of its requests. The router passes
 // every request to Caller.Authorize before it sends it. A request without a Caller is refused,

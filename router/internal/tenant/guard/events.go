@@ -12,8 +12,9 @@ func (g *Guard) StoresKeyspaceEvents() bool {
 	return p != nil && p.Record().StoresKeyspaceEvents
 }
 
-// NarrowsKeyspaceEvents reports whether the caller turns the other classes off when it asks for some that are on.
-// Until a namespace has a stored value, its classes are the operator's choice, and only an administrator does.
+// NarrowsKeyspaceEvents reports whether the caller turns the other classes of events off by asking for only some
+// of the enabled ones. Until a namespace has stored its own setting, its classes are the operator's choice, and
+// only an administrator may narrow them.
 func (c *Caller) NarrowsKeyspaceEvents() bool {
 	v := c.current()
 	if _, stored := v.state.policy.KeyspaceEvents(v.namespace.GetName()); stored {
@@ -22,8 +23,9 @@ func (c *Caller) NarrowsKeyspaceEvents() bool {
 	return v.allows((*access.User).Administers)
 }
 
-// AuthorizeKeyspaceEvents refuses a caller that may not change notify-keyspace-events. The value of a
-// namespace needs what FLUSHALL needs there. That of the root, and a shared one, need an administrator.
+// AuthorizeKeyspaceEvents refuses a caller that may not change notify-keyspace-events. In a namespace, that
+// needs the same permissions as FLUSHALL. Only an administrator may change the root's setting, or one that all
+// namespaces share.
 func (c *Caller) AuthorizeKeyspaceEvents(action string) *kvpb.ErrorDetail {
 	switch k := c.begin(action); {
 	case k.setsEvents():

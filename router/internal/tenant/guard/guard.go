@@ -32,10 +32,10 @@ type Guard struct {
 	evictions     prometheus.Counter
 
 	replacing sync.Mutex   // held while state is replaced
-	draining  []*occupancy // of removed namespaces that may be held; guarded by replacing
+	draining  []*occupancy // removed namespaces that may still have requests under way; guarded by replacing
 	state     atomic.Pointer[state]
 	confirmed atomic.Pointer[time.Time] // when a driver last sent or confirmed the policy
-	routers   atomic.Int64              // that the placement driver lists
+	routers   atomic.Int64              // how many routers the placement driver lists
 	watches   openWatches
 	sharing   sharing
 
@@ -47,7 +47,7 @@ type state struct {
 	policy   *access.Policy      // nil until a driver has sent one
 	accounts map[string]*account // of the users, the namespaces and the cluster that have a quota
 	counted  []*account          // those with a quota of keys or storage
-	open     *view               // of all callers while authentication is off
+	open     *view               // the view that callers share while authentication is off
 	logins   logins
 	outdated bool          // see LimitAge
 	replaced chan struct{} // closed when there is a newer state
@@ -155,7 +155,7 @@ func (g *Guard) Age() time.Duration {
 	return -time.Second
 }
 
-// Authenticator bounds the router's password hashes.
+// Authenticator returns the router's one authenticator, which limits how many passwords are hashed at once.
 func (g *Guard) Authenticator() *access.Authenticator { return g.authenticator }
 
 // Register adds the metrics. No label names a user, because metrics need no credentials.

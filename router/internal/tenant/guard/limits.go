@@ -25,8 +25,8 @@ const (
 // throttledFor is how long an account counts as throttled after a refusal.
 const throttledFor = 10 * time.Second
 
-// Work is charged in units, each as one further request of unitBytes. Every kind of quota of a rate
-// thus bounds it. What is less than a unit is part of the request that causes it.
+// Expensive work is charged in units. Each unit counts as one further request of unitBytes, so quotas on
+// requests and on bytes both limit it. Work below one unit is covered by the request that causes it.
 const (
 	unitTime = time.Millisecond
 	// unitWork is the work of a store (C11) that takes about unitTime.
@@ -38,12 +38,12 @@ const (
 const (
 	// reportInterval is the time between two reports of a router on which a quota is in use.
 	reportInterval = 250 * time.Millisecond
-	// idleReportInterval applies while none is.
+	// idleReportInterval is the time between two reports of a router on which no quota is in use.
 	idleReportInterval = time.Second
 	// silentAfter is the age at which a report no longer counts.
 	silentAfter = 3 * time.Second
-	// usageMemory is the time constant of the average of a rate. It exceeds burst, or clients that pause
-	// between bursts would find a whole burst on every router.
+	// usageMemory is the time constant of the moving average of a rate. It must exceed burst, or a client that
+	// pauses between bursts would be granted a whole burst on every router.
 	usageMemory = 2 * time.Second
 	// minUsage is the smallest part of a rate that is reported.
 	minUsage = 0.001
@@ -53,9 +53,11 @@ const (
 const (
 	// watchRetryAfter is how long a client waits before it asks for a watch again.
 	watchRetryAfter = time.Second
-	// wantTime is how long a router wants more watches after it has refused one. It outlasts a retry.
+	// wantTime is how long a router asks the others for a larger part of the quota after it has refused a watch.
+	// It outlasts the client's retry.
 	wantTime = 2 * watchRetryAfter
-	// noticeTime is how long the other routers need to learn of that, and to answer with their counts.
+	// noticeTime is how long the other routers need to learn that this one wants more watches, and to answer
+	// with their counts.
 	noticeTime = 2 * reportInterval
 )
 
@@ -75,9 +77,11 @@ const (
 
 	// pausePerScan is the ratio of pauses to routine scans, over all quotas that need scans.
 	pausePerScan = 20
-	// pausePerScanAtLimit is that ratio for one quota that refuses writes. Data may have been deleted.
+	// pausePerScanAtLimit is the ratio of pauses to scans for a quota that refuses writes. It is lower, so that
+	// deletions are noticed sooner.
 	pausePerScanAtLimit = 4
-	// failedCountPause follows a failed count. It also stands for its duration, which was mostly waiting.
+	// failedCountPause is the least pause after a failed count. It also caps the duration by which that pause is
+	// scaled, because a failed count has mostly waited.
 	failedCountPause = time.Second
 	// maxScans run at once, so that a long scan does not hold up the writes that wait for a short one.
 	maxScans = 4
@@ -85,8 +89,9 @@ const (
 
 // Writes between two counts.
 const (
-	// All routers together admit between two counts the room that the last one has left, up to
-	// maxTrustedRoom, but at least 1/allowancePart of the quota. That also bounds the excess.
+	// Between two counts, all routers together admit the room that the last count found under the quota, up to
+	// maxTrustedRoom. They always admit 1/allowancePart of the quota, which is therefore how far it can be
+	// exceeded.
 	allowancePart  = 8
 	maxTrustedRoom = 64 << 20
 	// countRetryAfter is how long a refused client should wait.
@@ -97,14 +102,15 @@ const (
 
 // Namespaces that evict keys.
 const (
-	// All routers together admit 1/cacheAllowancePart of a cache's quota between two counts, while the last
-	// has found it at most that far above. So it stays within twice that part.
+	// Between two counts, all routers together admit 1/cacheAllowancePart of a cache's quota, provided that the
+	// last count exceeded the quota by no more than that. So the excess stays within twice that fraction.
 	cacheAllowancePart = 24
-	// The last batches of pipelined writes that the routers admit add up to 1/cacheBatchPart more, which
-	// keeps the sum below a tenth.
+	// The last batch of pipelined writes that each router admits may overshoot the allowance. Together they add
+	// at most 1/cacheBatchPart of the quota, which keeps the whole excess below a tenth.
 	cacheBatchPart = 64
 	// maxEvictionWait bounds how long a write waits for room. It outlasts the election of a leader.
 	maxEvictionWait = 10 * time.Second
-	// evictionPause follows a step that has freed nothing, as when another router's step was under way.
+	// evictionPause is the wait after an eviction step that has freed nothing, as when another router's step was
+	// under way.
 	evictionPause = 2 * time.Millisecond
 )

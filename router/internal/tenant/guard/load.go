@@ -88,8 +88,8 @@ func (c *Caller) Credentials() (header, certificateUser string) {
 	return "", ""
 }
 
-// OnBehalfOf returns the client of a router whose call c is. It has the call's Authorization
-// header, and a certificate only if certificateUser is not empty.
+// OnBehalfOf takes c as another router that forwards a call, and returns the Caller of that router's client. The
+// client has the call's Authorization header. It has a certificate only if certificateUser is not empty.
 //
 // Only a node is trusted to have verified that certificate. If another router names a user, the
 // client is refused: as an anonymous one it could have more rights than that user.
@@ -106,7 +106,7 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	case routerIsNode:
 		client.certificate = &x509.Certificate{Subject: pkix.Name{CommonName: certificateUser}}
 	default:
-		client.credentials = &access.Credentials{} // they match no user
+		client.credentials = &access.Credentials{} // empty credentials match no user, so the client is refused
 	}
 	return client
 }

@@ -17,7 +17,7 @@ var ErrNoNamespace = errors.New("the namespace of this router's --redis-namespac
 // Namespace is where a caller works. The zero value is the root.
 type Namespace struct {
 	keyspace.Namespace
-	// ID tells it from an earlier namespace with its name.
+	// ID distinguishes the namespace from a removed one that had the same name.
 	ID uint64
 	// OrderedPipelines and RedisCluster are the namespace's options.
 	OrderedPipelines, RedisCluster bool
@@ -46,7 +46,8 @@ func (g *Guard) HasKeyspaces() bool {
 	return p != nil && p.HasKeyspaces()
 }
 
-// SetBlockingKey records an older key under a reserved prefix, or nil if there is none.
+// SetBlockingKey records an existing key whose prefix keeps the cluster from enabling databases and namespaces,
+// or nil if there is none.
 func (g *Guard) SetBlockingKey(key []byte) { g.blockingKey.Store(&key) }
 
 // AuthorizeDatabases refuses unless the cluster has databases other than 0. The refusal names the
@@ -79,9 +80,10 @@ func (g *Guard) Throttles(namespace string) bool {
 	return a != nil && g.throttles(a)
 }
 
-// openView returns the view of a caller while authentication is off. Users then have no rights, but
-// their namespaces hold: applications must not fall together into the root. For that reason it refuses
-// wrong credentials if a selection leaves the namespace to them. It needs c.mu.
+// openView returns the view of a caller while authentication is off. Permissions are then not enforced, but a
+// user still works in its namespace, so that the keys of different applications do not mix in the root. For the
+// same reason, wrong credentials are refused if the caller has selected a database and relies on them to name
+// the namespace. The caller must hold c.mu.
 func (c *Caller) openView(s *state) *view {
 	credentialsSelect := c.credentials != nil && c.selection != nil && c.selection.Namespace == ""
 	if len(s.policy.Record().Namespaces) == 0 && !credentialsSelect {
@@ -103,7 +105,7 @@ func (c *Caller) openView(s *state) *view {
 	return v
 }
 
-// withDefault moves a view of the root into the namespace with a name, unless that is empty.
+// withDefault moves a view of the root into the named namespace. It changes nothing if the name is empty.
 func (v *view) withDefault(name string) *view {
 	if name == "" || v.err != nil || v.namespace != nil {
 		return v

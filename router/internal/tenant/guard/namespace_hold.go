@@ -17,14 +17,16 @@ import (
 type occupancy struct {
 	holds  atomic.Int64
 	closed atomic.Bool
-	// lastRevision is that of the last policy with the namespace. Guard.replacing guards it.
+	// lastRevision is the revision of the last policy that contained the namespace. Guard.replacing guards it.
 	lastRevision uint64
 }
 
-// Hold keeps the name of a namespace taken. The zero value holds nothing.
+// Hold delays the removal of a namespace until it is released, so that the name cannot be used again meanwhile.
+// The zero value holds nothing.
 type Hold struct{ of *occupancy }
 
-// Hold fails unless the namespace with this ID serves clients.
+// Hold takes a hold on the namespace with this ID. It returns false if that does not exist or no longer serves
+// clients.
 func (g *Guard) Hold(id uint64) (Hold, bool) {
 	h := Hold{g.state.Load().occupancies[id]}
 	if h.of == nil {
@@ -47,10 +49,10 @@ func (c *Caller) HoldNamespace() (h Hold) {
 	return h
 }
 
-// Held reports whether it has yet to be released.
+// Held reports whether the hold was taken and is not released yet.
 func (h *Hold) Held() bool { return h.of != nil }
 
-// Release may be repeated.
+// Release ends the hold. Further calls do nothing.
 func (h *Hold) Release() {
 	if h.of != nil {
 		h.of.holds.Add(-1)
@@ -58,8 +60,8 @@ func (h *Hold) Release() {
 	}
 }
 
-// SettledRevision returns the revision of the policy, or an earlier one while a namespace that has
-// been removed since is held.
+// SettledRevision returns the revision of the policy that the router may confirm. While a removed namespace is
+// still held, that is a revision from before its removal.
 func (g *Guard) SettledRevision() uint64 {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
@@ -75,7 +77,8 @@ func (g *Guard) SettledRevision() uint64 {
 	return revision
 }
 
-// occupanciesOf returns those of a policy's namespaces. A namespace that stays keeps its own.
+// occupanciesOf returns an occupancy for each namespace that serves clients under a policy. It reuses those in
+// previous.
 func occupanciesOf(p *access.Policy, previous map[uint64]*occupancy) map[uint64]*occupancy {
 	all := map[uint64]*occupancy{}
 	for _, n := range p.Record().Namespaces {
@@ -92,7 +95,8 @@ func occupanciesOf(p *access.Policy, previous map[uint64]*occupancy) map[uint64]
 	return all
 }
 
-// closeRemoved follows the store of a new state. It needs g.replacing.
+// closeRemoved refuses further holds on the namespaces that next no longer has, and tracks their remaining
+// holds. It must be called after next is stored, with g.replacing held.
 func (g *Guard) closeRemoved(old, next *state) {
 	for id, o := range old.occupancies {
 		if next.occupancies[id] == nil {

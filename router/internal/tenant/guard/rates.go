@@ -14,9 +14,9 @@ import (
 // in advance and a batch may exceed any burst. A nil bucket has no limit.
 type bucket struct {
 	perSecond uint64       // over all routers
-	fullAt    atomic.Int64 // on the scale of Guard.uptime
+	fullAt    atomic.Int64 // when the bucket will be full again, in terms of Guard.uptime
 
-	part  atomic.Uint64 // the bits of the float64 that says which part of perSecond this router allows
+	part  atomic.Uint64 // the fraction of perSecond that this router allows, as the bits of a float64
 	spent atomic.Int64  // since the last call of measure
 	usage float64       // the part of perSecond that was spent lately; guarded by sharing.mu
 }

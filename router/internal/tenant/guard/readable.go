@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-// The checks of this file decide what a client is told without having asked. They record nothing.
+// The checks in this file filter what the router shows to a client on its own initiative, such as invalidations.
+// They count no refusal and write no audit line.
 
 // MayRead reports whether the caller may read a key.
 func (c *Caller) MayRead(key []byte) bool {

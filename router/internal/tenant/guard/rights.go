@@ -148,7 +148,8 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 	request.Fetch: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
 		return k.caller.AuthorizeReads(k.action, r.GetFetch().GetKeys())
 	},
-	// The steps of a transaction run as the router (X21).
+	// A user needs no permission for the steps of a transaction. The router checks the whole transaction, and
+	// sends the steps under its own identity (X21).
 	request.TxnPrepare: administersAllKeys,
 	request.TxnDecide:  administersAllKeys,
 	request.TxnFinish:  administersAllKeys,
@@ -258,7 +259,8 @@ func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "other users could guess the session's client ID: draw all its 64 bits at random")
 }
 
-// denyKey tells a client the key that it has sent. The audit log has the full key.
+// denyKey returns the refusal for a key. Its message has the key as the client has sent it, and the audit log
+// has the full key.
 func (k check) denyKey(need access.Right, full []byte) *kvpb.ErrorDetail {
 	_, sent, ok := access.NamespaceOf(k.namespace).Split(full)
 	if !ok || k.caller.listener != "redis" {

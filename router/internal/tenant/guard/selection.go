@@ -42,7 +42,7 @@ func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail
 	return v.keys, nil
 }
 
-// apply returns the view of a caller with this selection, which may be nil. It needs Caller.mu.
+// apply returns the view of a caller with this selection, which may be nil. The caller must hold Caller.mu.
 func (s *selection) apply(v *view) *view {
 	if s == nil || v.err != nil {
 		return v

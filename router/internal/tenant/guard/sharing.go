@@ -27,10 +27,10 @@ type sharing struct {
 	mu         sync.Mutex
 	reports    map[string]usageReport // by the ID of the router
 	measuredAt time.Duration          // on the scale of Guard.uptime
-	silent     int                    // routers at the last division, if there was a quota to divide
+	silent     int                    // how many routers had no recent report when the quotas were last divided
 }
 
-// usageReport is the last one of another router.
+// usageReport is the latest report of another router.
 type usageReport struct {
 	receivedAt time.Duration
 	accounts   map[string]*relaypb.AccountUsage
@@ -121,7 +121,7 @@ func (g *Guard) divideQuotas(s *state) {
 	defer g.sharing.mu.Unlock()
 	now, reports := g.uptime(), g.sharing.reports
 	maps.DeleteFunc(reports, func(_ string, r usageReport) bool { return now-r.receivedAt > silentAfter })
-	// A new leader of the placement drivers lists fewer routers than there are.
+	// A placement driver that has just become leader may not list all routers yet, so count the reports too.
 	p := pool{reporting: 1 + len(reports), routers: max(1+len(reports), int(g.routers.Load()))}
 	g.sharing.silent = 0
 	for name, a := range s.accounts {
@@ -149,11 +149,12 @@ func (g *Guard) countSilentRouters() float64 {
 
 // pool is the part of an account's quotas that the reporting routers share.
 type pool struct {
-	reporting, routers int                     // both include this one
-	others             []*relaypb.AccountUsage // of those that use the account
+	reporting, routers int                     // the number of reporting routers and of all routers, each including this one
+	others             []*relaypb.AccountUsage // the usage of the other routers that use the account
 }
 
-// divideRate leaves each other router what it uses, up to the part that this one gets.
+// divideRate sets the fraction of a rate that this router allows, by max-min fairness. Routers that use less
+// than an equal share keep what they use, and the rest is divided equally between the others and this one.
 func (p pool) divideRate(b *bucket, usageOf func(*relaypb.AccountUsage) float64) {
 	if b == nil {
 		return

@@ -36,7 +36,8 @@ func (s Span) endsBefore(other Span) bool {
 	return len(s.End) > 0 && (len(other.End) == 0 || bytes.Compare(s.End, other.End) < 0)
 }
 
-// coveredBy takes the result of spansOf.
+// coveredBy reports whether s lies within one of the spans. Adjacent spans must have been joined, as spansOf
+// does.
 func (s Span) coveredBy(spans []Span) bool {
 	return slices.ContainsFunc(spans, func(outer Span) bool {
 		return bytes.Compare(outer.Start, s.Start) <= 0 && !outer.endsBefore(s)

@@ -6,16 +6,18 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Standing is who a caller is to the cluster as a whole. It is zero if the caller may do nothing.
+// Standing is a caller's identity and its roles in the cluster as a whole. It is zero if the caller has no
+// access.
 type Standing struct {
 	// User is empty in an open cluster.
 	User string
-	// Identified: the caller has shown a secret or a certificate, without which it would not be User.
+	// Identified is true if the caller has proved to be User with a password, a token or a certificate. It is
+	// false if a client without credentials would be the same user.
 	Identified            bool
 	Monitors, Administers bool
 }
 
-// Standing describes the caller, and records nothing.
+// Standing returns the caller's standing. It writes no audit line.
 func (c *Caller) Standing() Standing {
 	v := c.current()
 	s := Standing{Monitors: v.allows((*access.User).Monitors), Administers: v.allows((*access.User).Administers)}

@@ -16,7 +16,7 @@ type Reading struct {
 	caller  *Caller
 	action  string
 	span    Span
-	allowed *view // under which it was last authorized
+	allowed *view // the view under which the read was last authorized
 }
 
 // Reading returns the check for a lasting read.
@@ -38,8 +38,9 @@ func (r *Reading) Authorize() *kvpb.ErrorDetail {
 	return nil
 }
 
-// NamespaceMAC follows a successful Authorize. It returns a MAC that all routers share for the namespace
-// to which the caller is limited, and for no earlier one with its name. It is nil for other callers.
+// NamespaceMAC returns a MAC for the namespace to which the caller is limited, or nil if it is not limited to
+// one. The key is the same on all routers, and differs from that of any earlier namespace with the same name.
+// Authorize must have succeeded before.
 func (r *Reading) NamespaceMAC() hash.Hash {
 	v := r.allowed
 	if v.user == nil || v.namespace == nil {

@@ -22,13 +22,15 @@ type openWatches struct {
 type watchQuota struct {
 	limit   uint64 // over all routers; constant
 	allowed uint64 // on this router
-	// The counts of the last report and of the one before it, which the other routers have received by now.
+	// reported is the number of open watches in this router's last report. known is that in the report before,
+	// which the other routers have received by now.
 	reported, known uint64
-	// The period in which this router wants more, on the scale of Guard.uptime.
+	// The period during which this router asks the others for a larger part of the quota, in terms of
+	// Guard.uptime.
 	wantsSince, wantsUntil time.Duration
 }
 
-// withLimit returns q if it has this limit.
+// withLimit returns q if it has this limit, and otherwise a new quota. It returns nil for a limit of zero.
 func (q *watchQuota) withLimit(limit uint64) *watchQuota {
 	switch {
 	case limit == 0:
@@ -60,7 +62,8 @@ func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) 
 	return nil, check{view: v, caller: c, action: action}.overQuota(full, causeWatches, "", d)
 }
 
-// add counts a watch for all names, or for none if it returns an account that is full.
+// add counts a watch for all the named accounts. If one of them is full, it counts nothing and returns that
+// account.
 func (o *openWatches) add(names []string, accounts map[string]*account, now time.Duration) (full *account, allowed uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

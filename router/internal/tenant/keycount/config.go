@@ -29,24 +29,25 @@ const (
 	routinePause = 10 * time.Second
 	// tick is how often the Counter looks for work.
 	tick = time.Second
-	// maxAverageTTL fits a time.Duration.
+	// maxAverageTTL caps the reported average TTL, so that it fits a time.Duration.
 	maxAverageTTL = 250 * 365 * 24 * time.Hour
 )
 
-// For what has no counters.
+// The limits of scans, which count the keys for which shards keep no counters.
 const (
 	// maxScans run at once, so that a long scan does not hold up the short ones.
 	maxScans = 4
-	// maxExactKeys take a few seconds. Beyond them, the root or a spread namespace is estimated from one shard.
+	// maxExactKeys is the most keys that are counted exactly, which takes a few seconds. Beyond it, the size of
+	// the root or of a spread namespace is estimated from one shard.
 	maxExactKeys = 1 << 20
 
-	// Clients can make a namespace be scanned for 1/pausePerAskedScan of the time. They may save up
-	// askedBurst of the pauses, so that a small namespace is scanned at each call.
+	// The scans that clients ask for may take 1/pausePerAskedScan of the time, for each namespace. Up to
+	// askedBurst of idle time is saved up as credit, so that a small namespace is scanned at each call.
 	pausePerAskedScan = 20
 	askedBurst        = 5 * time.Second
 
-	// All routers together scan a namespace by themselves for 1/pausePerRoutineScan of the time. The pause
-	// is at least routineGap for each namespace.
+	// The routine scans of a namespace take 1/pausePerRoutineScan of the time, over all routers. The pause
+	// between two is at least routineGap times the number of namespaces.
 	pausePerRoutineScan = 200
 	routineGap          = 100 * time.Millisecond
 

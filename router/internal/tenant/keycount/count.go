@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Size is a count of a namespace. CountedAt is zero if there was none.
+// Size is the result of counting a namespace. CountedAt is zero if it has never been counted.
 type Size struct {
 	CountedAt time.Time
 	Databases [keyspace.Databases]Amount

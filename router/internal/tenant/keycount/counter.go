@@ -18,7 +18,7 @@ import (
 // Counter holds the last size of each namespace. It is safe for concurrent use.
 type Counter struct {
 	config Config
-	slots  chan struct{} // semaphore of maxScans
+	slots  chan struct{} // a semaphore that admits maxScans scans
 	// ctx belongs to the scans, which outlast the calls that ask for them. It ends with Run.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -35,7 +35,8 @@ type entry struct {
 	listed bool
 	// scanning is closed when the scan under way ends. It is nil if there is none.
 	scanning chan struct{}
-	// askedAt and routineAt are the earliest starts of the next scan.
+	// askedAt is the earliest start of the next scan that a client asks for, and routineAt that of the next
+	// routine scan.
 	askedAt, routineAt time.Time
 }
 
@@ -117,7 +118,8 @@ func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespa
 	return records
 }
 
-// refresh takes one request to each shard, however many namespaces there are.
+// refresh updates the sizes of namespaces. It sends one request to each shard, however many namespaces there
+// are.
 func (c *Counter) refresh(records []*pdpb.Namespace) {
 	if len(records) == 0 {
 		return
@@ -136,7 +138,8 @@ func (c *Counter) refresh(records []*pdpb.Namespace) {
 	}
 }
 
-// note returns the size of a namespace after a read of its counters.
+// note stores and returns the size that the counters of a namespace give. If they could not be read, it returns
+// the previous size.
 func (c *Counter) note(n guard.Namespace, counters *guard.Counters) Size {
 	if counters.Err != nil {
 		c.logFailure(n, counters.Err)
@@ -164,7 +167,7 @@ func (c *Counter) logFailure(n guard.Namespace, err error) {
 	}
 }
 
-// entryOf needs c.mu.
+// entryOf returns the entry of a namespace, and creates it if needed. The caller must hold c.mu.
 func (c *Counter) entryOf(id uint64) *entry {
 	if c.entries[id] == nil {
 		c.entries[id] = &entry{}
@@ -172,7 +175,8 @@ func (c *Counter) entryOf(id uint64) *entry {
 	return c.entries[id]
 }
 
-// scanIfDue starts a scan if its time has come. It returns the end of the scan under way, or nil.
+// scanIfDue starts a scan if its time has come. It returns a channel that is closed when the running scan ends,
+// or nil if none runs.
 func (c *Counter) scanIfDue(n guard.Namespace, dueAt func(*entry) time.Time) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -206,7 +210,7 @@ func (c *Counter) finish(e *entry, size Size, began time.Time, err error) {
 	defer c.mu.Unlock()
 	if err != nil {
 		took = min(took, maxFailedScan)
-	} else if !e.size.CountedAt.After(began) { // or the counters have become complete meanwhile
+	} else if !e.size.CountedAt.After(began) { // otherwise the counters have given a newer size meanwhile
 		size.CountedAt = now
 		e.size = size
 	}

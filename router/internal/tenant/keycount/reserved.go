@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// ReservedKeys is what the last look under the prefixes of databases and namespaces has found. It is
-// zero unless the placement driver waits for the answer.
+// ReservedKeys is the result of the last search for existing keys under the prefixes that databases and
+// namespaces need. It is zero unless the placement driver is waiting for that result.
 type ReservedKeys struct {
 	None bool
 	// First is the first key with such a prefix, if there is one.
@@ -26,7 +26,8 @@ func (c *Counter) Reserved() ReservedKeys {
 	return c.reserved
 }
 
-// checkReserved looks again each time, so the cluster gets its databases once such keys are gone.
+// checkReserved searches for keys under the reserved prefixes, if the placement driver asks for that. It does so
+// at every call, so that databases are enabled as soon as such keys are deleted.
 func (c *Counter) checkReserved(policy *access.Policy) {
 	var found ReservedKeys
 	if policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {
@@ -38,7 +39,7 @@ func (c *Counter) checkReserved(policy *access.Policy) {
 	c.reserved = found
 }
 
-// findReserved returns no answer if a shard is unavailable.
+// findReserved returns the zero value if a shard is unavailable.
 func (c *Counter) findReserved() (found ReservedKeys) {
 	for _, r := range keyspace.ReservedRanges() {
 		err := c.config.Scan(c.ctx, guard.Span(r), partition.Whole, false, func(record *kvpb.Record) bool {

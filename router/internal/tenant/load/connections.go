@@ -43,7 +43,7 @@ type Session interface {
 	Kill()
 }
 
-// conn adds nothing to reads and writes: the kernel counts the bytes.
+// conn is a tracked connection. It does not intercept reads and writes, because the kernel counts the bytes.
 type conn struct {
 	*net.TCPConn
 
@@ -51,7 +51,7 @@ type conn struct {
 	protocol string
 	opened   time.Time
 	local    localAddr
-	user     atomic.Pointer[string]  // of the last call, without a session
+	user     atomic.Pointer[string]  // the user of the last gRPC or HTTP call
 	session  atomic.Pointer[Session] // nil for gRPC and HTTP
 	ofRouter atomic.Bool             // another router has opened it
 }
@@ -161,7 +161,7 @@ func (all *Connections) list() []*conn {
 	return list
 }
 
-// describe returns what filters compare.
+// describe returns those fields of the connection that filters compare.
 func (c *conn) describe(router string) *loadpb.Client {
 	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
 	if user := c.user.Load(); user != nil {

@@ -90,7 +90,8 @@ func addKey(to, from *loadpb.KeyLoad) {
 	to.Users = append(to.Users, from.Users...)
 }
 
-// addUsage does not add up the keys and their bytes, because each router counts all of them.
+// addUsage adds the usage that one router reports to a sum. For keys and bytes it takes the maximum, because
+// each router counts all of them.
 func addUsage(to, from *loadpb.Usage) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
 	to.Keys = max(to.Keys, from.Keys)

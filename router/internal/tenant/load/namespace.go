@@ -27,7 +27,7 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 	record := s.config.Guard.Policy().Namespace(r.Name)
 	n := guard.NamespaceOf(record)
 	if record == nil || !viewer.SeesKey(n.Prefix(), true) {
-		if refusal := caller.AuthorizeMonitor(action); refusal != nil { // it does not tell whether the namespace exists
+		if refusal := caller.AuthorizeMonitor(action); refusal != nil { // the refusal hides whether the namespace exists
 			return nil, kvpb.Error(refusal)
 		}
 	}

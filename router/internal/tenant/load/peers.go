@@ -26,14 +26,15 @@ import (
 const (
 	// peerTimeout bounds the wait for all other routers. It has room for a password hash.
 	peerTimeout = 3 * time.Second
-	// maxCalls bounds the calls of administrators, and of other users, that ask other routers.
+	// maxCalls bounds the concurrent calls that ask other routers. Administrators and other users each have that
+	// many.
 	maxCalls = 4
 	// maxDials bounds the routers that one call asks at once.
 	maxDials = 64
 	// forwardedUserKey is the metadata of every call between routers. Its value is the user of the
 	// client's certificate, if the client has no other credentials.
 	forwardedUserKey = "miruvor-forwarded-user-bin"
-	// forwardedByKey has the instance of the calling router.
+	// forwardedByKey is the metadata with the instance ID of the calling router.
 	forwardedByKey = "miruvor-forwarded-by"
 )
 
@@ -72,7 +73,8 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 	if table == nil || s.addr.Load() == nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")
 	}
-	// A call to itself comes on a new connection, so it would not spare that of the client.
+	// Refuse a call that this router has forwarded to itself through a shared address. It arrives on a new
+	// connection, so the client's own connection would not be recognized and spared.
 	if slices.Contains(metadata.ValueFromIncomingContext(ctx, forwardedByKey), s.instance) {
 		return nil, invalid(sharedAddress)
 	}
@@ -148,7 +150,8 @@ func askPeers[Req any, Resp response](ctx context.Context, p *plan,
 	return usable, coverage
 }
 
-// timeForPeers ends before the caller's deadline, so that the caller learns which router is late.
+// timeForPeers returns how long to wait for other routers. That ends before the caller's deadline, so that the
+// caller learns which router is late.
 func timeForPeers(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(peerTimeout, time.Until(deadline)*3/4)

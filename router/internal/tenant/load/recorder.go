@@ -16,9 +16,9 @@ const (
 	// samplesPerTick is the target for one tick of a second. A key with 1 % of the requests then
 	// gets 25 to 100 samples in a report.
 	samplesPerTick = 512
-	// maxInterval is enough for 30 million keys per second.
+	// maxInterval bounds the sampling interval. It is enough for 30 million keys per second.
 	maxInterval = 1 << 16
-	// windowLength is the least time that a report covers, and half of the most.
+	// windowLength is the duration of one window of samples. A report covers between one and two windows.
 	windowLength = 10 * time.Second
 )
 
@@ -59,7 +59,7 @@ type window struct {
 	longestInterval int
 }
 
-// counts are estimates.
+// counts holds traffic as estimated from samples.
 type counts struct{ reads, writes, bytes uint64 }
 
 func (c counts) plus(other counts) counts {
@@ -125,7 +125,8 @@ func (w *window) add(user string, shard ident.ShardID, key []byte, c counts) {
 	}
 }
 
-// countSample needs r.mu.
+// countSample records a sample that stands for weight keys, and doubles the interval after every samplesPerTick
+// samples. The caller must hold r.mu.
 func (r *Recorder) countSample(weight uint64) {
 	r.estimate += weight
 	r.samples++
@@ -198,5 +199,5 @@ func (r *Recorder) snapshot(now time.Time) snapshot {
 	return s
 }
 
-// seconds is the time that both windows cover. It needs r.mu.
+// seconds is the time that both windows cover. The caller must hold r.mu.
 func (r *Recorder) seconds(now time.Time) float64 { return max(1, now.Sub(r.previous.began).Seconds()) }

@@ -50,8 +50,8 @@ func (q Request) operation(i int) (key []byte, writes bool) {
 	return request.Key(q.Request), request.Writes(q.Request)
 }
 
-// txnOperation counts the comparisons, and then the branch that ran. If that is the shorter one,
-// the rest counts as reads without a key.
+// txnOperation returns the i-th key of a transaction, counting the comparisons and then the branch that ran. If
+// the other branch is longer, i may be beyond them, which counts as a read without a key.
 func txnOperation(txn *kvpb.TxnRequest, result *kvpb.TxnResponse, i int) (key []byte, writes bool) {
 	if i < len(txn.Compare) {
 		return txn.Compare[i].GetKey(), false

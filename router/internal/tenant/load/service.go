@@ -115,7 +115,7 @@ func (s *Service) ListClients(ctx context.Context, r *loadpb.ListClientsRequest)
 	own := &loadpb.ListClientsResponse{}
 	s.eachClient(ctx, plan, f, func(c *conn, d *loadpb.Client) {
 		c.measure(d)
-		d.Name = d.Name[:min(len(d.Name), maxNameBytes)] // both are ASCII
+		d.Name = d.Name[:min(len(d.Name), maxNameBytes)] // names and libraries are ASCII, so any cut is valid
 		d.Library = d.Library[:min(len(d.Library), maxNameBytes)]
 		own.Clients = append(own.Clients, d)
 		own.Total++
