@@ -138,8 +138,8 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 	return &pdpb.SetPasswordResponse{Unconfirmed: t.awaitRouters(ctx)}, nil
 }
 
-// change stores the record that edit returns, unless it is nil, and writes the audit log. It
-// returns the term that did so. See accessChange for local.
+// change stores the access policy that edit returns, unless it is nil, and writes the audit log. It returns the
+// leadership term in which it ran. accessChange explains the argument local.
 func (a *accessService) change(ctx context.Context, local bool, edit func(*access.Policy) (*pdpb.AccessPolicy, error)) (*term, error) {
 	t, err := a.service.leading()
 	if err != nil {
@@ -179,7 +179,7 @@ func (s *Server) storeAccess(t *term, change accessChange) error {
 	return t.writeAccess(change.to)
 }
 
-// writeAccess needs the registry.
+// writeAccess stores the access policy in etcd, and publishes it. The caller must hold t.registry.
 func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
 	if err := t.metaTerm.WriteAccess(t.ctx, next); err != nil {
 		if !errors.As(err, new(meta.Refusal)) {

@@ -18,15 +18,16 @@ var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has user
 type accessFeed struct {
 	wanted  bool // the watcher enforces the policy
 	trusted bool // it may read hashes
-	// knowsNamespaces: the watcher keeps databases and namespaces apart.
+	// knowsNamespaces is set if the watcher's release keeps databases and namespaces apart.
 	knowsNamespaces bool
 	sent            *access.Policy
-	sentAt          level.Level // the cluster's level then
+	sentAt          level.Level // the cluster's feature level when the policy was last sent
 	sentDurability  *metapb.Durability
 }
 
-// complete returns the update to send, or nil. It fails for a watcher that would serve a
-// protected cluster openly, or the users of a namespace in the root.
+// complete adds the access policy to an update, and returns what to send, or nil. It fails for a watcher that is
+// too old to enforce the policy. Such a router would serve without authentication, or let the users of a
+// namespace reach keys outside it.
 func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpdate, error) {
 	policy := t.policy.Load()
 	switch {

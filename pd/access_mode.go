@@ -14,8 +14,8 @@ import (
 type accessChange struct {
 	from, to *pdpb.AccessPolicy
 	by       principal
-	// local is false for what a standby copies from its primary. Release 0.4 does not tell the two apart,
-	// and its standby must go on, so none of its changes counts as local.
+	// local is false for a change that a standby copies from its primary. Clients of release 0.4 do not mark copied
+	// changes. None of their changes counts as local, so that a standby of that release keeps working.
 	local bool
 }
 
@@ -63,8 +63,9 @@ func (c accessChange) altersCopiedNamespacesOrQuota() bool {
 	})
 }
 
-// altersCopiedUsers spares the owner, who resets a lost password, and the credentials of the calling
-// administrator, because the user that runs the standby is not copied.
+// altersCopiedUsers reports whether a local change touches users or roles, which a standby copies from its
+// primary. There are two exceptions. The owner may change them, to reset a lost password. An administrator may
+// change its own credentials, because the user that runs the standby is not copied.
 func (c accessChange) altersCopiedUsers() bool {
 	return c.local && !c.by.owner && c.alters(func(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 		part := proto.CloneOf(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles})

@@ -94,7 +94,7 @@ func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequ
 			case ended || shard == 0:
 				return meta.Refuse("operation %d is not running: miructl op ls shows those that are", req.Number)
 			case op != nil && op.By != "admin":
-				op = nil // the numbered one has ended with its term, and only a requested change is continued
+				op = nil // this is another operation: a new leader continues only those of administrators
 			}
 		}
 		if err := c.dropRequests(ctx, shard); err != nil || op == nil {

@@ -97,8 +97,8 @@ func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Opera
 	return c.placing.controller.ByNonce(req.Nonce)
 }
 
-// resumeChange reports whether an earlier attempt of a request has made the change. It gives the
-// request the store which that attempt has chosen, so that no second replica or leader moves.
+// resumeChange reports whether an earlier attempt of the request has already made the change. It also sets
+// req.To to the store that this attempt chose, so that a retry does not move a second replica or leader.
 func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest) (done bool, err error) {
 	to, repeated, err := c.metaTerm.ReadCallTarget(ctx, req.Nonce)
 	if !repeated {

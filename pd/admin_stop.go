@@ -56,8 +56,8 @@ func (c *coordinator) checkStop(id ident.StoreID) (grant cluster.StopGrant, obst
 	return grant, obstacle
 }
 
-// storeStopGrant changes the view last. If the outcome of the write is unknown, the caller has
-// not been allowed to stop anything.
+// storeStopGrant writes the grant to etcd, and then to the view. A write with an unknown outcome is harmless,
+// because the caller gets an error and stops no store.
 func (c *coordinator) storeStopGrant(ctx context.Context, grant cluster.StopGrant) error {
 	if err := c.metaTerm.WriteStopGrant(ctx, meta.StopGrant(grant)); err != nil {
 		return err

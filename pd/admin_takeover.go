@@ -8,9 +8,10 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// A client repeats its call until a leader answers, so a call may meet a leader that knows little yet,
-// and may have taken effect already (R79). Most calls set a state, and can simply be repeated. One that
-// chooses or removes its target stores that under the call's ID before it acts.
+// A client repeats its call until a leader answers (R79). A call may therefore reach a new leader that still
+// lacks the stores' reports, and an earlier attempt may have taken effect. Most calls set a state, and can
+// simply be repeated. A call that chooses or removes its target first stores that target in etcd, under the
+// call's ID, so that a retry finds it.
 
 // deferRefusal makes the caller ask again if a refusal may rest on reports that have not arrived yet.
 func (t *term) deferRefusal(err error) error {
@@ -20,8 +21,8 @@ func (t *term) deferRefusal(err error) error {
 	return err
 }
 
-// checkRemoval precedes the removal of something. It returns the refusal if that does not exist,
-// unless an earlier attempt of the same call has seen it.
+// checkRemoval makes a removal safe to retry, and must be called before it. If the target exists, it records the
+// call in etcd. If not, it returns refusal, unless an earlier attempt of the same call found the target.
 func (c *coordinator) checkRemoval(ctx context.Context, exists bool, refusal error) error {
 	if exists {
 		return c.metaTerm.WriteCallTarget(ctx, client.CallID(ctx), 0)

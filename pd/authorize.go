@@ -25,7 +25,7 @@ type principal struct {
 	method   string
 	identity access.Identity
 	user     *access.User // nil for the owner, and for unknown senders in an open cluster
-	// owner: the sender acts as the cluster itself, with all rights. It could also edit etcd.
+	// owner is set if the sender acts as the cluster itself, with all rights. Such a sender could also edit etcd.
 	owner bool
 }
 
@@ -43,10 +43,10 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 		return nil, err
 	}
 	resp, err := handle(context.WithValue(ctx, principalKey{}, p), req)
-	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName { // it comes with each delta, and is no action
+	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName { // frequent, and no action for the audit log
 		return resp, err
 	}
-	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok { // its cursor holds a key, and would give each page a line
+	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok { // log it without the cursor, which holds a key and differs for each page
 		req = &pdpb.ReadKeptCopyRequest{Store: read.Store, Name: read.Name}
 	}
 	// Requests of the Access service hold hashes. It records its changes itself.
@@ -97,7 +97,7 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 	return p, nil
 }
 
-// errUntrusted is not final, so that a driver with wrong flags does not stop the stores.
+// errUntrusted has a code that callers retry, so that a driver with wrong flags does not make the stores exit.
 var errUntrusted = status.Error(codes.Unavailable, "this cluster has users, and the caller is not known to be one of its processes: "+needsRoles)
 
 func (p principal) lacks(role string) error {
@@ -110,7 +110,7 @@ func (s *Server) authenticate(ctx context.Context, policy *access.Policy, p *pri
 	case p.User == tlsconfig.NodeName, p.Node && p.User == "" && authorization == "":
 		p.owner, p.identity.User = true, tlsconfig.NodeName
 		return nil
-	case p.User != "": // a router's word counts like a certificate
+	case p.User != "": // a router has authenticated this user, which counts like a certificate
 		p.identity = access.Identity{User: p.User, Method: access.ByCertificate}
 	case authorization != "":
 		c, err := access.ParseHeader(authorization)

@@ -87,7 +87,7 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 		return nil, meta.Refuse("%d backups have reported: end those that have stopped with miructl backup forget", maxBackups)
 	case i < 0:
 		all = append(all, b)
-	case b.Newest.Before(all[i].Newest) && !b.Standby: // a follower that has not found its chain yet
+	case b.Newest.Before(all[i].Newest) && !b.Standby: // a backup process that has not found its chain yet
 		all[i].Error = b.Error
 	default:
 		b.Since = all[i].Since
@@ -96,7 +96,8 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 	return all, nil
 }
 
-// reportedTime is never in the future, where a wrong clock would hide a backup that has stopped.
+// reportedTime converts a time from a backup's report, and caps it at now. Otherwise a clock that is ahead could
+// hide that the backup has stopped.
 func reportedTime(ms uint64, now time.Time) time.Time {
 	if ms == 0 {
 		return time.Time{}
@@ -178,7 +179,8 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []hea
 	return issues
 }
 
-// backupMetrics exist also without a backup, so that rules can be tested on any cluster.
+// backupMetrics describes the gauges of continuous backups. They exist even without a backup, so that alerting
+// rules can be tested on any cluster.
 type backupMetrics struct {
 	age, count, unrestorable *prometheus.Desc
 	standby                  standbyMetrics

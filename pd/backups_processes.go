@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// backupProcessShown covers two reports of a backup process.
+	// backupProcessShown is how long a backup process stays listed after a report. It spans two reports.
 	backupProcessShown    = 25 * time.Second
 	maxBackupProcesses    = 4 * maxBackups
 	maxBackupProcessBytes = 8 << 10

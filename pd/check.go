@@ -25,7 +25,7 @@ func (c Config) Check() error {
 	return errors.Join(errs...)
 }
 
-// checkPorts includes the ports that follow from --addr.
+// checkPorts checks that the listen addresses are valid and do not collide, including those derived from --addr.
 func (c Config) checkPorts() error {
 	type listener struct{ flag, addr string }
 	all := []listener{{"--addr", c.Addr}}
@@ -57,7 +57,7 @@ func (c Config) checkFirstPassword() error {
 	case password != strings.TrimSpace(password):
 		c.Log.Warn("the password in --admin-password-file begins or ends with a space, which counts as part of it")
 	}
-	// New judges a host name, once it has resolved it.
+	// Only an IP address can be checked here. New checks a host name after it has resolved it.
 	addr, err := netip.ParseAddrPort(c.Addr)
 	if exposed := err == nil && !addr.Addr().IsLoopback() || c.Addr[0] == ':'; exposed && !c.TLS.RequireRole && !c.Insecure {
 		return errors.New("--admin-password-file: clients could bypass users: " + needsRoles)

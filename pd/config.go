@@ -168,7 +168,7 @@ func (c Config) number() int {
 func portAfter(addr string, n int) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
-		return addr // listening will name the flag
+		return addr // the attempt to listen fails later, with an error that names the flag
 	}
 	p, err := strconv.Atoi(port)
 	if err != nil || p == 0 {

@@ -49,7 +49,7 @@ type coordinator struct {
 	// shards are the records as last read or written; their revisions guard the
 	// next write.
 	shards map[ident.ShardID]meta.Shard
-	// stale: a write's outcome is unknown, so records must be read again.
+	// stale is set after a write with an unknown outcome. The records must then be read again.
 	stale   bool
 	placing placing
 	// durability is the record as last read or written.

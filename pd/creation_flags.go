@@ -13,8 +13,8 @@ import (
 // Some flags apply only when a cluster is created. Each placement driver lists them in its candidacy,
 // so that health can name those that differ from the cluster's settings.
 
-// creationFlags returns those flags by name. It omits the ones that were not given, except --reads-lease:
-// an administrator who removes that expects the leases to end.
+// creationFlags returns the flags that apply only to a new cluster, by name. It omits those that were not given,
+// except --reads-lease: an administrator who removes that flag expects the leases to end.
 func (c Config) creationFlags() map[string]string {
 	flags := map[string]string{"reads-lease": strconv.FormatBool(c.ReadsLease)}
 	if c.RaftLog != "" {
@@ -35,7 +35,7 @@ func (c Config) creationFlags() map[string]string {
 	return flags
 }
 
-// durability returns that of a new cluster, and an error for each invalid flag.
+// durability returns the durability that the flags give a new cluster, and an error for each invalid flag.
 func (c Config) durability() (d *metapb.Durability, errs []error) {
 	d = pdpb.DefaultDurability()
 	if c.RaftLog == "disk" { // such a log survives a power failure alone, and a second sync would delay every write
@@ -64,7 +64,8 @@ func (s *Server) findIgnoredFlags(t *term) (issues []health.Issue) {
 	return issues
 }
 
-// ignoredFlags asks for action only where a flag promises more durability than the cluster has.
+// ignoredFlags reports the flags of one driver that differ from the cluster's settings. Such a flag requires
+// action only if it promises more durability than the cluster has.
 func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *metapb.DurabilityPlan) (issues []health.Issue) {
 	target := plan.Target
 	ignored := func(flag, actual string) health.Issue {

@@ -1,6 +1,7 @@
 // Package pd is the placement driver's server. It connects the gRPC services to pd/meta, which
 // stores records in etcd, to pd/cluster, which holds the state that stores report, and to the
-// schedulers of pd/schedule. The coordinator (coordinator.go) does the background work.
+// schedulers of pd/schedule. The coordinator (coordinator.go) does the background work. A decision
+// that needs no I/O belongs in pd/cluster or pd/schedule, and an issue about stores or shards in pd/health.
 //
 // Every Server accepts calls, but only the leader has state. Streams, the view and the right to
 // write belong to a term and end with it. Other servers forward calls to the leader or return

@@ -16,7 +16,7 @@ import (
 // that looks complete. The leader therefore stores how many drivers there should be. The number
 // rises with each larger odd number of members; only an administrator lowers it, or makes it even.
 
-// driverCount caches the stored number. The coordinator writes it.
+// driverCount caches the expected number of placement drivers, which etcd stores. The coordinator writes it.
 type driverCount struct{ latest atomic.Pointer[countOfTerm] }
 
 type countOfTerm struct {
@@ -32,7 +32,7 @@ func (d *driverCount) of(t *term) int {
 	return 0
 }
 
-// update reads the number once in a term, and raises it if the members have become more.
+// update reads the expected number once in each term. It raises that if etcd has a larger, odd number of members.
 func (d *driverCount) update(t *term, members int) error {
 	n := d.of(t)
 	if n == 0 {
@@ -57,7 +57,7 @@ func (d *driverCount) write(t *term, n int) error {
 	return nil
 }
 
-// watchDrivers keeps the number current while this driver leads.
+// watchDrivers keeps the expected number of drivers current while this driver leads.
 func (s *Server) watchDrivers(ctx context.Context) error {
 	for tick := time.Tick(250 * time.Millisecond); s.member.Load() != nil; {
 		select {
@@ -66,7 +66,7 @@ func (s *Server) watchDrivers(ctx context.Context) error {
 			return nil
 		}
 		if t := s.leading(); t != nil {
-			// The next tick repeats a failure, and the coordinator logs the troubles of etcd.
+			// The error is ignored: the next tick tries again, and the coordinator logs problems with etcd.
 			_ = t.runOnCoordinator(ctx, func(*coordinator) error { return s.drivers.update(t, len(s.member.Load().Members())) })
 		}
 	}

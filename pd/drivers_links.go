@@ -48,7 +48,8 @@ type linkKind int
 const (
 	toEtcd linkKind = iota
 	toDriver
-	// fromDriver is the arrival of its reports. A driver that cannot reach the leader cannot say so.
+	// fromDriver tests that the other driver's reports arrive here. The leader must check that, because a driver
+	// that cannot reach it cannot report the failure.
 	fromDriver
 )
 

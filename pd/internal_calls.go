@@ -28,8 +28,9 @@ func (s *Server) internalStream(srv any, in grpc.ServerStream, info *grpc.Stream
 	return handle(srv, in)
 }
 
-// checkInternal answers Unavailable, like a failed handshake. A permanent refusal would stop the
-// stores and routers that still serve with their former certificates.
+// checkInternal refuses a call that is only for stores and routers if the caller lacks a node certificate. It
+// answers Unavailable, like a failed handshake. A permanent refusal would stop the stores and routers that still
+// serve with their former certificates.
 func (s *Server) checkInternal(ctx context.Context, method string) error {
 	if client.AudienceOf(method) != client.ForProcesses || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return nil

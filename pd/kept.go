@@ -116,7 +116,7 @@ func (k *keptCalls) remove(id uint64) *keptCall {
 	return nil
 }
 
-// takeUnsent returns each call for a store once.
+// takeUnsent returns the calls for a store that were not sent yet, and marks them as sent.
 func (k *keptCalls) takeUnsent(store uint64) (due []*pdpb.KeptCall) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

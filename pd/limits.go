@@ -33,7 +33,8 @@ const (
 
 // For certificates.go.
 const (
-	// certificateReportShown covers three reports of a store or router.
+	// certificateReportShown is how long health shows a reported issue of a certificate. It spans three reports of a
+	// store or router.
 	certificateReportShown = 30 * time.Second
 	maxCertificateReports  = 50
 	maxIssuesPerReport     = 4
@@ -70,7 +71,8 @@ const (
 	// A link that works is tested every linkTestInterval, and a new or failing one every linkRetryInterval.
 	linkTestInterval  = 5 * time.Second
 	linkRetryInterval = time.Second
-	// linkFailedAfter outlasts the candidacy of a dead driver, which is an issue of its own.
+	// linkFailedAfter is how long a link must fail before it is reported. By then a dead driver has left the
+	// election, and is reported as dead instead.
 	linkFailedAfter = 10 * time.Second
 )
 
@@ -109,7 +111,7 @@ const (
 
 // For split.go.
 const (
-	// maxReplacedSplits bounds the void attempts that are remembered after their records have gone.
+	// maxReplacedSplits bounds the abandoned splits that stay listed after a later attempt has overwritten their records.
 	maxReplacedSplits = 100
 )
 
@@ -122,7 +124,7 @@ const (
 
 // For rebuild_offers.go.
 const (
-	// offerLifetime covers several offers of a store, which come every 2 s.
+	// offerLifetime is how long a store's offer of its copy of the records stays valid. Stores repeat it every 2 s.
 	offerLifetime = 10 * time.Second
 	// The offers of 4,096 shards with five replicas take about 5 MiB.
 	maxOffers     = 4096
@@ -131,9 +133,10 @@ const (
 
 // For oldcopy.go.
 const (
-	// witnessInterval bounds what the drivers forget of the stores' syncs in a power failure or failover.
+	// witnessInterval is how often the driver writes to etcd how far each store has synced. A failover or power
+	// failure loses at most that much of this knowledge.
 	witnessInterval = 3 * time.Second
-	// servingAfter is how long one store can still mark records as outdated for which others have vouched.
-	// Every store that runs calls a new leader within this time.
+	// servingAfter is for how long a single store can still mark the records as outdated, after other stores have
+	// confirmed them. Every running store calls a new leader within this time.
 	servingAfter = 5 * time.Second
 )

@@ -72,7 +72,7 @@ func (s *Server) useEtcd(ctx context.Context) error {
 		}
 		s.log.Info("restarting the embedded etcd", "cause", cause)
 		if err := s.restartMember(ctx); ctx.Err() != nil {
-			return s.closeEtcd() // stop may have missed the new member
+			return s.closeEtcd() // Server.stop may have run before the new member existed
 		} else if err != nil {
 			return fmt.Errorf("restart the embedded etcd (%w): %w", cause, err)
 		}
@@ -104,7 +104,8 @@ func (s *Server) watchAuthorities(ctx context.Context) error {
 	return nil
 }
 
-// restartMember retries, because the certificate and key may be replaced at this moment too.
+// restartMember closes the embedded etcd and starts it again. It retries the start, because the files of the
+// certificate and key may be in the middle of a replacement too.
 func (s *Server) restartMember(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, memberRestartTimeout)
 	defer cancel()

@@ -41,7 +41,8 @@ func (m *reportedMode) get() meta.Mode {
 	return m.newest
 }
 
-// store leaves out the further epochs of a standby, which takes some for each delta.
+// store writes the newest mode to etcd if it has changed. While the cluster stays a standby it writes nothing,
+// because a standby raises the mode's epoch with each delta that it applies.
 func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	newest := m.get()
 	if newest == m.stored || newest.Name == pdpb.ModeStandby && m.stored.Name == pdpb.ModeStandby {
@@ -54,7 +55,8 @@ func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	return nil
 }
 
-// modeName also knows a standby by its own reports, because routers of release 0.4 report no mode.
+// modeName returns the cluster's mode. Routers of release 0.4 report none, so it also recognizes a standby by
+// the standby's own reports.
 func (t *term) modeName() string {
 	if name := t.mode.get().Name; name != "" {
 		return name

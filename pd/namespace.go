@@ -75,14 +75,16 @@ func (c *coordinator) reserveNewKeyspaces(ctx context.Context) error {
 	return c.storeKeyspaceState(ctx, pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED)
 }
 
-// reserveDueKeyspaces takes the next step towards the same in a cluster that may have keys.
+// reserveDueKeyspaces takes the next step towards reserving the prefixes of databases and namespaces in a
+// cluster that may already have keys.
 func (c *coordinator) reserveDueKeyspaces(ctx context.Context) error {
 	var due pdpb.KeyspaceState
 	c.withView(func(v *cluster.View) { due = v.DueKeyspaceState() })
 	return c.storeKeyspaceState(ctx, due)
 }
 
-// storeKeyspaceState keeps the policy's revision, because no administrator's edit can conflict with it.
+// storeKeyspaceState writes the state into the access policy. It keeps the policy's revision, because no
+// administrator's edit can conflict with this change.
 func (c *coordinator) storeKeyspaceState(ctx context.Context, state pdpb.KeyspaceState) error {
 	if state == c.policy.Load().Record().Keyspaces {
 		return nil

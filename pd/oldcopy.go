@@ -12,10 +12,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A store exits if its driver refuses it for good. But the driver's records may be the old ones, so it compares
-// them with the store's copy first (R70). No error of this file is final: the store goes on, and calls again.
+// A store exits if the driver refuses it permanently, as it does for an old copy of a data directory. But it may
+// be the driver whose records are old, so the driver first compares them with the store's copy of the records
+// (R70). The errors of this file are not permanent: the store keeps running, and calls again.
 
-// checkRegistration precedes the registration of a boot.
+// checkRegistration runs before a store registers. It refuses a store that has seen newer records than etcd has,
+// or that may still run at another address.
 func (t *term) checkRegistration(caller *pdpb.RegisterRequest) (err error) {
 	if !t.copies.covers(caller.Store, caller.Copy) {
 		return t.refuseNewerRecords(caller)
@@ -27,8 +29,8 @@ func (t *term) checkRegistration(caller *pdpb.RegisterRequest) (err error) {
 	return err
 }
 
-// checkHeartbeat precedes a session. A store opens one only after it has registered, so a boot that the
-// records lack shows their age even if the store describes no copy.
+// checkHeartbeat runs before a store's session opens. A store opens one only after it has registered. So if etcd
+// does not know the store's boot, etcd is outdated, even if the store keeps no copy of the records.
 func (t *term) checkHeartbeat(caller *pdpb.RegisterRequest) error {
 	if caller.GetCluster() == 0 {
 		return nil // the view refuses it
@@ -46,8 +48,9 @@ func (t *term) recordOf(caller *pdpb.RegisterRequest) (record *metapb.Store) {
 	return record
 }
 
-// refuseNewerRecords handles a store that has seen records which etcd lacks. A driver that is starting gives
-// way to one of its own stores, and marks its records as outdated. Any other caller may be the copy itself.
+// refuseNewerRecords handles a store that has seen records which etcd lacks. If the driver has only just
+// started, and the caller is one of its recorded stores, the driver marks its own records as outdated and ends
+// its term. Otherwise it only refuses the caller, which may belong to a clone.
 func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 	record, vouched := t.recordOf(caller), t.copies.vouched.Load()
 	isOwn := record.GetState() != metapb.StoreState_STORE_STATE_REMOVED && (record.GetAddr() == caller.Addr || t.relocation.Doubts(record))
@@ -68,7 +71,8 @@ type storedSynced struct {
 	at  time.Time
 }
 
-// loadSynced follows loadRecords.
+// loadSynced reads from etcd how far each store has synced. It must run after loadRecords, which adds the stores
+// to the view.
 func (c *coordinator) loadSynced(ctx context.Context) (err error) {
 	c.synced.all, err = c.metaTerm.ReadSynced(ctx)
 	c.withView(func(v *cluster.View) {
@@ -79,7 +83,8 @@ func (c *coordinator) loadSynced(ctx context.Context) (err error) {
 	return err
 }
 
-// storeSynced writes nothing while the cluster is idle.
+// storeSynced writes to etcd how far each store has synced, at most once per witnessInterval, and only if that
+// has changed.
 func (c *coordinator) storeSynced(ctx context.Context, now time.Time) error {
 	if now.Sub(c.synced.at) < witnessInterval {
 		return nil

@@ -48,8 +48,8 @@ type placing struct {
 	locality schedule.Locality
 }
 
-// pendingRemoval holds the fence under which stores leave a shard. It is later than the last
-// operation that added any of them.
+// pendingRemoval lists the stores that are leaving a shard, and the fence that the shard must apply first. That
+// fence is higher than that of any instruction which added one of them.
 type pendingRemoval struct {
 	fence  *metapb.Fence
 	stores []ident.StoreID

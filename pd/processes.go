@@ -83,7 +83,7 @@ func (p *processReports) reportedSince(name string, since time.Time) bool {
 	return false
 }
 
-// expire needs mu.
+// expire removes the old reports. The caller holds mu.
 func (p *processReports) expire(now time.Time) {
 	maps.DeleteFunc(p.all, func(_ processKey, r processReport) bool { return now.Sub(r.at) > certificateReportShown })
 }

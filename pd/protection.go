@@ -17,7 +17,8 @@ import (
 const needsRoles = "run all processes with node certificates and --tls-require-role (docs/operations/enable-tls.md), " +
 	"or the placement drivers with --insecure if a firewall guards their ports and those of the stores (docs/operations/security.md)"
 
-// checkProtectable fails if the driver could not tell routers, which need the hashes, from clients.
+// checkProtectable fails if authentication cannot be enforced, because the driver could not tell clients from
+// routers, which may read the password hashes.
 func (s *Server) checkProtectable() error {
 	if s.config.TLS.RequireRole || s.config.Insecure || isLoopback(s.listener.Addr()) {
 		return nil

@@ -22,7 +22,8 @@ import (
 
 var (
 	errRebuilt = errors.New("the records are being rebuilt from the stores")
-	// An empty driver knows no users, and an outdated one knows revoked ones.
+	// Only the owner may rebuild the records, because users cannot be checked: an empty driver knows none, and an
+	// outdated one would accept revoked ones.
 	errNotOwner = status.Error(codes.PermissionDenied, "only the cluster's owner may recover the placement drivers: "+
 		"call a placement driver with a node certificate (--tls-cert, --tls-key), or over loopback if the cluster has none")
 )
@@ -124,7 +125,8 @@ func (r *plannedRebuild) separateFromOriginal() error {
 	return r.image.Relocate()
 }
 
-// commit ends the term. It goes on if the caller leaves.
+// commit stages the rebuilt records in etcd and ends the term, so that the next term installs them. It continues
+// even if the caller disconnects.
 func (r *plannedRebuild) commit(t *term) error {
 	image, err := r.image.Rebuilt(r.plan.Stores, r.plan.Shards, r.plan.TermBase)
 	if err != nil {

@@ -23,7 +23,8 @@ var outdatedIssue = health.Issue{
 
 // storeCopies follows the copies of the records that stores keep, in one term (R51).
 type storeCopies struct {
-	// history and outdated are constant. outdated: an earlier term has met a newer copy.
+	// history and outdated do not change during the term. outdated is set if an earlier term has met a store with
+	// newer records than etcd.
 	history  meta.History
 	outdated bool
 	// vouched is when enough stores had reported in this term without a newer copy, nil before.
@@ -33,8 +34,8 @@ type storeCopies struct {
 	// saved has the version that the store of each stream has synced, if it keeps a copy.
 	saved   map[*copyFeed]uint64
 	changed notifier
-	// checked has the stores whose copy the history covers, and whether they had one to vouch with. Their
-	// later copies are of this term.
+	// checked lists the stores whose copy was found to be no newer than etcd. The value is false if a store had no
+	// copy that could confirm the records. Their later copies come from this term, and need no check.
 	checked map[uint64]bool
 }
 
@@ -120,7 +121,8 @@ func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	return checked && saved.GetTermNonce() == 0 || c.history.Covers(saved)
 }
 
-// note records a copy that is covered.
+// note records a store's copy, which is no newer than etcd, and checks whether enough stores have now confirmed
+// the records.
 func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,8 +154,8 @@ type copyFeed struct {
 	wanted  atomic.Bool // the store keeps a copy
 }
 
-// observe takes the copy that a report describes. It precedes the report's use, so no instruction
-// leaves without its records, and outdated records replace no copy.
+// observe checks the copy of the records that a store's report describes. It must be called before the report is
+// applied. That way no instruction is sent without its records, and outdated records never replace a store's newer copy.
 func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	t, c := f.term, &f.term.copies
 	if !c.covers(f.store.Store, saved) {
@@ -165,7 +167,7 @@ func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	return nil
 }
 
-// close follows the last observe.
+// close forgets the stream's store. observe must not be called afterwards.
 func (f *copyFeed) close() {
 	c := &f.term.copies
 	c.mu.Lock()

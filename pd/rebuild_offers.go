@@ -30,7 +30,8 @@ func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsReques
 		return nil, status.Error(codes.Unavailable, "this placement driver does not need these records")
 	}
 	if t.copies.outdated && len(offer.Replicas) == 0 && t.copies.history.Covers(offer.Copy) {
-		// A new store has its copy from the outdated records, whose version may have passed the lost ones.
+		// Ignore the copy of a new store. It comes from the outdated records, and its version may by now exceed that of
+		// the records to be recovered.
 		offer.Copy = &pdpb.RecordsCopy{Term: offer.Copy.Term}
 	}
 	wanted, err := t.offers.add(offer, time.Now())
@@ -47,9 +48,10 @@ func (t *term) needsRecords() bool {
 // storeOffers holds the recent offers of stores, and the records of the newest copy among them.
 type storeOffers struct {
 	mu sync.Mutex
-	// byAddr tells apart two processes that claim one store. Its offers have no records.
+	// byAddr holds the offers without their records. The key is the address, because two processes may claim to be
+	// the same store.
 	byAddr map[string]receivedOffer
-	// whole is the last copy that was the newest when it came, of the cluster wholeOf.
+	// whole has the records of the copy that was last found to be the newest. wholeOf is the ID of its cluster.
 	whole   *pdpb.RecordsCopy
 	wholeOf uint64
 }
@@ -92,12 +94,13 @@ func (s *storeOffers) add(offer *rebuild.Offer, now time.Time) (wanted bool, err
 	return false, nil
 }
 
-// holds needs mu.
+// holds reports whether the records of the offered copy have arrived. The caller holds mu.
 func (s *storeOffers) holds(offer *rebuild.Offer) bool {
 	return offer != nil && s.wholeOf == offer.Identity.Cluster && s.whole.GetVersion() == offer.Copy.Version
 }
 
-// recent needs mu. It forgets the stores that have stopped, or have found a driver of their cluster.
+// recent returns the offers that have not expired. A store stops repeating its offer when it exits, or finds a
+// driver of its cluster. The caller holds mu.
 func (s *storeOffers) recent(now time.Time) (offers []*rebuild.Offer) {
 	maps.DeleteFunc(s.byAddr, func(_ string, r receivedOffer) bool { return now.Sub(r.at) > offerLifetime })
 	for _, addr := range slices.Sorted(maps.Keys(s.byAddr)) {

@@ -22,7 +22,8 @@ func (s *Server) pendingRelocation() *etcd.Relocation {
 	return nil
 }
 
-// dropFormerCandidates precedes the election.
+// dropFormerCandidates removes the candidates that a relocated etcd has inherited. It must run before this
+// driver campaigns.
 func (s *Server) dropFormerCandidates(ctx context.Context) error {
 	if r := s.pendingRelocation(); r == nil || r.NewEtcd || !s.waitForMember(ctx) {
 		return nil
@@ -30,7 +31,8 @@ func (s *Server) dropFormerCandidates(ctx context.Context) error {
 	return meta.DropCandidates(ctx, s.etcd)
 }
 
-// importFormerEtcd precedes the term's first read of the records.
+// importFormerEtcd copies the former keys into an etcd that was newly created at new addresses. It must run
+// before the term reads any record.
 func (s *Server) importFormerEtcd(ctx context.Context, t *meta.Term) error {
 	r := s.pendingRelocation()
 	if r == nil || !r.NewEtcd {
@@ -42,8 +44,9 @@ func (s *Server) importFormerEtcd(ctx context.Context, t *meta.Term) error {
 	return s.member.Load().FinishRelocation()
 }
 
-// recordRelocation returns the last relocation. The history must have the term already, or this write
-// could make a store's newer copy look older than the records.
+// recordRelocation writes a pending relocation to etcd, and returns the last recorded one. It must run after
+// ExtendHistory. Otherwise this write would raise the version at which the term began, and a store's newer copy
+// could look older than the records.
 func (s *Server) recordRelocation(ctx context.Context, t *meta.Term) (meta.Relocation, error) {
 	if s.pendingRelocation() != nil {
 		if err := t.Relocate(ctx); err != nil {

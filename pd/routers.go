@@ -61,7 +61,8 @@ func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster
 		report.State = nil // the rest is public, and each change of it goes to all routers
 		t.handleRouter(attached, report, state)
 		if state.GetStopping() {
-			// The driver may be the next to stop. If this fails, the coordinator tries again.
+			// Store the list of routers at once, because this driver may be the next process to stop. If that fails, the
+			// coordinator tries again.
 			return t.runOnCoordinator(stream.Context(), func(c *coordinator) error { return c.storeRoster(t.ctx) })
 		}
 	}

@@ -39,7 +39,7 @@ type Server struct {
 
 	// Set by Run before anything uses them; a test may give a client of its own.
 	member atomic.Pointer[etcd.Server] // nil if etcd runs elsewhere
-	etcd   *clientv3.Client            // replaced with member, so only for what useEtcd runs
+	etcd   *clientv3.Client            // replaced together with member, so only code under useEtcd may use it
 
 	// entryErr is why the embedded etcd waits for its peers before its start, nil if it does not.
 	entryErr atomic.Pointer[error]

@@ -43,7 +43,7 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
 		grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
-		// Streams whose other end vanished must not keep it listed.
+		// Keepalives end the stream of a store or router that has vanished, so that it does not stay listed.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)
@@ -59,7 +59,8 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 	return g
 }
 
-// trust knows no users: only the leader checks passwords, and administrative calls are small.
+// trust classifies a caller by its certificate alone. Users get no higher limits than unknown callers, because
+// only the leader can check passwords, and administrative calls are small.
 func (s *Server) trust(ctx context.Context) untrusted.Trust {
 	if s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return untrusted.Node

@@ -87,7 +87,7 @@ func (c *coordinator) writeSplit(ctx context.Context, step cluster.SplitStep) er
 		c.stale = true // the outcome may be unknown
 		return err
 	}
-	c.withView(func(v *cluster.View) { // at once, or the routes would have a gap
+	c.withView(func(v *cluster.View) { // apply all records under one lock, or the routes would have a gap
 		for _, s := range written {
 			c.recordShard(v, s)
 		}

@@ -73,7 +73,8 @@ func splitStatement(parent *metapb.Shard) []string {
 	}
 }
 
-// copyTime is a lower bound for a store with default flags. Stores do not report their limit.
+// copyTime estimates the shortest time in which a store copies a shard. It assumes the default rate limit,
+// because stores do not report theirs.
 func copyTime(bytes uint64) time.Duration {
 	const bytesPerSecond = 64 << 20
 	return time.Duration(max(1, bytes/bytesPerSecond)) * time.Second

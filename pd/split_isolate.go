@@ -35,7 +35,8 @@ func (a *admin) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespace
 	return resp, err
 }
 
-// checkIsolable allows the isolation of an existing namespace in every mode, because a split changes no key.
+// checkIsolable returns why a namespace cannot be isolated, or nil. An existing namespace can be isolated even
+// in a read-only cluster or a standby, because a split changes no key.
 func checkIsolable(req *pdpb.IsolateNamespaceRequest, policy *access.Policy, mode string) error {
 	if err := keyspace.CheckName(req.Name); err != nil {
 		return meta.Refuse("%v", err)

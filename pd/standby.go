@@ -12,10 +12,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A standby reports each delta that it has applied as a continuous backup does. The shards do not need the
-// reports: they know by themselves that they are a standby.
+// A standby reports each delta that it has applied, in the same way as a continuous backup. The reports only
+// inform the driver. The shards store and enforce the standby mode themselves.
 
-// standbyIssue always returns one, so that health and the console say what the cluster is.
+// standbyIssue describes the state of a standby. A healthy one gets a notice, so that health and the console
+// always show that the cluster is a standby.
 func standbyIssue(b meta.Backup, lag time.Duration) health.Issue {
 	name, cause := "this cluster is a read-only standby of "+b.Location, ""
 	if b.Error != "" {

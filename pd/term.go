@@ -21,7 +21,7 @@ type term struct {
 
 	metaTerm *meta.Term
 	cluster  meta.Cluster
-	// relocation is constant: its cancellation ends the term.
+	// relocation does not change during the term, because cancelling a relocation ends the term.
 	relocation meta.Relocation
 	log        *slog.Logger
 	metrics    *metrics

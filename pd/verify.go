@@ -20,8 +20,8 @@ func (a *admin) VerifyShards(ctx context.Context, req *pdpb.VerifyShardsRequest)
 	return askVerifier(ctx, a, (*cluster.Verifier).Request, req)
 }
 
-// RebuildReplica implements pdpb.PlacementServer. A call without a copy chooses the present one, and
-// its retry must not choose the rebuilt one.
+// RebuildReplica implements pdpb.PlacementServer. If the request names no copy of the replica's data, the
+// present one is chosen and recorded, so that a retry does not rebuild the new copy again.
 func (a *admin) RebuildReplica(ctx context.Context, req *pdpb.RebuildReplicaRequest) (*pdpb.RebuildReplicaResponse, error) {
 	if req.Copy == 0 {
 		req = proto.CloneOf(req) // the coordinator may outlast the call
@@ -86,7 +86,8 @@ func (t *term) advanceVerification(ctx context.Context) error {
 	return nil
 }
 
-// findDifferences names keys only to a caller that could also call VerifyShards.
+// findDifferences reports the replicas whose data differs. It names their keys only to a caller that could also
+// call VerifyShards.
 func (t *term) findDifferences(p principal) (issues []health.Issue) {
 	withKeys := !t.policy.Load().Enabled() || p.owner || p.user != nil && p.user.Administers()
 	t.withVerifier(func(x *cluster.Verifier) { issues = health.DifferenceIssues(x.Differences(), withKeys) })

@@ -18,7 +18,8 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		if err := t.copies.awaitVouched(stream.Context(), t); err != nil {
 			return s.statusOf(t, err)
 		}
-		// A successor may have changed the policy. A new router cannot tell by its revision.
+		// Check that this driver still leads. A newer leader may have changed the access policy, and a new router has no
+		// revision by which to notice that.
 		if err := t.metaTerm.Confirm(stream.Context()); err != nil {
 			return s.statusOf(t, err)
 		}

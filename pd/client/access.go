@@ -24,7 +24,8 @@ const (
 	RemoteKey = "miruvor-remote"
 )
 
-// errNoUsers skips a driver of an older release. It was deposed, or runs on a restored etcd.
+// errNoUsers makes a router skip a driver whose release knows no users. In a cluster with users, such a driver
+// was either deposed, or runs on a restored etcd.
 var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: " +
 	"upgrade it, or restart this router to serve without users")
 
@@ -91,7 +92,8 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 			return nil, err
 		}
 		policy := read.GetPolicy()
-		// From that level on, no driver that would drop namespaces can lead.
+		// The state is set only from the feature level of namespaces on. An older driver, which would drop the
+		// namespaces, cannot lead then.
 		atLevel := policy.GetKeyspaces() != pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 		if err := edit(policy); err != nil {
 			return nil, err

@@ -38,8 +38,9 @@ func (f *accessFence) lastRefusal() string {
 	return f.refusal
 }
 
-// checkSuccessor lets authentication end only by a later revision of the same policy. Edits of an old
-// policy reach any revision, but lack the nonce of the last change that the router has seen.
+// checkSuccessor returns why next must not replace the policy that the router enforces. Only a later revision of
+// that same policy may turn authentication off. The revision alone does not prove this, because edits of a
+// restored policy can reach any number. So next must also list the nonce of the last change that the router saw.
 func checkSuccessor(enforced, next *pdpb.AccessPolicy) error {
 	switch {
 	case !enforced.GetEnabled():

@@ -11,7 +11,8 @@ func (p Placement) ReportBackup(ctx context.Context, status *pdpb.BackupStatus) 
 	return p.ReportBackupProcess(ctx, nil, status)
 }
 
-// ReportBackupProcess also describes the sender. The status is nil if that has nothing new.
+// ReportBackupProcess is ReportBackup with a description of the sending process. The status is nil if the
+// process has no progress to report.
 func (p Placement) ReportBackupProcess(ctx context.Context, process *pdpb.BackupProcess, status *pdpb.BackupStatus) error {
 	_, err := placement(ctx, p, "report backup", pdpb.PlacementClient.ReportBackup, &pdpb.ReportBackupRequest{Backup: status, Process: process})
 	return err

@@ -67,7 +67,7 @@ func FindRouters(ctx context.Context, endpoints []string, o Options) (ids Cluste
 		switch {
 		case len(addrs) > 0:
 			return nil
-		case ids.Cluster == 0: // only the leader knows it
+		case ids.Cluster == 0: // only the leader knows the cluster's ID
 			return NotLeader("", "it knows no leader, and so no router")
 		}
 		return ErrNoRouter
@@ -135,13 +135,13 @@ func explore(ctx context.Context, endpoints []string, o Options, accept func(con
 	})
 }
 
-// checkDeclined makes it a mere failure of the endpoint if a router does not forward a call. A
-// placement driver may still take it.
+// checkDeclined handles a router that does not forward a call. It turns the router's error into an ordinary
+// failure of that endpoint, so that the client goes on to try the placement drivers.
 func (c *Client) checkDeclined(addr string, err error) error {
 	if addr != c.router || status.Code(err) != codes.Unimplemented {
 		return err
 	}
-	if strings.HasPrefix(plain(err), "unknown ") { // gRPC's words
+	if strings.HasPrefix(plain(err), "unknown ") { // gRPC's text for an unknown service or method
 		return errors.New("the router or the placement driver runs a release that does not take this call through a router: upgrade it")
 	}
 	return errors.New(plain(err))

@@ -109,9 +109,9 @@ func (c Caller) checkDetails(err error) error {
 	return err
 }
 
-// CheckRefusal decides whether the error of a call is final. A refusal ends a
-// store or router, so it stays a refusal only if its sender, asked by discover,
-// is a placement driver of the caller's cluster.
+// CheckRefusal decides whether the error of a call is final. A refusal makes a store or router exit, so it must
+// come from a placement driver of the caller's own cluster. CheckRefusal calls discover to identify the sender,
+// and turns a refusal from any other server into an error that is retried.
 func (c Caller) CheckRefusal(err error, discover func() (*pdpb.DiscoverResponse, error)) error {
 	err = c.checkDetails(err)
 	if !Refused(err) || c.Cluster == 0 || c.Member == "" {

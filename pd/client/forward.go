@@ -29,9 +29,9 @@ const (
 // believes it only from a process of the cluster.
 type Origin struct {
 	Remote string `json:"remote"`
-	// Node: the sender has the certificate of a cluster process.
+	// Node is set if the sender has the certificate of a cluster process.
 	Node bool `json:"node"`
-	// Trusted: the sender counts as a cluster process. It may read hashes and name users.
+	// Trusted is set if the sender counts as a cluster process. It may then read password hashes, and act for users.
 	Trusted bool `json:"trusted"`
 	// Certificate is a client's verified certificate.
 	Certificate []byte `json:"certificate"`

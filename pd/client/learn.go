@@ -66,7 +66,7 @@ func (c *Client) logForeign(foreign []*pdpb.ForeignDriver) {
 // which was given one address outlives that driver.
 func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	if len(found.Pds) == 0 || len(found.Pds) > maxConns/2 {
-		return // what is known stays
+		return // keep the drivers that are already known
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

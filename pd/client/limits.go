@@ -32,7 +32,7 @@ const (
 	// maxHints bounds how often one round follows a hint, so that two drivers which
 	// name each other cannot send it in circles.
 	maxHints = 3
-	// firstPause is the least pause between two rounds, whatever ends it.
+	// firstPause is the shortest pause between two rounds over the endpoints, even if the backoff is ended early.
 	firstPause = 50 * time.Millisecond
 )
 

@@ -27,7 +27,7 @@ func (o *outage) recordFailure(err error) {
 	cause := err.Error()
 	limit := maxCauses
 	if failed, ok := errors.AsType[roundFailed](err); ok && failed.foreign {
-		limit *= 2 // the errors of the restart before must not crowd this one out
+		limit *= 2 // log a foreign driver even if the errors during its restart have used up the limit
 	}
 	if len(o.causes) >= limit || slices.Contains(o.causes, cause) {
 		return

@@ -55,8 +55,8 @@ func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.Lis
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
 
-// CancelOperator ends an operation before it is done. It adds the shard to a number, because a new leader
-// continues a requested change under another number.
+// CancelOperator ends an operation before it is done. Given the operation's number, it also looks up and sends
+// the shard, because a new leader continues a requested change under another number.
 func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) error {
 	if req.Number != 0 {
 		ops, err := p.ListOperators(ctx, 0)

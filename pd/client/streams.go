@@ -65,7 +65,7 @@ func (in inbound) receive(stream pdpb.PD_HeartbeatClient) {
 	}
 }
 
-// end waits for the reason why the stream broke: only receiving tells it.
+// end waits for the error that broke the stream. gRPC returns it only from Recv, not from Send.
 func (in inbound) end() error {
 	for {
 		select {

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// This file has what lets an administrator's call outlast a change of the leading driver (R79).
+// This file lets an administrator's call survive a change of the leading placement driver (R79).
 
 // callKey is the metadata key of an ID that all attempts of one call share.
 const callKey = "miruvor-call"
@@ -47,8 +47,8 @@ func TakingOver(err error) bool {
 	return err != nil && !Refused(err) && strings.Contains(err.Error(), takeoverText)
 }
 
-// SetTimeout bounds each later call. The time begins again for a call that waits for a new leader,
-// so only its context bounds that one. No call may be running.
+// SetTimeout sets the timeout of all later calls, and must not be called while one is running. The timeout
+// restarts while a call waits for a new leader to take over, so only the context bounds that wait.
 func (c *Client) SetTimeout(d time.Duration) { c.timeout = d }
 
 // call makes a unary call to the leader.

@@ -20,13 +20,13 @@ type catchUp struct {
 	// slowsWrites says that the leader slows the shard's writers for this member.
 	slowsWrites bool
 
-	// left is what remains: the bytes of a snapshot, or else entries. It was leftAtStart when
-	// the member began with this snapshot or these entries, at started.
+	// left counts the bytes that remain of the running snapshot, or else the missing entries. leftAtStart is its
+	// value at the time started, from which the rate of progress is measured.
 	left, leftAtStart uint64
 	started           time.Time
 }
 
-// observeCatchUps takes a report of the shard's leader.
+// observeCatchUps updates the list of members that are catching up from a report of the shard's leader.
 func (sh *shard) observeCatchUps(r *pdpb.ReplicaReport, now time.Time) {
 	var current []*catchUp
 	for _, f := range r.Followers {
@@ -74,8 +74,8 @@ func (c *catchUp) timeLeft(now time.Time) time.Duration {
 	return time.Duration(float64(now.Sub(c.started)) * float64(c.left) / float64(c.leftAtStart-c.left))
 }
 
-// noteLaggingVoters takes a report of a leader. Learners do not count, or a store would get no
-// leaders for as long as replicas move to it.
+// noteLaggingVoters marks the stores whose voters need a snapshot, according to a leader's report. Learners do
+// not count. Otherwise a store would get no leaders for as long as replicas move to it.
 func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	for _, p := range r.Peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(r.NeedsSnapshot, p.Id) {
@@ -103,7 +103,8 @@ func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	}
 }
 
-// noteApplyBacklog compares a report with the store's previous one, which must still be in s.
+// noteApplyBacklog marks the store as lagging if a replica has not applied what it had committed at the previous
+// report. It must be called before the new report replaces that one in s.
 func (s *store) noteApplyBacklog(report *pdpb.StoreReport, now time.Time) {
 	if now.Sub(s.lastReport) < maxApplyDelay {
 		return

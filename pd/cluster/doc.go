@@ -6,6 +6,11 @@
 // Two packages build on it. pd/schedule gets a Snapshot, and chooses which replicas move, and when and at
 // which hash a shard splits. pd/health gets an Inspector, and finds and words the issues of cluster health.
 //
+// A "term" here is the leadership of one placement driver, unless a comment speaks of Raft. A "record" is what
+// etcd stores about a store or shard. A shard's "allowed stores" are those that its record lists. A "generation"
+// lasts from a shard's creation or recovery to its next recovery, and its "formation" names its first members and
+// the state from which they start. docs/internals/architecture.md defines seal, fence, base and boot.
+//
 // It is pure: no goroutine, clock, lock or I/O. Time is an argument, and the owner serialises
 // all calls. A View lasts one leadership term and starts with the records only, so all it
 // knows about replicas was reported in this term.
@@ -31,7 +36,7 @@
 //	whether a store may stop                        stopping.go, stopping_grant.go
 //	whether a store's /readyz passes                stopping_probe.go
 //	a new store at the address of a silent one      succession.go; pd/meta/succession.go
-//	for how long lost writes are reported           loss.go
+//	for how long lost writes are reported           limits.go, loss.go
 //	broken links; members of other clusters         links.go; foreign.go
 //	when a store; a router finds a link broken      kvnode/links.go; router/internal/request/backend/links.go
 //	the counts of cluster status; the lists         status.go

@@ -30,7 +30,7 @@ import (
 //     different one to survive a power failure, and none would report the loss.
 type Durability struct{ view *View }
 
-// Durability returns the view's part in changes of the durability.
+// Durability returns the part of the view that changes wal.sync and raft.log.
 func (v *View) Durability() Durability { return Durability{v} }
 
 // Apply records the plan that etcd holds, which is nil before the first change.
@@ -78,7 +78,7 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 	next.Change = change
 	next.Target = target
 	if len(d.Leases().lost()) > 0 {
-		next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING // the plan will replace theirs, and off assumes least
+		next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING // etcd has lost the stores' stage, and turning leases off is always safe
 	}
 	next.Certain = d.Certain().Weaker(target)
 	next.Assigned = proto.CloneOf(target)
@@ -109,7 +109,8 @@ func (d Durability) Advance() *metapb.DurabilityPlan {
 	return next
 }
 
-// successor returns a copy of the plan with the next revision. A store can be ahead of a restored etcd.
+// successor returns a copy of the plan with a revision above its own and those of all stores. A store can have a
+// higher revision than the plan if etcd was restored from an old copy.
 func (d Durability) successor() *metapb.DurabilityPlan {
 	next := proto.CloneOf(d.Plan())
 	for _, id := range d.view.StoreIDs() {

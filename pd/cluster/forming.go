@@ -30,7 +30,7 @@ func (v *View) Instructions(to Session) []*pdpb.Order {
 	}
 	instructions = append(instructions, v.discards(s)...)
 	for _, instr := range s.scheduled {
-		// It may have been recovered or split since.
+		// The shard may have been recovered or split since the instruction was scheduled.
 		if sh := v.shards[ident.ShardID(instr.Shard.Id)]; sh != nil && sh.record.Generation == instr.Shard.Generation {
 			instructions = append(instructions, instr)
 		}
@@ -152,7 +152,7 @@ func (v *View) formation(sh *shard, now time.Time) *metapb.Formation {
 	return f
 }
 
-// gone reports whether a store is not waited for any more.
+// gone reports whether a store is down or removed, so that shards no longer wait for it.
 func (v *View) gone(s *store, now time.Time) bool {
 	state := v.state(s, now)
 	return state == metapb.StoreState_STORE_STATE_DOWN || state == metapb.StoreState_STORE_STATE_REMOVED

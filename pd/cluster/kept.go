@@ -45,7 +45,8 @@ func (v *View) heldByChildren(parent *shard) uint64 {
 	return held
 }
 
-// discardInstruction removes a replica. The store deletes its data only if that ends at or before held (R63).
+// discardInstruction tells a store to remove a replica. The other replicas hold the log up to the index held.
+// The store deletes its data only if it has applied nothing beyond that index (R63).
 func discardInstruction(sh *shard, peer, held uint64) *pdpb.Order {
 	return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: peer, HeldIndex: &held}}}
 }

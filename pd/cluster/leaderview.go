@@ -15,16 +15,16 @@ type leaderView struct {
 	// one per term, so reports of one term cannot disagree.
 	leaderTerm leaderTerm
 	leader     ident.PeerID
-	// steppedDown: the leader reported that it no longer leads, so other reports of this term are
-	// stale.
+	// steppedDown is set once the leader has reported that it no longer leads. Followers' reports that name it in
+	// the same term are stale from then on.
 	steppedDown bool
 
-	// peers is the configuration at conf, the newest that a leader had applied.
+	// peers are the members of the newest configuration that a leader has applied, and conf is its position.
 	conf  confAt
 	peers []*metapb.Peer
 }
 
-// leaderTerm orders leaderships.
+// leaderTerm identifies one leadership of a shard. Leaderships are ordered by generation, and then by Raft term.
 type leaderTerm struct {
 	generation uint32
 	term       uint64
@@ -34,7 +34,7 @@ func (r leaderTerm) compare(other leaderTerm) int {
 	return cmp.Or(cmp.Compare(r.generation, other.generation), cmp.Compare(r.term, other.term))
 }
 
-// confAt orders configurations.
+// confAt orders configurations by the leadership that reported them, and then by log index.
 type confAt struct {
 	leaderTerm
 	index uint64

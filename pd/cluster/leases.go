@@ -18,7 +18,7 @@ import (
 // Invariant: while any store uses leases, all stores honour them, also those that are down.
 type Leases struct{ durability Durability }
 
-// Leases returns the plan's part in changes of reads.lease.
+// Leases returns the part of the view that changes reads.lease.
 func (d Durability) Leases() Leases { return Leases{d} }
 
 // Target returns the value that the administrator has asked for.
@@ -46,8 +46,8 @@ func (l Leases) stage() metapb.LeaseStage {
 	return l.durability.Stored().LeaseStage(l.durability.view.settings.GetReads().GetLease())
 }
 
-// mayBeUsed reports whether reads may depend on clocks. The plan alone would not know of a store
-// that is ahead of a restored etcd.
+// mayBeUsed reports whether any store may serve reads under a lease. It also checks the stores' reports, because
+// a store may follow a newer plan than an etcd that was restored from an old copy.
 func (l Leases) mayBeUsed() bool {
 	d := l.durability
 	return l.stage().Honoured() || slices.ContainsFunc(d.view.StoreIDs(), func(id ident.StoreID) bool { return d.reportOf(id).GetLeases().Used() })

@@ -18,8 +18,8 @@ type levels struct {
 	reported   level.Level // the highest of any replica
 	raiseAfter time.Duration
 	drivers    []Process
-	// seen lists the processes at the last check, and lastStart is when a check
-	// last found a new one. All are new to a new term, so it waits the full time.
+	// seen lists the processes at the last check, and lastStart is when a check last found a new one. To a new
+	// leader of the drivers all processes are new, so it waits the whole of raiseAfter.
 	seen      []Process
 	lastStart time.Time
 }
@@ -64,7 +64,8 @@ func (v *View) DueLevel(now time.Time) level.Level {
 	return supported
 }
 
-// raiseIn returns what remains of the waiting time.
+// raiseIn returns the time until the feature level may be raised. Each process that has started since the last
+// call restarts the wait.
 func (v *View) raiseIn(now time.Time) time.Duration {
 	l, all := &v.levels, v.processes(now)
 	for _, p := range all {
@@ -123,8 +124,8 @@ func (v *View) processes(now time.Time) []Process {
 	return all
 }
 
-// startEmpty gives a generation without a base its level and the time from which
-// its versions derive. At the first level the record must not have the field.
+// startEmpty prepares a generation that starts without data. It sets the feature level, and the time from which the
+// versions of keys derive. At the first level it sets neither, because a driver of that level could not read the record.
 func (v *View) startEmpty(f *metapb.Formation, now time.Time) {
 	if v.Level() > level.First {
 		f.Level, f.AtMs = uint32(v.Level()), uint64(now.UnixMilli())

@@ -28,15 +28,16 @@ const (
 
 // For readiness.go.
 const (
-	// applyWithin is how long a ready replica may take to apply a committed entry and report it. A
-	// replica that is stuck shows after twice that, and a report.
+	// applyWithin is how long a ready replica may take to apply a committed entry and report it. A stuck replica is
+	// noticed within twice this time plus one report interval.
 	applyWithin = 3 * time.Second
 )
 
 // For replace.go.
 const (
-	// replacementPause is how long after a replacement the next one needs an approval. It outlasts the
-	// rebuild of a large store, after which an administrator who mounts wrong volumes turns to the next one.
+	// replacementPause is for how long after the replacement of a store the next one needs an approval. It is longer
+	// than the rebuild of a large store, because an administrator who mounts wrong volumes by mistake goes on to the
+	// next store when that rebuild ends.
 	replacementPause = 6 * time.Hour
 )
 
@@ -46,7 +47,7 @@ const (
 	routerSilentAfter = 5 * time.Second
 	// lostRouterShown is how long a silent router stays on the roster.
 	lostRouterShown = 24 * time.Hour
-	// maxRoster keeps the record far below etcd's limit.
+	// maxRoster bounds the list of routers, so that its record stays far below etcd's size limit.
 	maxRoster = 1024
 )
 
@@ -62,7 +63,7 @@ const (
 
 // For split.go.
 const (
-	// readyBacklogBytes is how much a store may have left to follow when the parent ends.
+	// readyBacklogBytes bounds the parent's writes that a store has yet to apply to the children when a split becomes ready.
 	readyBacklogBytes = 1 << 20
 	// splitStallTime is how long a split may make no progress before it is given up.
 	splitStallTime = 10 * time.Minute
@@ -73,7 +74,8 @@ const (
 	// MinShardHashes is the narrowest range of a shard. Page tokens rely on it, and it bounds a cluster
 	// to 4,096 shards.
 	MinShardHashes = 1 << 20
-	// SplitReplicas is what a split adds to a store's replicas: two children and the track.
+	// SplitReplicas is how many of a store's replica slots a split takes: one for each child, and one for the
+	// parent's writes during the copy.
 	SplitReplicas = 3
 )
 
@@ -93,9 +95,8 @@ const (
 	// A silence of unresponsiveAfter, twice the report interval, counts as a reconnect: the store
 	// has lost its leaderships although its stream is open.
 	unresponsiveAfter = 2 * time.Second
-	// A store whose writes take longer than slowest, and slowTimes as long as
-	// the median of all stores, is slow once that has lasted slowAfter, and until
-	// it has not been so for as long.
+	// A store's writes lag if they take longer than slowest, and also more than slowTimes the median of all stores.
+	// The store counts as slow after they have lagged for slowAfter, and as normal after they have not for as long.
 	slowest   = 20 * time.Millisecond
 	slowTimes = 5
 	slowAfter = 10 * time.Second
@@ -113,9 +114,11 @@ const (
 const (
 	// A replica has a backlog if a committed entry is not applied after maxApplyDelay. Followers usually take 100 ms.
 	maxApplyDelay = 500 * time.Millisecond
-	// maxMissedEntries allows for those in flight, because two reports can follow each other closely.
+	// maxMissedEntries is how many entries a voter may lack of those committed at its leader's previous report. They
+	// may still be in flight, because two reports can follow each other closely.
 	maxMissedEntries = 64
-	// catchUpSettles is how long a store still counts as catching up. It spans the reports that show a backlog.
+	// catchUpSettles is how long a store counts as catching up after it was last seen lagging. It bridges the gaps
+	// between reports.
 	catchUpSettles = 3 * time.Second
 )
 
@@ -123,13 +126,14 @@ const (
 const (
 	// DefaultVerifyInterval is the default of the setting verify.interval.
 	DefaultVerifyInterval = 24 * time.Hour
-	// verifyRetryAfter separates the passes over a shard of which a replica was not found good.
+	// verifyRetryAfter is the time until a shard is verified again if its last pass did not find all replicas good.
 	verifyRetryAfter = time.Hour
-	// A round covers 32 MiB, and four more narrow a difference down to single records.
+	// A round compares 32 MiB in 64 parts. Four more rounds narrow a difference down to single records.
 	verifyParts     = 64
 	verifyPartBytes = 512 << 10
-	// A store rests verifyRestFactor times as long as its round took, which leaves it 98 % of one core.
-	// verifyRoundCost stands for the entry and the reports. maxVerifyRest bounds the rest after a disk has hung.
+	// After a round, a store pauses for verifyRestFactor times the round's duration, so verification takes 2 % of
+	// one core. verifyRoundCost is added to that duration for the log entry and the reports. maxVerifyRest bounds
+	// the pause after a round in which the disk hung.
 	verifyRestFactor = 50
 	verifyRoundCost  = 2 * time.Millisecond
 	maxVerifyRest    = 10 * time.Minute
@@ -144,13 +148,14 @@ const (
 
 // For room.go.
 const (
-	// roomVerifyAgainAfter spaces the passes for a replica that lacks room, if the last one proved too little.
+	// roomVerifyAgainAfter is the time until a shard is verified again for a replica that lacks disk space, if the
+	// last pass found too few good copies.
 	roomVerifyAgainAfter = time.Minute
 )
 
 // For oldcopy_witness.go.
 const (
-	// conflictShown spans several attempts of a refused store.
+	// conflictShown is how long health reports a refused store. It spans several of the store's attempts.
 	conflictShown = 10 * time.Second
 	maxConflicts  = 64
 )

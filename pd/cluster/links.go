@@ -42,7 +42,7 @@ func (b BrokenLinks) Separate(store, other ident.StoreID) bool {
 	return broken
 }
 
-// Reached counts the stores of a group that one of them could replicate to, and itself.
+// Reached counts the stores of a group that the store from can replicate to, including from itself.
 func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) {
 	for _, to := range group {
 		if !b.Separate(from, to) {

@@ -24,7 +24,8 @@ type RouterInfo struct {
 	Unreachable []ident.StoreID
 }
 
-// originsOf shares the routers' reports, which the view replaces and never changes.
+// originsOf collects the traffic that routers report. It need not copy their messages, because the view never
+// modifies them.
 func (v *View) originsOf(now time.Time) Origins {
 	var o Origins
 	silent := v.routersWithoutState()

@@ -25,7 +25,7 @@ func ageOf(l *metapb.Loss, now time.Time) time.Duration {
 // the oldest stays, because it says how far back to check.
 func carriedLosses(record *metapb.Shard, at level.Level, now time.Time) []*metapb.Loss {
 	if at < level.Repair {
-		return nil // L12
+		return nil // a driver of an older release would refuse the field (L12)
 	}
 	losses := recentLosses(record, now)
 	if excess := len(losses) - maxEarlierLosses; excess > 0 {

@@ -15,11 +15,11 @@ import (
 //	record   the store is in S, before any instruction
 //	Create   it has a replica without data, which waits; what it still had of an
 //	         earlier generation is gone
-//	Change   the group takes it in, and another out; under a fence
+//	Change   the group adds it and removes another store, under a fence
 //	MayLeave the other has left permanently: no instruction in flight can
 //	         bring it back, and no voter can forget that it left
-//	record   it is not in S
-//	Discard  its data goes
+//	record   the other store is not in S
+//	Discard  the other store deletes its data
 //
 // Instructions derives Create and Discard from the records. The schedulers decide which stores join
 // and leave.
@@ -31,7 +31,7 @@ func (v *View) NextFence() *metapb.Fence {
 	return &metapb.Fence{Term: v.revision, Number: v.fences}
 }
 
-// below reports whether a fence holds back what was instructed under f.
+// below reports whether f is lower than fence. A shard that has applied fence ignores instructions that carry f.
 func below(f, fence *metapb.Fence) bool {
 	if f.GetTerm() != fence.GetTerm() {
 		return f.GetTerm() < fence.GetTerm()
@@ -39,9 +39,10 @@ func below(f, fence *metapb.Fence) bool {
 	return f.GetNumber() < fence.GetNumber()
 }
 
-// moveInstruction derives Create or Discard from S, once the shard's leader has reported that the
-// store is not a member. Both may delete data, so S alone is not enough: a restored etcd may
-// lack a member, and a member that is about to be sealed briefly reports nothing.
+// moveInstruction tells a store that is not a member to create a replica if the record allows the store, and to
+// discard its replica if not. Both may delete data, so it waits until the shard's leader has reported the
+// members. The record alone is not enough: a restored etcd may lack a member, and a member that is about to be
+// sealed briefly reports nothing.
 func (sh *shard) moveInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	leaderTold := sh.leaderView.conf.generation == sh.record.Generation
 	member := peerOn(sh.leaderView.peers, s.id()) != nil
@@ -101,8 +102,8 @@ func joint(peers []*metapb.Peer) bool {
 // there is none.
 type Reports func(ident.StoreID) *pdpb.ReplicaReport
 
-// MayLeave returns why a store must stay in the shard's S, or nil. The fence must be of this
-// term and later than any instruction that could add the store.
+// MayLeave returns why a store must stay among the shard's allowed stores, or nil. The fence must be of this
+// term, and later than any instruction that could add the store.
 func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.Fence) error {
 	sh := v.shards[id]
 	if sh == nil {
@@ -111,7 +112,7 @@ func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.F
 	return MayLeave(sh.record, leaving, fence, sh.leaderView.leader.Store(), v.reportsOf(id))
 }
 
-// reportsOf are the reports of a shard in this term.
+// reportsOf returns a function that looks up each store's report of a shard in this term.
 func (v *View) reportsOf(id ident.ShardID) Reports {
 	return func(store ident.StoreID) *pdpb.ReplicaReport {
 		if s := v.stores[store]; s != nil && s.hasFullReport {
@@ -124,8 +125,8 @@ func (v *View) reportsOf(id ident.ShardID) Reports {
 // MayLeave decides from the reports of the shard's leader and voters (R23). A store may leave
 // when
 //
-//   - the leader has applied a settled configuration without it, at or behind
-//     the fence: whatever was instructed before cannot bring it back;
+//   - the leader has applied a settled configuration without it, and the fence
+//     or a higher one, so no earlier instruction can bring the store back;
 //   - every voter has applied that configuration and synced it: however the
 //     shard is recovered, it knows that the store has left.
 //

@@ -38,7 +38,8 @@ func (v *View) DueKeyspaceState() pdpb.KeyspaceState {
 	return pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING
 }
 
-// checkedKeyspaces returns what the attached routers have found.
+// checkedKeyspaces reports whether an attached router has found the prefixes of databases and namespaces unused.
+// If a router has found a key with such a prefix, it returns that key instead.
 func (v *View) checkedKeyspaces() (free bool, blockedBy []byte) {
 	for _, id := range v.Roster() {
 		r := v.roster[id]

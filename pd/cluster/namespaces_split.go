@@ -32,7 +32,7 @@ func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	return all
 }
 
-// namespacesIn returns those in a range.
+// namespacesIn returns the namespaces whose hashes lie in a range.
 func namespacesIn(byHash []NamespaceInfo, r partition.Range) (found []NamespaceInfo) {
 	at, _ := slices.BinarySearchFunc(byHash, r.First, func(n NamespaceInfo, hash partition.Hash) int { return cmp.Compare(n.Hash, hash) })
 	for ; at < len(byHash) && byHash[at].Hash <= r.Last; at++ {

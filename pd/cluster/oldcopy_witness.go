@@ -14,7 +14,7 @@ import (
 // The placement driver remembers how far each store has come, and where it runs. That lets it tell a store
 // from a copy of its data directory (R1, R69), and notice when its own records are outdated (R70).
 
-// Synced is what a boot of a store has reported as synced.
+// Synced is the highest sequence number of the engine that one boot of a store has reported as synced.
 type Synced struct {
 	Store    ident.StoreID
 	Boot     uint64
@@ -46,9 +46,10 @@ func (v *View) RecordOf(caller *pdpb.RegisterRequest) *metapb.Store {
 	return nil
 }
 
-// Vouched reports whether enough stores have found the driver's records current (R51). Those in reported had no
-// newer copy; the value is false if a store had none at all. Such a store proves nothing, but once all stores of a
-// shard have reported, no other is left to ask. A store without replicas may have its copy from this driver.
+// Vouched reports whether enough stores of some shard have confirmed that the driver's records are current (R51). Each
+// store keeps a copy of the records, and reported lists those whose copy was not newer than etcd. The value is false for
+// a store without a copy. Such a store proves nothing, but once all stores of a shard have reported, no other is left to
+// ask. Stores without replicas do not count, because their copies may come from this very driver.
 func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 	for _, sh := range v.shards {
 		var stores, heard, vouching int

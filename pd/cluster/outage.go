@@ -26,7 +26,7 @@ import (
 
 // Timing holds the view's timeouts. Only Grace matters for safety.
 type Timing struct {
-	// Disconnected is how long a store is silent before it counts as such.
+	// Disconnected is how long a store may be silent before it counts as disconnected.
 	Disconnected time.Duration
 	// Leaderless is how long a shard has no leader before its generation ends:
 	// five election timeouts.
@@ -34,8 +34,8 @@ type Timing struct {
 	// Gone is how long a store is silent before it no longer counts as one that
 	// will be back soon.
 	Gone time.Duration
-	// Grace is how long after the last seal a shard may be formed without one of
-	// its stores: more than two election timeouts, for the leases of the store.
+	// Grace is how long a recovery waits after the last seal before it goes on without one of the shard's stores. It
+	// exceeds two election timeouts, so that any lease of the missing store has expired.
 	Grace time.Duration
 	// AbandonAfter is how long a minority stays sealed before the attempt is retired.
 	AbandonAfter time.Duration
@@ -86,7 +86,7 @@ func (sh *shard) sealing() bool {
 	return sh.record.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING
 }
 
-// sealed is the record with which a new attempt begins.
+// sealed returns the shard's record with a new attempt at a recovery, which makes the stores seal their replicas.
 func (sh *shard) sealed(accepted *metapb.Recovery) *metapb.Shard {
 	next := proto.CloneOf(sh.record)
 	next.Seal = &metapb.Seal{
@@ -95,15 +95,15 @@ func (sh *shard) sealed(accepted *metapb.Recovery) *metapb.Shard {
 	return next
 }
 
-// retired is the record that ends an attempt without a formation.
+// retired returns the shard's record with the recovery attempt ended, and the generation unchanged.
 func (sh *shard) retired() *metapb.Shard {
 	next := proto.CloneOf(sh.record)
 	next.Seal = &metapb.Seal{State: metapb.SealState_SEAL_STATE_OPEN, Attempt: sh.record.Seal.Attempt}
 	return next
 }
 
-// reformed is the record of the next generation. Voters live on its members'
-// stores from now on, and the base on its source.
+// reformed returns the record of the next generation. Its allowed stores are those of the new members, and the
+// store that has the state from which they start.
 func (sh *shard) reformed(f *metapb.Formation) *metapb.Shard {
 	next := sh.retired()
 	next.Generation = f.Generation
@@ -154,9 +154,9 @@ func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	return known
 }
 
-// mayCampaign reports whether a replica's applied configuration may have a candidate: the
-// replica itself if it votes there, or a silent voter, which may be no further. Others
-// campaign in their own configurations.
+// mayCampaign reports whether any replica could campaign in the configuration that r has applied. That is r
+// itself if it votes there, or a silent voter, which may have applied the same configuration. The caller judges
+// the other reporting replicas by their own configurations.
 func (v *View) mayCampaign(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool {
 		votes := p.Role != metapb.PeerRole_PEER_ROLE_LEARNER
@@ -212,9 +212,9 @@ func (t *tally) count(alive bool) {
 
 func (t *tally) majority() bool { return 2*t.alive > t.all }
 
-// ahead reports whether a peer has applied a later configuration than a replica. It refuses its vote
-// if its log is longer, which reports do not show. If not, the replica has had five election
-// timeouts to win.
+// ahead reports whether the peer p has applied a later configuration than the replica r, which then cannot count
+// on its vote. Strictly, p refuses the vote only if its log is longer, which reports do not show. But otherwise
+// r would have won during the five election timeouts that have passed.
 func (v *View) ahead(sh *shard, p *metapb.Peer, r *pdpb.ReplicaReport, now time.Time) bool {
 	return v.peerReport(sh, p, now).GetConfIndex() > r.ConfIndex
 }
@@ -256,8 +256,8 @@ func (v *View) shouldAbandon(sh *shard, now time.Time) bool {
 	return slices.ContainsFunc(missing, func(id ident.StoreID) bool { return !v.connected(v.stores[id], now) })
 }
 
-// isSealed reports whether a report says that the current attempt has sealed
-// the replica. What earlier attempts sealed may have acted since.
+// isSealed reports whether the current recovery attempt has sealed a replica. The seal of an earlier attempt
+// does not count, because the replica may have resumed since.
 func (sh *shard) isSealed(r *pdpb.ReplicaReport) bool {
 	seal := r.GetSealed()
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_SEALED && sh.sealing() &&

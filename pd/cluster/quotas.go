@@ -9,8 +9,8 @@ import (
 // SetStorageQuotas records whether the access policy has a quota of storage.
 func (v *View) SetStorageQuotas(exist bool) { v.hasStorageQuotas = exist }
 
-// TooOldForStorageQuotas names the running routers, which would ignore such a quota, and placement
-// drivers, which could not read it and so could not lead.
+// TooOldForStorageQuotas names the running processes whose release knows no quotas of storage. Such a router
+// would ignore the quota. Such a placement driver could not read the access policy, and so could not lead.
 func (v *View) TooOldForStorageQuotas() (names []string) {
 	for _, d := range v.levels.drivers {
 		if !d.KnowsStorageQuotas {

@@ -19,12 +19,13 @@ type readiness struct {
 	now   time.Time
 }
 
-// noObstacle is the obstacle of a ready replica.
+// noObstacle is what obstacleOf returns for a ready replica.
 const noObstacle fitness.Conditions = 0
 
 func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
 
-// obstacleOf judges a member of a shard. The store that stops, if any, need not be reachable.
+// obstacleOf returns why a member of a shard is not ready. stops is a store that is about to stop, or zero. If
+// that store leads, a broken link to it is no obstacle.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
 	if !c.view.present(s, c.now) || c.view.silence(s, c.now) > unresponsiveAfter {
@@ -40,7 +41,7 @@ func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fi
 	return all.Obstacle(fitness.Count)
 }
 
-// conditions returns those that hold for all replicas of the store.
+// conditions returns the conditions of the store itself, which apply to all its replicas.
 func (s *store) conditions(now time.Time) fitness.Conditions {
 	return fitness.FromStats(s.stats) |
 		fitness.Unsteady.If(s.storeHealth.unsteady(now)) |
@@ -74,12 +75,13 @@ func (c readiness) fullyReplicated(sh *shard, target int) bool {
 // whether a replica keeps up: they may be large, or few because the shard is stuck.
 type commitMarks struct {
 	generation uint32
-	// recent was the commit index at markedAt, and due at least applyWithin before that.
+	// recent is the commit index at markedAt. due is the mark before it, which is at least applyWithin older, so
+	// every replica should have applied it.
 	recent, due uint64
 	markedAt    time.Time
 }
 
-// observe takes a report of the shard's leader.
+// observe advances the marks from a report of the shard's leader.
 func (m *commitMarks) observe(r *pdpb.ReplicaReport, now time.Time) {
 	if generation := r.GetEpoch().GetGeneration(); generation != m.generation {
 		*m = commitMarks{generation: generation}

@@ -176,8 +176,8 @@ func (v *View) absence(s *store, dead []ident.StoreID, now time.Time) string {
 	return "does not answer"
 }
 
-// Accepted reports whether a forced recovery of an attempt is already recorded. It may have
-// started the next attempt.
+// Accepted reports whether this forced recovery is already recorded, so that the request is a retry. Recording
+// it may have raised the number of the attempt by one.
 func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint32, attempt uint64) bool {
 	sh := v.shards[id]
 	if sh == nil || !sh.sealing() || sh.record.Seal.Recovery == nil || sh.record.Generation != generation {

@@ -25,7 +25,7 @@ type sealReport struct {
 	*pdpb.ReplicaReport
 }
 
-// generation is that of the state, 0 if there is none.
+// generation returns the generation of the sealed state, or zero if the store has no state.
 func (t sealReport) generation() uint32 { return t.GetEpoch().GetGeneration() }
 
 func (t sealReport) compare(other sealReport) int {
@@ -69,8 +69,9 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	if why := findInconsistency(sh, base, sealed); why != "" {
 		return choice{why: why}
 	}
-	// A replacement follows a term of another leader. If the store has led since, peers that had not
-	// heard of its removal have accepted it. Only a loss of unsynced data also leads back to its term.
+	// A store is replaced only while another store leads. If it led the last term all the same, peers that had not
+	// heard of its removal have elected it since. The only other explanation is a power failure that took the others
+	// back to its earlier term.
 	if last := ident.PeerID(base.Sealed.EpochLeader).Store(); v.stores[last].wasReplaced() && sh.mayHost(last) && powerLoss(sealed) == "" {
 		return choice{why: fmt.Sprintf("store %v has led after its replacement, and may have acknowledged writes that no other store has applied", last)}
 	}
@@ -100,7 +101,7 @@ func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 		}
 	}
 	for _, t := range sealed {
-		// Of one generation, states are prefixes of one history.
+		// Within one generation, all states must be prefixes of the same log.
 		if t.generation() != base.generation() {
 			continue
 		}
@@ -112,10 +113,10 @@ func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 	return ""
 }
 
-// uncovered says why a missing store may have exposed a write that no sealed store has; "" if
-// it cannot (R22). It would have done so as the leader of some term. Another store led the
-// base's term. A later term needed a vote from the sealed majority. Writes of earlier terms
-// precede the first entry of the base's term.
+// uncovered says why a missing store may have shown clients a write that no sealed store has, or returns "" if
+// it cannot have (R22). It could have done so only as the leader of some term, so the checks rule out each term.
+// The last term of the base, which is the most advanced sealed state, was led by a sealed store. A later term
+// would have needed a vote from the sealed majority. The writes of earlier terms are all in the base.
 func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now time.Time) string {
 	if why := sh.moving(sealed); why != "" {
 		return why
@@ -182,10 +183,10 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 		v.startEmpty(f, now)
 	}
 	if v.Level() >= level.Repair {
-		f.Earlier = sh.record.Formation.Bases() // R63
+		f.Earlier = sh.record.Formation.Bases() // stores need these to tell whether an old copy has writes that were lost (R63)
 	}
 	if v.Level() >= level.Watch {
-		f.LossyGeneration = sh.record.Formation.NewestLoss() // F5
+		f.LossyGeneration = sh.record.Formation.NewestLoss() // watchers must still learn of an earlier loss (F5)
 	}
 	names := map[uint64]uint64{}
 	for _, t := range sealed {
@@ -209,7 +210,7 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 		}
 		f.Members = append(f.Members, m)
 	}
-	// The first member campaigns at once, and the source is ready first.
+	// The source of the state goes first, because it is ready first and the first member campaigns at once.
 	rank := func(p *metapb.Peer) int {
 		if p.Store == f.Source {
 			return 0

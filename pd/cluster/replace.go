@@ -26,7 +26,7 @@ type Replacements struct{ view *View }
 // Replacements returns the part of the view that decides about replacements.
 func (v *View) Replacements() Replacements { return Replacements{v} }
 
-// replaceRequest is the request of one process, which runs no replica.
+// replaceRequest is a store's request to be replaced. It comes from a process that runs no replica.
 type replaceRequest struct {
 	nonce    uint64
 	cause    string
@@ -34,7 +34,8 @@ type replaceRequest struct {
 	obstacle error
 	// approved passes to the request of the store's next start, so that it lasts until the store runs again.
 	approved bool
-	// logEnds are fixed when they are first seen, or a busy shard would never reach them.
+	// logEnds are the indexes up to which the other stores must sync each shard. Each is fixed when it is first
+	// seen, because the syncs of a busy shard would never reach the current end of its log.
 	logEnds map[ident.ShardID]logEnd
 }
 
@@ -44,7 +45,7 @@ type logEnd struct {
 	index uint64
 }
 
-// CheckCaller refuses a request that waiting cannot help.
+// CheckCaller returns an error if the caller may not ask for this replacement, however long it waits.
 func (r Replacements) CheckCaller(req *pdpb.ReplaceStoreRequest) error {
 	s := r.view.stores[ident.StoreID(req.Store)]
 	switch {
@@ -116,7 +117,8 @@ func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
 	record.Replaced = true
 }
 
-// checkShards returns the first obstacle. It visits all shards, to fix their log ends at once.
+// checkShards returns the first reason for which a shard still needs the store. It visits all shards even after
+// that, so that it sets all of replaceRequest.logEnds in one call.
 func (r Replacements) checkShards(s *store, now time.Time) (first error) {
 	if why := r.view.unsettled(now); why != "" {
 		return errors.New(why)
@@ -147,7 +149,8 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 		return errors.New("has a leader of an earlier release")
 	}
 	voters := votersOf(leader.Peers)
-	// A learner may be the very rebuild that it would wait for.
+	// Wait for the rebuild after an earlier replacement, unless this store is a learner. It may then be the target
+	// of that rebuild, and would wait for itself.
 	learns := peerOn(leader.Peers, s.id()).GetRole() == metapb.PeerRole_PEER_ROLE_LEARNER
 	for _, p := range voters {
 		if other := r.view.stores[ident.StoreID(p.Store)]; !learns && other != nil && other.record.Replaced {

@@ -14,13 +14,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A replacement proves that the others hold what the store has acknowledged in the history that the
-// cluster serves. It says nothing about the files at hand, which may be of another history: a cluster
-// that was started on snapshots takes the original volumes for copies. So the files are judged apart,
-// by their summary, and again at each request, because a later recovery can lose writes that they have (R66).
+// A replacement proves that the other stores hold what the replaced one has acknowledged in the cluster's present
+// history. Its files may belong to another history, though. For example, a cluster that was started from volume
+// snapshots takes the original volumes for outdated copies. So the files are judged separately, by the summary that the
+// store sends. That is repeated at each request, because a later recovery can lose writes that the files have (R66).
 
-// JudgeFiles says why the files of a replaced store are to be deleted now, or why they are kept for an
-// administrator. With neither, they wait for the rebuild. Placement fills a disk up to the part diskStop.
+// JudgeFiles returns either a reason to delete the files of a replaced store now, or a reason to keep them for
+// an administrator. If both are empty, the files stay until the rebuild has advanced. diskStop is the fraction
+// up to which placement fills a disk.
 func (r Replacements) JudgeFiles(req *pdpb.CheckRebuiltRequest, diskStop float64, now time.Time) (deleteReason, keepReason string) {
 	if r.view.unsettled(now) != "" {
 		return "", ""
@@ -41,7 +42,8 @@ func (r Replacements) JudgeFiles(req *pdpb.CheckRebuiltRequest, diskStop float64
 	return "", ""
 }
 
-// whyOtherHistory returns "" if the registered directories of all stores continue what the files know of them.
+// whyOtherHistory says why the files may not belong to the history that the cluster serves. It returns "" if
+// every store's registered directory descends from the state that the files have recorded of that store.
 func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	s, summary := r.view.stores[ident.StoreID(req.Store)], req.Summary
 	switch {
@@ -70,7 +72,8 @@ func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	return ""
 }
 
-// whyUncovered judges the replicas in a directory of the cluster's own history. It returns "" if all are covered.
+// whyUncovered says why the directory may have writes that the cluster has lost, or returns "". The directory
+// must belong to the cluster's own history.
 func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 	for _, id := range slices.Sorted(maps.Keys(summary.Generations)) {
 		if r.view.anyShard(ident.ShardID(id)) == nil {
@@ -107,8 +110,8 @@ type rebuildWork struct {
 	bytes  uint64
 }
 
-// rebuildLeft also reports whether a majority of every shard runs undamaged. If not, a forced recovery
-// may follow. It asks that of all shards, because the summary may lack the store's newest replica.
+// rebuildLeft returns what remains to be rebuilt, and whether a majority of every shard runs undamaged. Without that, a
+// forced recovery may follow. It checks all shards, because the summary may lack the store's newest replica.
 func (r Replacements) rebuildLeft(req *pdpb.CheckRebuiltRequest, now time.Time) (left rebuildWork, safe bool) {
 	wanted := min(r.view.targetVoters(), len(r.view.StoreIDs()))
 	for _, sh := range r.view.sortedShards() {

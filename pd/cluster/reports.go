@@ -114,7 +114,7 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	sh := v.shards[ident.ShardID(r.Shard)]
 	switch {
 	case sh == nil || r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED || r.State == pdpb.ReplicaState_REPLICA_STATE_BUILDING:
-		return // not ours, or not in the shard yet
+		return // the shard does not serve, or the replica is no member yet
 	case r.State == pdpb.ReplicaState_REPLICA_STATE_SEALED:
 		if !sh.isSealed(was) && sh.isSealed(r) {
 			sh.lastSeal = now
@@ -128,8 +128,8 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	v.refreshRoute(sh)
 }
 
-// noteLeaders counts the report for every shard that the store leads, listed
-// again or not: silence about a replica means that nothing has changed.
+// noteLeaders updates every shard that the store leads, even one that its last report did not list. Reports
+// leave out the replicas that have not changed.
 func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
@@ -143,14 +143,13 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 	}
 }
 
-// ledBy reports whether r comes from the replica that is believed to lead, and
-// confirms it.
+// ledBy reports whether r comes from the shard's known leader, and says that it still leads in the same term.
 func (sh *shard) ledBy(r *pdpb.ReplicaReport) bool {
 	return leads(r) && ident.PeerID(r.Peer) == sh.leaderView.leader &&
 		sh.leaderView.leaderTerm == leaderTerm{r.GetEpoch().GetGeneration(), r.Term}
 }
 
-// led reports whether the shard has a leader that is heard from.
+// led reports whether a connected store has reported that it leads the shard.
 func (v *View) led(sh *shard, now time.Time) bool {
 	leader := v.stores[sh.leaderView.leader.Store()]
 	return v.connected(leader, now) && leader.replicas[sh.id()] != nil && sh.ledBy(leader.replicas[sh.id()])

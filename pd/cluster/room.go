@@ -24,7 +24,7 @@ type roomMaker struct {
 	now   time.Time
 }
 
-// roomVerification is the pass that a shard needs for that.
+// roomVerification is the verification that a shard must pass before a replica may drop its copy.
 type roomVerification struct {
 	since time.Time
 	pass  *pdpb.VerifyPass // nil until it has ended
@@ -32,7 +32,8 @@ type roomVerification struct {
 
 var errVerifying = errors.New("the other copies are being verified")
 
-// instruction returns the next step for a store, and whether that takes the place of all others.
+// instruction returns the store's next step in making room. If decided is set, the store must get no other
+// instruction for this shard, even if instr is nil.
 func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 	if !m.isShort(s) {
 		return nil, false
@@ -45,7 +46,7 @@ func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 		seal := &pdpb.Seal{Generation: record.Generation, Attempt: record.GetSeal().GetAttempt()}
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_Seal{Seal: seal}}, true
 	case r.GetEpoch().GetGeneration() == record.Generation && r.Applied > held:
-		return nil, true // the store would keep the copy, although the next syncs cover it
+		return nil, true // wait for the others to sync, or the store would keep its copy as one that is ahead
 	default:
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_MakeRoom{MakeRoom: &pdpb.MakeRoom{Peer: r.Peer, HeldIndex: held}}}, true
 	}
@@ -117,7 +118,7 @@ func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	return others, nil
 }
 
-// verify has the shard verified without rests while a replica waits for that, and notes the result.
+// verify requests a verification of the shard at full speed while a replica lacks room, and records the result.
 func (m roomMaker) verify(state *verification) {
 	room, short := &m.shard.room, m.firstShort()
 	if short == nil {

@@ -31,7 +31,7 @@ type rosterEntry struct {
 	attachment Attachment
 	state      *pdpb.RouterState
 	lastReport time.Time
-	// succeeded: a new router has taken its address since the report.
+	// succeeded is set if a new router has taken this router's address since its last report.
 	succeeded bool
 }
 
@@ -57,8 +57,8 @@ func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now ti
 	return !known
 }
 
-// succeedRouter marks the router at an address, if there is exactly one. Its stream may outlast its
-// container by some seconds, so it is not removed at once.
+// succeedRouter marks the former router at an address as replaced, if there is exactly one. It does not remove
+// that router yet, because its stream may outlast its container by some seconds.
 func (v *View) succeedRouter(addr string) {
 	holders := slices.DeleteFunc(v.Roster(), func(id RouterID) bool { return id.Addr != addr || v.roster[id].succeeded })
 	if len(holders) == 1 {

@@ -16,14 +16,14 @@ type Snapshot struct {
 	At time.Time
 	// Revision identifies the leadership term.
 	Revision uint64
-	// Settled: schedulers may plan. Until every store that is not gone has reported in this term,
-	// the cluster snapshot may be incomplete. Obstacle says why it is not settled.
+	// Settled is set if the schedulers may plan. For example, the snapshot may be incomplete until the stores have
+	// reported in this term. Obstacle says why it is not set.
 	Settled  bool
 	Obstacle string
 	// Stores and Shards are sorted by id.
 	Stores []StoreInfo
 	Shards []ShardInfo
-	// BrokenLinks is usually empty.
+	// BrokenLinks are the links between stores that carry no messages. Usually there are none.
 	BrokenLinks BrokenLinks
 	// SplitHazard says why a split can break programs; empty if it cannot (S28).
 	SplitHazard string
@@ -62,8 +62,8 @@ type StoreInfo struct {
 
 	// SteadyFor is how long it has reported without a break.
 	SteadyFor time.Duration
-	// Since its process began: the first pages that it served for scans over all shards, and the
-	// requests that it refused for overload.
+	// FirstPages counts the first pages that the store has served for scans over all shards, and Overloads the
+	// requests that it has refused for overload. Both count from the start of its process.
 	FirstPages, Overloads uint64
 }
 
@@ -73,12 +73,11 @@ type ShardInfo struct {
 	Generation uint32
 	// Leader is the replica that leads and is heard from, zero if there is none.
 	Leader ident.PeerID
-	// Conf is the index that made the configuration, Joint that two majorities
-	// are needed in it.
+	// Conf is the log index of the configuration. Joint is set while that is a joint one, or a change of it is pending.
 	Conf  uint64
 	Joint bool
 	Peers []PeerInfo
-	// Hosts are the allowed stores: all that may host a voter (S in R23).
+	// Hosts are the allowed stores, which the shard's record permits to host a voter (R23).
 	Hosts []ident.StoreID
 	// Waiting are the IDs of empty replicas that wait to join the group.
 	Waiting []ident.PeerID
@@ -86,7 +85,7 @@ type ShardInfo struct {
 	Blocked string
 
 	Bytes uint64
-	// Per second, as the leader counts them.
+	// Reads and Writes are requests per second, as the leader counts them.
 	Reads, Writes float64
 
 	Split SplitInfo
@@ -96,11 +95,11 @@ type ShardInfo struct {
 type PeerInfo struct {
 	ID   ident.PeerID
 	Role metapb.PeerRole
-	// Live: its store is connected and runs a replica with this ID, which is not cut off from the
-	// leader. Away is how long the store has been connected without the replica.
+	// Live is set if the store is connected, and runs a replica with this ID that needs no snapshot and is not cut
+	// off from the leader. Away is how long the store has been connected without the replica.
 	Live bool
 	Away time.Duration
-	// CaughtUp: it has applied about what the leader has committed.
+	// CaughtUp is set if the replica is live, is not suspended, and has nearly all entries that the leader has committed.
 	CaughtUp bool
 	// Progress of an incoming snapshot.
 	ReceivedBytes, TotalBytes uint64
@@ -169,19 +168,18 @@ func (s *StoreInfo) Connected() bool {
 	return s.State == metapb.StoreState_STORE_STATE_UP || s.State == metapb.StoreState_STORE_STATE_DRAINING
 }
 
-// Gone reports whether the store is not waited for any more.
+// Gone reports whether the store is down or removed, so that shards no longer wait for it.
 func (s *StoreInfo) Gone() bool {
 	return s.State == metapb.StoreState_STORE_STATE_DOWN || s.State == metapb.StoreState_STORE_STATE_REMOVED
 }
 
-// Votes reports whether the peer is a voter of the configuration that counts
-// once a joint one is left.
+// Votes reports whether the peer is a voter. In a joint configuration, only the incoming half counts.
 func (p *PeerInfo) Votes() bool { return p.Role == metapb.PeerRole_PEER_ROLE_VOTER }
 
 // Learns reports whether the peer is a learner.
 func (p *PeerInfo) Learns() bool { return p.Role == metapb.PeerRole_PEER_ROLE_LEARNER }
 
-// Store hosts the peer.
+// Store returns the store that hosts the peer.
 func (p *PeerInfo) Store() ident.StoreID { return p.ID.Store() }
 
 // Peer is the member on a store, nil if there is none.

@@ -206,7 +206,7 @@ func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Dur
 // waiting lists the empty replicas that wait to join the group.
 func (v *View) waiting(sh *shard, now time.Time) []ident.PeerID {
 	if len(sh.record.Stores) == len(sh.leaderView.peers) {
-		return nil // usually
+		return nil // the usual case: all allowed stores are members
 	}
 	var names []ident.PeerID
 	for _, id := range sh.record.Stores {

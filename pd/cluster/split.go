@@ -47,10 +47,10 @@ func (v *View) SplitSteps(now time.Time) (steps []SplitStep) {
 	return steps
 }
 
-// Splitting reports whether a split is neither done nor void.
+// Splitting reports whether any split is under way.
 func (v *View) Splitting() bool { return len(v.splits) > 0 }
 
-// splitting lists the parents of those splits, by id.
+// splitting lists the parents of the splits that are under way, by ID.
 func (v *View) splitting() []*shard { return sortShards(v.splits) }
 
 func (sh *shard) splitState() metapb.SplitState { return sh.record.GetSplit().GetState() }
@@ -102,8 +102,9 @@ func (v *View) afterBuilding(sh *shard, now time.Time) *metapb.Shard {
 	return next
 }
 
-// afterReady gives a split up in two steps. The reason in the record turns the leader's instruction
-// into a higher fence, and that fence or the end is applied first.
+// afterReady returns the next record of a ready split that is to be given up, or nil. That takes two steps, because the
+// instruction to end the parent may be in flight. First the reason is recorded, and the leader is told to raise the
+// fence instead. The split becomes void once that fence is applied. If the end is applied first, the split completes.
 func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 	reason := sh.record.Split.CancelReason
 	if v.fencedOff(sh) {
@@ -121,9 +122,9 @@ func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 	return nil
 }
 
-// fencedOff reports whether a replica has applied a fence above that of the split. Nothing counts
-// after an end, so the shard had not ended, and now it cannot in this generation. An instruction
-// names its generation, so it cannot in a later one either.
+// fencedOff reports whether a replica has applied a fence above that of the split, which proves that the split
+// cannot end the shard. It had not ended before, because no entry takes effect after the end. The fence prevents
+// an end in this generation, and the instruction is valid in no other.
 func (v *View) fencedOff(sh *shard) bool {
 	reports := v.reportsOf(sh.id())
 	return slices.ContainsFunc(sh.record.Stores, func(store uint64) bool {
@@ -195,7 +196,7 @@ type splitPace struct {
 	copied       uint64
 	leastBacklog uint64
 	progressed   time.Time
-	// The copy's first bytes seen, for its rate.
+	// firstCopied is the number of copied bytes at firstSeen. The rate of the copy is measured from there.
 	firstCopied uint64
 	firstSeen   time.Time
 }
@@ -217,7 +218,8 @@ func (v *View) stalled(sh *shard, now time.Time) bool {
 	return now.Sub(p.progressed) > splitStallTime
 }
 
-// noteEnd keeps the proof of the newest generation (S16). A proof stays true.
+// noteEnd records a store's proof that a split has ended a shard (S16). A proof never expires, so only one of
+// the same or a later generation replaces it.
 func (v *View) noteEnd(proof *pdpb.EndProof) {
 	if proof == nil {
 		return

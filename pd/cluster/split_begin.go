@@ -53,7 +53,8 @@ func (v *View) MaySplit(id ident.ShardID, now time.Time) error {
 	return nil
 }
 
-// checkSplitCluster makes sure that new shard IDs are new, which an old copy of etcd cannot tell.
+// checkSplitCluster returns why no shard may split now. An etcd that was restored from an old copy could give
+// out a shard ID twice, so every store must have reported, and must have only shards that etcd knows.
 func (v *View) checkSplitCluster(now time.Time) error {
 	if v.Level() < level.Split {
 		return fmt.Errorf("splits need feature level %d, and the cluster is at level %d; `miructl cluster level` shows what blocks the raise",
@@ -142,7 +143,7 @@ func (v *View) checkSplitStore(sh *shard, s *store, now time.Time) error {
 	return nil
 }
 
-// diskUse is the used part of a disk after more bytes, zero if its size is unknown.
+// diskUse returns the used fraction of a disk after adding more bytes, or zero if its size is unknown.
 func diskUse(stats *pdpb.StoreStats, more uint64) float64 {
 	capacity := stats.GetCapacityBytes()
 	if capacity == 0 {

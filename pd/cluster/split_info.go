@@ -16,11 +16,11 @@ import (
 type SplitInfo struct {
 	// Range has the shard's hashes.
 	Range partition.Range
-	// Running: its stores are copying it, or it is about to end.
+	// Running is set while the stores copy the shard for a split, or the split is about to end it.
 	Running bool
-	// LacksTransactions: it has not reached the level of transactions over several shards.
+	// LacksTransactions is set if the shard has not reached the feature level of transactions over several shards.
 	LacksTransactions bool
-	// Failures counts the void attempts to split it. The other three describe the latest.
+	// Failures counts the attempts to split the shard that were given up. The next three fields describe the latest.
 	Failures int
 	FailedAt time.Time
 	Failure  string

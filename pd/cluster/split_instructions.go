@@ -36,7 +36,8 @@ func (v *View) splitInstruction(sh *shard, s *store) *pdpb.Order {
 	return instr
 }
 
-// awaitsMark reports whether all stores are prepared, and none has reported the mark (S7).
+// awaitsMark reports whether all stores are prepared, and wait for the log entry that marks where their copies
+// begin (S7).
 func (v *View) awaitsMark(sh *shard) bool {
 	return !slices.ContainsFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool {
 		return v.splitReport(sh, id).GetStage() != pdpb.SplitStage_SPLIT_STAGE_PREPARED
@@ -72,8 +73,8 @@ func (v *View) isLeftOver(sh *shard, s *store, r *pdpb.ReplicaReport) bool {
 	case r.GetEpoch().GetGeneration() == 0:
 		return true
 	}
-	// The child has begun. If etcd is an old copy, it may hold the only data. So it stays until a
-	// recovery has overruled the end (S18), and this store no longer has the ended parent.
+	// The child has begun although etcd does not record that. If etcd is an old copy, the child may hold the only data. So
+	// it stays until a recovery of the parent has overruled the split (S18), and this store no longer has the ended parent.
 	own := s.replicas[parent.id()]
 	return parent.record.Version > sh.record.Version && (own == nil || own.GetEpoch().GetGeneration() > r.Epoch.Generation)
 }

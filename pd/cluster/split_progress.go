@@ -42,8 +42,8 @@ func (v *View) pendingStep(sh *shard, now time.Time) (step int, waits string) {
 	return stepSwitch, "the shard is about to end"
 }
 
-// buildingStep returns the step of the slowest store. It waits for nothing if the split is ready
-// (S11).
+// buildingStep returns the step of the slowest store, and what that waits for. waits is empty if the split is
+// ready (S11).
 func (v *View) buildingStep(sh *shard, now time.Time) (step int, waits string) {
 	step = stepSwitch
 	for _, id := range storeIDs(sh.record.Stores) {

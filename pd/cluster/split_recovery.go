@@ -14,8 +14,8 @@ import (
 // first (S18). A child is recovered like any shard, but its data comes from its parent: it never
 // starts empty.
 
-// nextGeneration is that of the shard's recovery. The children of a split that is ready may have
-// begun on a minority, and routers may know them. The parent must supersede them.
+// nextGeneration returns the generation that a recovery of the shard would begin. It skips one if a split is ready. The
+// children may have begun that generation on a minority of stores, and routers must prefer the recovered parent to them.
 func (sh *shard) nextGeneration() uint32 {
 	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY {
 		return sh.record.Generation + 2
@@ -54,8 +54,8 @@ func (v *View) stateless(sh *shard, now time.Time) bool {
 	})
 }
 
-// newestParent returns the connected store of a child that has the newest state of its parent, and
-// that report. They are zero if there is none.
+// newestParent finds, among the connected stores of a child, the one that has applied most of the parent. It
+// returns that store and its report of the parent, or zero and nil.
 func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, report *pdpb.ReplicaReport) {
 	parent := v.splits[ident.ShardID(sh.record.Parent)]
 	if parent == nil {

@@ -91,7 +91,7 @@ func (v *View) awaitsReports(sh *shard, now time.Time) bool {
 	})
 }
 
-// reported counts the stores that have reported in this term, and all.
+// reported counts the stores that have reported in this term, and all stores that were not removed.
 func (v *View) reported() (reported, all int) {
 	for _, s := range v.stores {
 		if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {

@@ -47,7 +47,7 @@ func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]
 		case r.ConfPending || joint(r.Peers):
 			return fmt.Errorf("the members of shard %v are about to change", sh.id())
 		case r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED:
-			continue // it decides nothing any more
+			continue // the configuration of a removed replica no longer matters
 		}
 		if err := c.checkMajority(sh, stops, votersOf(r.Peers)); err != nil {
 			return err
@@ -68,7 +68,7 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 		id := ident.StoreID(p.Store)
 		switch why := c.obstacleOf(sh, p, stops.id()); {
 		case id == stops.id():
-		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow(): // or no store of a full cluster could get a larger disk
+		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow(): // otherwise a full cluster could never enlarge a disk
 			sound = append(sound, id)
 		case why == fitness.CutOff:
 			link, _ := c.links.Between(sh.leaderView.leader.Store(), id)

@@ -33,7 +33,8 @@ func (v *View) GrantStop(id ident.StoreID, now time.Time) (StopGrant, error) {
 	return StopGrant{id, s.record.Boot, now.Add(StopGrantTime)}, nil
 }
 
-// SetStopGrant replaces the grant. That of a driver whose clock was ahead is cut to StopGrantTime.
+// SetStopGrant replaces the grant. It caps the remaining time at StopGrantTime, because the grant may come from
+// a driver whose clock was ahead.
 func (v *View) SetStopGrant(g StopGrant, now time.Time) {
 	g.Until = now.Add(min(g.Until.Sub(now), StopGrantTime))
 	v.stopGrant = g

@@ -39,8 +39,8 @@ type storeProbe struct {
 	store *store
 }
 
-// whyFilling covers every earlier store at the address, whether or not it is removed: an orchestrator
-// knows only the address, and would not notice that one is missing.
+// whyFilling says which earlier store at the same address still has replicas to rebuild, or returns "". Removed stores
+// count too: an orchestrator knows only the address, and would not notice that their replicas are missing.
 func (p storeProbe) whyFilling() string {
 	for _, former := range p.view.sortedStores() {
 		if former == p.store || former.record.Addr != p.store.record.Addr || former.lastReport.After(p.store.fullReportAt) {

@@ -12,8 +12,8 @@ type storeHealth struct {
 	// arrivals are the last flapArrivals times at which a stream began or resumed, the latest
 	// last.
 	arrivals []time.Time
-	// lagging is whether its writes took too long when it last reported, since
-	// when, and judged is whether it counts as slow.
+	// lagging is set if the store's writes took too long at its last report, and since is when that last changed.
+	// judged is set while the store counts as slow.
 	lagging bool
 	since   time.Time
 	judged  bool
@@ -27,7 +27,7 @@ func (h *storeHealth) recordConnect(now time.Time) {
 	}
 }
 
-// lastArrival is since when the store reports without a break. It must have reported.
+// lastArrival returns the time since which the store has reported without a break. It must have reported once.
 func (h *storeHealth) lastArrival() time.Time { return h.arrivals[len(h.arrivals)-1] }
 
 func (h *storeHealth) unsteady(now time.Time) bool {
@@ -75,7 +75,7 @@ func (v *View) updateMedianWrite() {
 // traffic is what a shard's leader serves, per second, smoothed over about ten
 // seconds.
 type traffic struct {
-	leader        uint64 // whose counters they are
+	leader        uint64 // the replica whose counters were last seen
 	at            time.Time
 	readsServed   uint64
 	writesServed  uint64

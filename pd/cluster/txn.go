@@ -15,7 +15,7 @@ import (
 // Routers end the transactions of a dead router after a few seconds, and need the home for that.
 // The placement driver takes no part in this. It only explains why a transaction stays open.
 
-// halfTransactions continues the description of a loss that ignores the borders of transactions.
+// halfTransactions is appended to the description of a loss that may have taken only a part of a transaction.
 const halfTransactions = "; transactions over several shards may be applied only in part"
 
 // SetTxnSync records the setting txn.sync.
@@ -26,9 +26,9 @@ func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
 
 func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
 
-// unsyncedSteps continues the description of a power failure that can have left half of a
-// transaction, and is empty otherwise. With the log on disk, stores rely on that log and do not sync
-// their state for a step (X22). A shard needs a recovery then only if most of its logs are gone.
+// unsyncedSteps returns the text to append to the description of a power failure if that can have left half of a
+// transaction, and otherwise "". This is possible with txn.sync off. It is also possible with the Raft log on disk:
+// stores then rely on that log instead of syncing their state (X22), and a recovery means that most logs are gone.
 func (v *View) unsyncedSteps() string {
 	switch {
 	case !v.hasTransactions():
@@ -67,8 +67,8 @@ func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
 	return list
 }
 
-// withoutTransactions returns a report for monitors. Only administrators may see transactions,
-// because a home is the hash of a key.
+// withoutTransactions returns the report without its transactions, for users who may only monitor. A
+// transaction's home reveals the hash of a key, which only administrators may see.
 func withoutTransactions(r *pdpb.ReplicaReport) *pdpb.ReplicaReport {
 	if r.GetTxns() == nil {
 		return r
@@ -104,7 +104,7 @@ func (v *View) routersBelow(l level.Level) []string {
 
 // contention is how often requests meet locks at a shard's leader, per second, smoothed like traffic.
 type contention struct {
-	leader               uint64 // whose counters they are
+	leader               uint64 // the replica whose counters were last seen
 	at                   time.Time
 	last                 *pdpb.TxnReport
 	conflicts, lockWaits float64

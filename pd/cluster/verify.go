@@ -21,11 +21,11 @@ import (
 //
 // Invariants:
 //
-//   - A store is in one round at a time. It then rests, unless an administrator waits.
+//   - A store is in one round at a time. It then pauses, unless an administrator waits for the result.
 //   - A replica is good only if the same copy has agreed with a majority in every range of a pass.
 //   - A replica differs only after rounds at several indexes have narrowed the difference down to single records.
 //
-// It belongs to the owner of its view, under the same lock.
+// The lock that guards the view also guards its Verifier.
 type Verifier struct {
 	// Interval is the time from the beginning of one pass over a shard to the next.
 	Interval time.Duration
@@ -41,11 +41,12 @@ type Verifier struct {
 	unsaved map[ident.ShardID]bool
 }
 
-// verification is the state of one shard.
+// verification is the state of one shard's verification.
 type verification struct {
 	record *pdpb.VerifyRecord
 	round  *verifyRound // nil between rounds
-	// lastID is that of its last round. Shards take turns, so that a large one holds up no other.
+	// lastID is the ID of the shard's last round. The shard with the oldest goes next, so that a large shard delays
+	// no other.
 	lastID uint64
 	// narrowedBytes is the size of the next round's parts while a difference is narrowed down, and otherwise zero.
 	narrowedBytes uint32
@@ -134,7 +135,8 @@ func (s *verification) isDue(interval time.Duration, now time.Time) bool {
 	return since(s.record.GoodMs) >= interval && since(s.record.Last.GetBeganMs()) >= min(interval, verifyRetryAfter)
 }
 
-// mayBeginRound waits a bounded time for an election or a restart. After that, the pass goes on without the absent.
+// mayBeginRound reports whether all stores of the shard are free for a round. It waits a bounded time for an
+// election or a restart. After that, the pass goes on without the missing replicas.
 func (x *Verifier) mayBeginRound(sh *shard, s *verification, now time.Time) bool {
 	v := x.view
 	if !v.led(sh, now) && now.Sub(sh.lastLed) < v.timing.Disconnected {

@@ -14,14 +14,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// rebuildRequest lapses, because the other replicas may fail after it was accepted.
+// rebuildRequest is an administrator's request to replace one copy. It expires, because the other replicas may
+// fail after it was accepted.
 type rebuildRequest struct {
 	copy  uint32
 	until time.Time
 }
 
-// Request has shards verified without rests for a while, and returns how far they are. The caller repeats it,
-// so it needs no record. The error is a refusal.
+// Request verifies shards at full speed for the next verifyRequestLife, and returns their progress. The caller
+// repeats the request until they are done, so it is not stored in etcd. Any error is a refusal.
 func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.VerifyShardsResponse, error) {
 	shards, err := x.requestedShards(req.Shards...)
 	if err != nil {
@@ -46,10 +47,11 @@ func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.
 	return resp, nil
 }
 
-// request waits its turn behind an earlier one, whose pass it would otherwise restart.
+// request asks for a pass that begins at sinceMs or later. While an earlier request is pending, it only extends
+// that one, whose pass it would otherwise restart.
 func (s *verification) request(sinceMs int64, now time.Time) {
 	for _, pass := range []*pdpb.VerifyPass{s.record.Last, s.record.Running} {
-		if pass.GetBeganMs() > now.UnixMilli() { // by a clock that was ahead, so it must not count
+		if pass.GetBeganMs() > now.UnixMilli() { // a clock was ahead, and the pass must not count as a new one
 			pass.BeganMs = 0
 		}
 	}
@@ -80,7 +82,7 @@ func (x *Verifier) requestedShards(ids ...uint64) ([]*shard, error) {
 	return sortShards(named), nil
 }
 
-// CopyOf returns the copy of a shard that a store has reported, or zero.
+// CopyOf returns the number that identifies a store's present copy of a shard, or zero if it has reported none.
 func (x *Verifier) CopyOf(id ident.ShardID, store ident.StoreID) uint32 {
 	if sh := x.view.shards[id]; sh != nil {
 		return x.view.stores[store].reportOf(sh).GetCopy()
@@ -88,7 +90,8 @@ func (x *Verifier) CopyOf(id ident.ShardID, store ident.StoreID) uint32 {
 	return 0
 }
 
-// Rebuild has a replica's copy replaced, and reports whether it is. The error is a refusal.
+// Rebuild asks for a replica's data to be replaced by a snapshot, and reports whether that is done. Any error is
+// a refusal.
 func (x *Verifier) Rebuild(req *pdpb.RebuildReplicaRequest, now time.Time) (*pdpb.RebuildReplicaResponse, error) {
 	shards, err := x.requestedShards(req.Shard)
 	if err != nil {

@@ -20,7 +20,8 @@ const (
 	reasonReplaced = "its data was replaced during the pass"
 )
 
-// beginPass keeps the differences that an unfinished pass has found.
+// beginPass starts a new pass over the shard. It first ends an unfinished one, keeping the differences that this
+// has found.
 func (s *verification) beginPass(v *View, sh *shard, now time.Time) {
 	if s.record.Running != nil {
 		setVerdicts(pendingOf(s.record.Running), verdictUnchecked, "the pass was restarted")

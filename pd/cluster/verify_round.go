@@ -53,7 +53,7 @@ func (s *verification) evaluateRound() (complete bool) {
 
 	agreeing := largestGroup(digests, agree)
 	if request := s.round.request; len(agreeing) < len(digests) && request.PartBytes > 1 {
-		// The next range is twice the part, because writes move the records meanwhile.
+		// The next round covers twice the size of the differing part, because writes may shift the records meanwhile.
 		pass.Next = firstDifference(digests)
 		s.narrowedBytes = max(1, 2*request.PartBytes/request.Parts)
 		return false
@@ -102,7 +102,8 @@ func largestGroup(digests []digest, same func(a, b digest) bool) (largest []dige
 	return largest
 }
 
-// atOneIndex is needed because two leaders may have proposed the same request.
+// atOneIndex reports whether two digests were taken at the same log position. They may not be, because two
+// leaders can each have proposed the same request.
 func atOneIndex(a, b digest) bool { return a.Generation == b.Generation && a.Index == b.Index }
 
 func agree(a, b digest) bool {
@@ -121,7 +122,7 @@ func (d digest) part(i int) *pdpb.DigestPart {
 	return &pdpb.DigestPart{FirstKey: d.Next}
 }
 
-// firstDifference returns a key before which digests agree that differ later.
+// firstDifference returns the first key of the first part in which the digests differ.
 func firstDifference(digests []digest) (key []byte) {
 	i, first := 0, digests[0]
 	for i < len(first.Parts) && !slices.ContainsFunc(digests, func(d digest) bool { return !samePart(d.part(i), first.part(i)) }) {
@@ -155,7 +156,8 @@ func (d digest) noteDifference(verdict pdpb.VerifyVerdict, otherName string, oth
 	d.replica.Keys = differingKeys(d, other)
 }
 
-// differingKeys needs digests whose parts are single records. It returns at least one key if they differ.
+// differingKeys describes the first keys in which two differing digests disagree, and at least one. Each part of
+// the digests must be a single record.
 func differingKeys(a, b digest) (described []string) {
 	end := lowerEnd(a.Next, b.Next)
 	sums := map[string]uint64{}

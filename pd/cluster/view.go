@@ -58,14 +58,14 @@ type View struct {
 	downAfter time.Duration
 	// replicas is the configured number of voters per shard, zero for the default.
 	replicas int
-	// txnSyncOff: the setting txn.sync is off.
+	// txnSyncOff is set while the setting txn.sync is off.
 	txnSyncOff bool
 	// durabilityPlan is nil until the durability has been changed.
 	durabilityPlan *metapb.DurabilityPlan
 
 	stores map[ident.StoreID]*store
-	// shards are those that serve, dormant the others. Splits are the parents, in either, of the
-	// splits under way (split.go).
+	// shards holds the shards that serve, and dormant all others. splits holds the parents of the splits that are
+	// under way, each of which is also in one of the first two maps (split.go).
 	shards, dormant, splits map[ident.ShardID]*shard
 	splitLimits             SplitLimits
 	// sorted caches the shards sorted by id, and byRange by their hashes; nil if stale.
@@ -77,10 +77,10 @@ type View struct {
 	// storesVersion grows with every change of a recorded store and means the
 	// same in every term.
 	storesVersion uint64
-	// bootstrapped: all initial shards are recorded.
+	// bootstrapped is set once all initial shards are recorded.
 	bootstrapped bool
 	levels       levels
-	// stopGrant is the latest one, and may have ended.
+	// stopGrant is the latest permission for a store to stop. It may have expired.
 	stopGrant StopGrant
 
 	pds     []string
@@ -88,7 +88,7 @@ type View struct {
 	// attachments counts routers attached so far.
 	attachments Attachment
 	roster      map[RouterID]rosterEntry
-	// hasStorageQuotas is set if the access policy has one.
+	// hasStorageQuotas is set if the access policy has a quota of storage.
 	hasStorageQuotas bool
 	namespaces       namespaces
 	// contacts holds the time of the latest contact of each kind with other clusters.
@@ -96,11 +96,11 @@ type View struct {
 	// conflicts holds the latest refusal of each process that may be a copy, by its address.
 	conflicts map[string]Conflict
 
-	// changes counts what watchers of routes must hear of; each shard and the
-	// directory (stores, drivers, routers) keep the count of their last change.
+	// changes counts the changes that watchers of routes must receive. directoryChanged is its value at the last
+	// change of the lists of stores, drivers and routers. Each shard keeps such a value too.
 	changes          uint64
 	directoryChanged uint64
-	// rangesChanged is the count at which one shard last took over the range of another.
+	// rangesChanged is the value of changes when a shard last took over the range of another.
 	rangesChanged uint64
 }
 
@@ -112,7 +112,7 @@ type store struct {
 	rebuildAdvancedAt time.Time
 
 	record  *metapb.Store
-	version uint64 // of record
+	version uint64 // the etcd revision of record
 
 	// session is the store's newest stream, zero if it had none in this term.
 	session uint64
@@ -127,7 +127,7 @@ type store struct {
 	storeHealth storeHealth
 	// joined is when it first registered, zero if that was before this term.
 	joined time.Time
-	// absent: the session has ended, and no other has reported yet.
+	// absent is set from the end of the store's session until a new session sends its full report.
 	absent bool
 	// scheduled are the current instructions from placement.
 	scheduled []*pdpb.Order
@@ -151,8 +151,8 @@ type shard struct {
 	room       roomVerification
 	// updatedAt is when this term last heard of a change of the record.
 	updatedAt time.Time
-	// orphaned: no leader has reported since this term began, since a recovery, or since the stream
-	// of the last leader ended.
+	// orphaned is set if no leader has reported since this term began, since a recovery, or since the stream of the
+	// last leader ended.
 	orphaned bool
 	// lastLed is when a leader last said that it leads, or, if none has, when this
 	// term heard of the generation.
@@ -205,7 +205,7 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	if s == nil {
 		s = &store{replicas: make(map[ident.ShardID]*pdpb.ReplicaReport), hosts: make(map[ident.ShardID]*shard)}
 		v.stores[id] = s
-		for shard, sh := range v.shards { // none, where stores come first
+		for shard, sh := range v.shards { // empty if the stores are loaded before the shards
 			if sh.mayHost(id) {
 				s.hosts[shard] = sh
 			}
@@ -270,7 +270,7 @@ func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	v.refreshRoute(sh)
 }
 
-// SetBootstrapped says that no further first shard will come.
+// SetBootstrapped records that all initial shards are in etcd.
 func (v *View) SetBootstrapped() { v.bootstrapped = true }
 
 // Bootstrapped reports whether all initial shards are recorded.
@@ -296,8 +296,8 @@ func (v *View) RunningStores(now time.Time) []ident.StoreID {
 	})
 }
 
-// OverLimit lists the stores whose limit is below their share of the initial shards, which is
-// up to need replicas. Such a shard would never get a leader, and so could not be moved.
+// OverLimit returns how many replicas the initial shards would put on a store at most, and the stores whose
+// limit is lower. A shard that such a store refuses would never get a leader, and so could not be moved.
 func (v *View) OverLimit(stores []ident.StoreID) (need int, overLimit []ident.StoreID) {
 	if len(stores) == 0 {
 		return 0, nil
@@ -361,8 +361,8 @@ func sortShards(shards map[ident.ShardID]*shard) []*shard {
 func (s *store) id() ident.StoreID  { return ident.StoreID(s.record.Id) }
 func (sh *shard) id() ident.ShardID { return ident.ShardID(sh.record.Id) }
 
-// state is the store's recorded state unless its silence says otherwise. A
-// store that has not reported in this term counts as silent since its begin.
+// state returns the store's recorded state, or disconnected or down if the store is silent. A store that has not
+// reported in this term counts as silent since the term began, or since it first registered.
 func (v *View) state(s *store, now time.Time) metapb.StoreState {
 	if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return s.record.State

@@ -1,5 +1,5 @@
 // Package health decides which states of a cluster are issues for `miructl cluster health`, and words their
-// causes and remedies. It also explains outages in the list of shards, and stuck transactions in theirs.
+// causes and remedies. The lists of shards and of transactions get their explanations from here too.
 //
 // It only reports. It has no state, goroutine, clock or I/O, and sees the cluster through the read-only
 // cluster.Inspector. pd/cluster cannot import it, so no change here can affect a recovery, a route or an

@@ -56,7 +56,7 @@ type FirstAccess func() (*pdpb.AccessPolicy, error)
 // protected cluster is never open.
 func (first FirstAccess) writes() ([]clientv3.Op, error) {
 	if first == nil {
-		// Until the first stores are known (L14).
+		// The cluster stays at the first feature level until the releases of its initial stores are known (L14).
 		return []clientv3.Op{clientv3.OpPut(formatKey, encodeNumber(uint64(level.First)))}, nil
 	}
 	policy, err := first()

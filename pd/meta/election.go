@@ -32,7 +32,7 @@ type Election struct {
 	// All are the live drivers, the oldest candidacy first.
 	All []Candidate
 
-	// revision of etcd at which this held, and those that began each candidacy.
+	// revision is the etcd revision at which this state was read. begun has the revision at which each candidacy began.
 	revision int64
 	begun    []int64
 }
@@ -50,7 +50,7 @@ func (e Election) Has(name string) bool {
 	return slices.ContainsFunc(e.All, func(c Candidate) bool { return c.Name == name })
 }
 
-// Addrs lists where they serve.
+// Addrs lists the addresses of the live drivers.
 func (e Election) Addrs() []string {
 	var addrs []string
 	for _, c := range e.All {

@@ -52,11 +52,12 @@ const (
 	stagedPrefix  = rebuildPrefix + "records"
 	// The election's keys, one per candidate, under the candidate's lease.
 	electionPrefix = root + "election"
-	// The last terms (rebuild_history.go), and what stores have synced (witness.go). Candidates have a slash after
-	// the prefix. No release sends a key with this prefix to the stores.
+	// These hold the last terms (rebuild_history.go), and how far the stores have synced (witness.go). They begin
+	// with electionPrefix because no release copies such keys to the stores. The election ignores them, because a
+	// candidate's key has a slash after the prefix.
 	historyKey = electionPrefix + "-history"
 	syncedKey  = electionPrefix + "-witness"
-	// the targets of the last administrative calls, which is no record either
+	// This holds the targets of the last administrative calls. It is not copied to the stores either.
 	callsKey = electionPrefix + "-calls"
 	// the last change of the drivers' addresses
 	relocationKey = root + "relocation"

@@ -17,14 +17,15 @@ const (
 
 // For rebuild_history.go.
 const (
-	// maxHistory bounds the terms that etcd remembers. Of a store's copy from an earlier one, only the
-	// version is compared.
+	// maxHistory bounds the terms that etcd remembers. If a store's copy of the records is from an older term, only
+	// its version can be checked.
 	maxHistory = 256
 )
 
 // For rebuild_image.go.
 const (
-	// skippedIDs exceeds the stores that register, and the shards that splits plan, within one heartbeat.
+	// skippedIDs is how many store and shard IDs a rebuild skips, because the lost drivers may have given out some
+	// after the newest copy. Far fewer are given out within one heartbeat.
 	skippedIDs = 100
 )
 
@@ -50,6 +51,6 @@ const (
 
 // For calls.go.
 const (
-	// maxCallTargets is how many other calls may come between two attempts of one.
+	// maxCallTargets bounds the calls whose targets etcd remembers. A retry is recognized only within that many later calls.
 	maxCallTargets = 64
 )

@@ -29,7 +29,8 @@ func (t *Term) Stage(ctx context.Context, image Image) error {
 	return t.commitInChunks(ctx, append(writes, clientv3.OpPut(stagedKey, "1")))
 }
 
-// Prepare completes a staged rebuild, and numbers the term. It precedes all other use of the term.
+// Prepare completes a staged rebuild, and reads the offset for Number. It must be called before any other use of
+// the term.
 func (t *Term) Prepare(ctx context.Context) error {
 	staged, err := t.readNumber(ctx, stagedKey)
 	if err != nil {

@@ -39,14 +39,14 @@ func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 
 // snapshotCache spares etcd a read for each heartbeat.
 type snapshotCache struct {
-	// changes counts the events after which a caller may know a newer record: writes, and the reads
-	// that follow a write with an unknown outcome.
+	// changes counts the events that can make the cached snapshot stale. These are writes, and the reads that follow
+	// a write with an unknown outcome.
 	changes atomic.Uint64
 
 	// mu is held during the read, which all callers need anyway.
 	mu     sync.Mutex
 	latest *Snapshot
-	covers uint64 // of changes
+	covers uint64 // the value of changes that the cached snapshot includes
 }
 
 // Snapshot returns records that are at least as new as any that the term has returned before the call.
@@ -69,7 +69,9 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return next, nil
 }
 
-// readChanges fails after the term, so no copy of a term is newer than the start of the next.
+// readChanges returns was, which may be nil, updated with the records that have changed since. After the read it
+// confirms that this driver still leads. Otherwise a copy labelled with this term could hold writes of the next
+// one, and History.Covers would conclude that etcd has lost them.
 func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
 	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base, records: map[string]*mvccpb.KeyValue{}}
 	if was != nil {
@@ -92,9 +94,10 @@ func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error
 	return next, nil
 }
 
-// isRecord tells the keys that describe the cluster from those that belong to one etcd. A key that may be
-// deleted must be no record: the next term would begin below the stores' version, and count as outdated.
-// The state of verifications also changes with every round, and holds keys of users.
+// isRecord reports whether a key describes the cluster, and so belongs in the copies that stores keep. A key
+// that may be deleted must not be copied: the deletion would lower the version of the records below that of the
+// copies, and the next term would count as outdated. The state of verifications is also left out because it
+// changes with every round, and holds users' keys.
 func isRecord(key string) bool {
 	under := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 	return under(root) && !under(electionPrefix) && !under(rebuildPrefix) && !under(verifyPrefix)

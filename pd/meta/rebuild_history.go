@@ -21,7 +21,7 @@ type PastTerm struct {
 	First uint64 `json:"first"`
 }
 
-// ExtendHistory adds this term to the history. It precedes the term's first Snapshot.
+// ExtendHistory adds this term to the history. It must be called before the term's first Snapshot.
 func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	t.nonce = rand.Uint64() | 1
 	snapshot, err := t.Snapshot(ctx)
@@ -37,8 +37,9 @@ func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	return h, t.writeJSON(ctx, historyKey, h)
 }
 
-// Covers reports whether etcd has all that a store's copy has. Stores and drivers up to release 0.5 know no
-// nonces. A copy without one is not covered if it has changes of what seems to be the present term.
+// Covers reports whether etcd has every change that a store's copy of the records has. Stores and drivers up to
+// release 0.5 do not record the nonce of a term. If a copy without a nonce has changes under the present term's
+// number, they may come from another etcd, so the copy is not covered.
 func (h History) Covers(c *pdpb.RecordsCopy) bool {
 	if c.GetVersion() == 0 {
 		return true

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Cluster is what never changes.
+// Cluster holds the cluster's ID and the settings with which it was created. They never change.
 type Cluster struct {
 	ID       ident.ClusterID       `json:"id"`
 	Settings *pdpb.ClusterSettings `json:"settings"`

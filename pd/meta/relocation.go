@@ -18,14 +18,15 @@ import (
 // and the recorded addresses of the stores those of its original. It needs no feature level, because a driver
 // that does not know its key never reads it.
 type Relocation struct {
-	// Boots are those that the stores had then.
+	// Boots has each store's boot number at the time of the relocation.
 	Boots map[uint64]uint64 `json:"boots,omitempty"`
 	// BackupID, if not zero, names the cluster in backups. FormerBackupID did so before.
 	BackupID       ident.ClusterID `json:"backup_id,omitempty"`
 	FormerBackupID ident.ClusterID `json:"former_backup_id,omitempty"`
 }
 
-// Doubts reports whether a store has not registered since the relocation.
+// Doubts reports whether a store has not registered since the relocation, so that its recorded address may be
+// that of the original cluster's store.
 func (r Relocation) Doubts(s *metapb.Store) bool {
 	boot, listed := r.Boots[s.GetId()]
 	return listed && boot == s.GetBoot()

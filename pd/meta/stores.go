@@ -62,8 +62,8 @@ func checkRequest(cluster ident.ClusterID, req *pdpb.RegisterRequest) error {
 
 // known is what etcd holds on a store that registers. Either is nil if absent.
 type known struct {
-	byDirectory *Store // whom the directory belongs to
-	claimed     *Store // who has the id that the request claims
+	byDirectory *Store // the store that is registered with the request's directory
+	claimed     *Store // the store with the ID that the request claims
 }
 
 func (t *Term) lookUp(ctx context.Context, req *pdpb.RegisterRequest) (known, error) {
@@ -109,8 +109,8 @@ func (t *Term) admit(ctx context.Context, k known, req *pdpb.RegisterRequest) (S
 	return t.updateStore(ctx, *k.byDirectory, req)
 }
 
-// check holds the claimed identity against the record: a directory has one
-// store id for ever, and each boot descends from the last one (R1).
+// check compares the identity that a store claims with the records. A directory keeps its store ID for ever, and
+// each boot must descend from the last registered one (R1).
 func (k known) check(req *pdpb.RegisterRequest) error {
 	if req.Store != 0 {
 		switch {

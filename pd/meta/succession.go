@@ -20,7 +20,7 @@ func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.Stor
 	s.Weight = former.Weight
 	s.GivenLabels = former.GivenLabels
 	current, err := t.Level(ctx)
-	if current >= level.Repair { // L12
+	if current >= level.Repair { // a driver of an older release would refuse the field (L12)
 		s.Line = cmp.Or(former.Line, former.Id)
 	}
 	return err

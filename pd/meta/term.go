@@ -29,9 +29,9 @@ type Term struct {
 	// key exists, created at revision, exactly as long as the term lasts.
 	key      string
 	revision int64
-	// base lifts the term above those of an etcd that was lost. Prepare reads it.
+	// base is added to the revision, so that the term's number exceeds those of an etcd that was lost. Prepare reads it.
 	base uint64
-	// nonce tells the term from those on copies of this etcd. ExtendHistory draws it.
+	// nonce distinguishes this term from one with the same number on a copy of this etcd. ExtendHistory draws it at random.
 	nonce     uint64
 	snapshots snapshotCache
 }

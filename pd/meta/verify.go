@@ -17,7 +17,8 @@ const (
 	MaxVerifyWrites = 32
 )
 
-// ReadVerifications leaves out a record that it cannot decode, which costs only a pass over that shard.
+// ReadVerifications returns the state of each shard's verification. It skips a record that it cannot decode,
+// which costs only one more pass over that shard.
 func (t *Term) ReadVerifications(ctx context.Context) (map[ident.ShardID]*pdpb.VerifyRecord, error) {
 	resp, err := t.readPrefix(ctx, verifyPrefix, 0)
 	if err != nil {

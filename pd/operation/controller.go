@@ -96,12 +96,12 @@ func (c *Controller) Cancel(number uint64, why string, now time.Time) (Record, e
 	return Record{}, fmt.Errorf("operation %d is not running", number)
 }
 
-// Cancelled reports whether an operation was ended so.
+// Cancelled reports whether the operation with this number was cancelled for the given reason.
 func (c *Controller) Cancelled(number uint64, why string) bool {
 	return slices.ContainsFunc(c.history, func(r Record) bool { return r.Number == number && r.Outcome == Cancelled && r.Reason == why })
 }
 
-// Book adds the effects of running operations and the misses of earlier ones to the ledger.
+// Book adds the effects of running operations to the ledger, and marks the stores to which earlier transfers timed out.
 func (c *Controller) Book(pc *placement.PlanContext) {
 	c.bookMisses(pc)
 	for _, op := range c.running {

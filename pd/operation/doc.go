@@ -15,7 +15,7 @@
 //	a fixed limit, timeout or interval         limits.go
 //	which steps a move takes, and their order  plan.go
 //	when a step is done; its timeout           step.go; limits.go
-//	the lag at which a follower is caught up   pd/cluster/snapshot_build.go
+//	the lag at which a follower is caught up   pd/cluster/readiness.go
 //	avoiding a store whose transfers time out  misses.go
 //	the history; a cancellation                controller.go
 //	how many operations run at once            pd/placement/rules.go

@@ -10,8 +10,8 @@ const (
 
 // For misses.go.
 const (
-	// firstPause is how long a store is avoided after a miss. Each further miss doubles it, up to
-	// longestPause.
+	// firstPause is how long a store is avoided after a transfer to it has timed out. Each further timeout doubles
+	// the pause, up to longestPause.
 	firstPause   = time.Minute
 	longestPause = 16 * time.Minute
 )

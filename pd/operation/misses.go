@@ -61,7 +61,7 @@ func (c *Controller) bookMisses(pc *placement.PlanContext) {
 	}
 }
 
-// Notices names the stores that are avoided after a miss.
+// Notices names the stores that are avoided because a transfer to them has timed out.
 func (c *Controller) Notices(snap *cluster.Snapshot) []health.Issue {
 	var all []health.Issue
 	for i := range snap.Stores {

@@ -23,11 +23,12 @@ type Operation struct {
 	From, To Layout
 	Steps    []Step
 	Bytes    uint64
-	// Urgent: it restores redundancy, or an administrator waits for it.
+	// Urgent is set if the operation restores redundancy, or an administrator waits for it.
 	Urgent bool
 
 	Began time.Time
-	// at is the current step, with the time and bytes received at its last progress.
+	// at is the index of the current step. since is when that step last made progress, and received is how many
+	// bytes had arrived by then.
 	at       int
 	since    time.Time
 	received uint64

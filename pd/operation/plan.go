@@ -73,8 +73,8 @@ type planner struct {
 	steps    []Step
 }
 
-// exchange promotes and removes. The leader does not remove itself: until the
-// others noticed, the shard would be without one.
+// exchange plans the steps that promote the new voters and remove the old members. A leader that is to leave
+// transfers its leadership first. If it removed itself, the shard would have no leader until the others noticed.
 func (p *planner) exchange() error {
 	promote := minus(p.to.Voters, p.from.Voters)
 	remove := minus(slices.Concat(p.from.Voters, p.from.Learners), slices.Concat(p.to.Voters, p.to.Learners))

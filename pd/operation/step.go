@@ -43,8 +43,8 @@ type AddLearner struct{ Store ident.StoreID }
 // configuration if it is more than one of them.
 type Change struct{ Promote, Remove []ident.StoreID }
 
-// TransferLeader has To lead. If it is only to take the leadership away from
-// some stores, any other leader will do.
+// TransferLeader makes the store To the leader. If the step only serves to take the leadership from some stores,
+// it is also done when any other store leads.
 type TransferLeader struct {
 	To   ident.StoreID
 	Away []ident.StoreID
@@ -67,7 +67,7 @@ func (s AddLearner) Blocker(snap *cluster.Snapshot, _ *cluster.ShardInfo) string
 // Act allows the store, then adds its empty replica to the group.
 func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Peer(s.Store) != nil {
-		return nil // it catches up
+		return nil // the learner is catching up
 	}
 	if !slices.Contains(sh.Hosts, s.Store) {
 		return &Act{Shard: sh.ID, Host: s.Store}
@@ -147,7 +147,7 @@ func count(counts, lives bool, all, live *int) {
 // Act implements Step.
 func (s Change) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Joint {
-		return nil // the shard leaves it by itself
+		return nil // the shard leaves the joint configuration by itself
 	}
 	var changes []*pdpb.PeerChange
 	for i := range sh.Peers {
@@ -205,7 +205,7 @@ func (s TransferLeader) Blocker(snap *cluster.Snapshot, sh *cluster.ShardInfo) s
 // Act implements Step.
 func (s TransferLeader) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Joint {
-		return nil // no transfers in a joint configuration (P-8)
+		return nil // a transfer would keep Raft from leaving the joint configuration (P-8)
 	}
 	to := sh.Peer(s.To)
 	return instruct(sh, &pdpb.Order{Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: uint64(to.ID), ConfIndex: sh.Conf}}})

@@ -37,7 +37,7 @@ type Question struct {
 	Shard *cluster.ShardInfo
 	// Staying are the stores whose replicas stay. The new one is isolated from them.
 	Staying []ident.StoreID
-	// Urgent: it restores redundancy, or an administrator waits for it. Half of every limit is
+	// Urgent is set if the change restores redundancy, or an administrator waits for it. Half of every limit is
 	// reserved for urgent work.
 	Urgent bool
 }
@@ -125,7 +125,7 @@ func (pc *PlanContext) LeaderShare(at, more int) float64 {
 // Verdict is the result of the filters for one candidate.
 type Verdict struct {
 	Store ident.StoreID
-	// Filter refused it, because of Why. Both are empty if none did.
+	// Filter names the filter that refused the store, and Why gives its reason. Both are empty if none did.
 	Filter, Why string
 }
 
@@ -138,7 +138,7 @@ func (pc *PlanContext) HostVerdicts(q *Question) []Verdict {
 	return sorted(all)
 }
 
-// LeaderVerdicts does so for leading, of the stores that have a replica.
+// LeaderVerdicts returns, for each store with a replica of the shard, the verdict on making it the leader.
 func (pc *PlanContext) LeaderVerdicts(q *Question) []Verdict {
 	var all []Verdict
 	for i := range q.Shard.Peers {
@@ -164,7 +164,7 @@ func sorted(all []Verdict) []Verdict {
 	return all
 }
 
-// limit is how much of a limit a question may use up.
+// limit returns the part of the limit n that this change may use: all of it if the change is urgent, and otherwise half.
 func (q *Question) limit(n int) int {
 	if q.Urgent {
 		return n

@@ -12,7 +12,7 @@
 //	default replicas, disconnected and down times    pd/cluster/limits.go
 //	which stores may take a replica or lead          filters.go
 //	thresholds of the filters (disk, replica count)  rules.go
-//	when a store is slow; a follower caught up       pd/cluster/storehealth.go; pd/cluster/snapshot_build.go
+//	when a store is slow; a follower caught up       pd/cluster/storehealth.go; pd/cluster/readiness.go
 //	which allowed store is chosen                    context.go (Host, Leader)
 //	how a store's load is counted                    ledger.go
 //	how labels separate stores; label issues         isolation.go; labels.go

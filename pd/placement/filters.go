@@ -36,8 +36,8 @@ func (f filter) refusal(pc *PlanContext, q *Question, at int) string {
 
 func (f filter) explain(pc *PlanContext, q *Question, at int) string { return f.why(pc, q, at) }
 
-// hosting is the chain that a store must pass to take a replica. The cheap and
-// telling ones come first.
+// hosting lists the filters that a store must pass to take a replica. Those that are cheap, and explain a
+// refusal best, come first.
 var hosting = []check{stateFilter, holdsFilter, linkFilter, fitToHost, reachFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
 
 // leading is the chain that a store must pass to be given a leadership.
@@ -126,7 +126,7 @@ var linkFilter = filter{
 // brokenLink finds a broken link between a store and the live voters of a shard.
 func (pc *PlanContext) brokenLink(q *Question, at int) (cluster.Link, bool) {
 	if len(pc.BrokenLinks) == 0 {
-		return cluster.Link{}, false // usually, and without an allocation
+		return cluster.Link{}, false // the usual case, which allocates nothing
 	}
 	return pc.BrokenLinks.Between(pc.Stores[at].ID, q.Shard.LiveVoters()...)
 }

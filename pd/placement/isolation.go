@@ -11,13 +11,13 @@ import (
 // because a pass compares them often.
 type topology struct {
 	depth int
-	// codes has depth numbers per store; stores with one value of a label have
-	// one number, and zero stands for a store without the label.
+	// codes has one number for each label of each store, depth in a row. Equal label values get equal numbers, and
+	// zero means that the store lacks the label.
 	codes []int32
 	// level is the index of the label that no two replicas may share, -1 if
 	// there is none.
 	level int
-	// labelled: some store has one of the labels at all.
+	// labelled is set if any store has a placement label.
 	labelled bool
 	// steps holds the nearness for each result of apart.
 	steps []float64
@@ -58,8 +58,8 @@ func (t *topology) apart(a, b int) int {
 	return t.depth
 }
 
-// nearness is zero for two stores that differ in the widest label. One step
-// nearer outweighs any number of pairs that are not.
+// nearness scores how many failure domains two stores share. It is zero if they differ in the widest label. One
+// pair that shares a narrower domain outweighs any number of pairs that do not.
 func (t *topology) nearness(a, b int) float64 {
 	return t.steps[t.apart(a, b)]
 }
@@ -91,8 +91,8 @@ func (t *topology) clash(at int, others []ident.StoreID, snap *cluster.Snapshot)
 	return 0
 }
 
-// places counts the stores that can hold a replica each: those admitted, or if
-// replicas must not share a label, the values of it among them.
+// places returns how many replicas of one shard the admitted stores can hold. That is their number or, if
+// replicas must not share a label, the number of different failure domains among them.
 func (t *topology) places(admitted func(at int) bool, stores int) int {
 	count, seen := 0, map[string]bool{}
 	for at := range stores {

@@ -21,8 +21,7 @@ type Account struct {
 	Transfers          int
 	// Splits counts the shards that it is splitting.
 	Splits int
-	// Misses counts consecutive transfers to the store that timed out. Shunned: it is still
-	// avoided.
+	// Misses counts consecutive transfers to the store that timed out. Shunned is set while the store is avoided for that.
 	Misses  int
 	Shunned bool
 }
@@ -38,8 +37,8 @@ type Ledger struct {
 	unit float64
 }
 
-// emptyBytes is about what a column family may cost that holds next to nothing.
-// Sizes of that order are too coarse to balance by.
+// emptyBytes is roughly the cost of an almost empty column family. Reported sizes below it are too imprecise to
+// balance by.
 const emptyBytes = 8 << 20
 
 func newLedger(snap *cluster.Snapshot) *Ledger {

@@ -20,7 +20,8 @@ const (
 	SameProcess
 )
 
-// Describe names the place, which must not be zero. It continues the words "come through".
+// Describe names the routers that are this near to a store, as in "routers on the machine of store 3". n must
+// not be zero.
 func (n Nearness) Describe(store *cluster.StoreInfo, labels []string) string {
 	switch n {
 	case SameProcess:
@@ -76,8 +77,9 @@ func commonLabels(stores []cluster.StoreInfo, selected func(*cluster.StoreInfo) 
 	return common
 }
 
-// compareLabels skips the labels that either side lacks. It stops at the first difference, because
-// racks in two zones may have the same name.
+// compareLabels returns the narrowest failure domain that two sets of labels share, and whether they differ in a
+// label. It skips labels that either side lacks. It stops at the first difference, because racks in two zones
+// may have the same name.
 func compareLabels(a, b map[string]string, labels []string) (shared Nearness, differ bool) {
 	for i, name := range labels {
 		switch {

@@ -78,7 +78,7 @@ func Settings() []Setting {
 	}
 }
 
-// Value is the rule in words that Set reads.
+// Value formats the setting's value in the syntax in which users set it.
 func (s Setting) Value(r Rules) string {
 	switch v := s.field(&r).(type) {
 	case *int:

@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// splitRoom is the chain that each store of a shard must pass for an automatic split, and that
-// waiting does not change (S26).
+// splitRoom lists the filters for disk space and replica slots, which each store of a shard must pass for an
+// automatic split. Unlike the other filters' refusals, theirs do not end by waiting (S26).
 var splitRoom = []check{splitReplicasFilter, splitDiskFilter}
 
-// splitting is the whole chain.
+// splitting lists all filters that each store of a shard must pass for an automatic split.
 var splitting = []check{splitReplicasFilter, splitDiskFilter, stateFilter, restartFilter, fitToSplit, copyFilter}
 
 // SplitVerdict returns the verdict of the first store of a shard that stands against an automatic
@@ -116,12 +116,14 @@ var splitDiskFilter = filter{
 	},
 }
 
-// diskUseInSplit allows for the children, and as much for the writes and compactions meanwhile.
+// diskUseInSplit returns the used fraction of a store's disk during a split. It adds the shard's size twice:
+// once for the children, and once for the writes and compactions meanwhile.
 func (pc *PlanContext) diskUseInSplit(q *Question, at int) float64 {
 	return pc.diskUse(q, at) + float64(q.Shard.Bytes)/float64(pc.Stores[at].CapacityBytes)
 }
 
-// restartFilter spares a rolling restart, which would end each attempt in turn.
+// restartFilter delays a split until the store has run steadily for split.window. During a rolling restart, each
+// restart would otherwise abort another attempt.
 var restartFilter = filter{
 	"steady",
 	func(pc *PlanContext, _ *Question, at int) bool { return pc.Stores[at].SteadyFor < pc.Rules.SplitWindow },

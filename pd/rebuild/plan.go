@@ -119,7 +119,8 @@ func (p *Plan) requireAll(offers []*Offer) {
 	}
 }
 
-// checkAbandoned refuses copies after which a driver has led that sent none.
+// checkAbandoned refuses the rebuild if a driver of an old release has led since the newest copy. Such a driver
+// sends no copies, so they may lack its changes.
 func (p *Plan) checkAbandoned(offers []*Offer) {
 	var last uint64
 	for _, o := range offers {

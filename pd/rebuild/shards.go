@@ -36,7 +36,8 @@ func (p *Plan) reconcileShards(offers []*Offer) {
 	}
 }
 
-// ahead reports whether a replica has followed a later record. A child begins without one (S14).
+// ahead reports whether a replica has acted on a later record of its shard than the given one. The child of a
+// split does not count, because it begins before its record says so (S14).
 func ahead(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 	if record == nil {
 		return true
@@ -44,7 +45,8 @@ func ahead(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 	return record.Serves() && (r.GetEpoch().GetGeneration() > record.Generation || r.GetSealed().GetAttempt() > record.GetSeal().GetAttempt())
 }
 
-// admitMembers keeps the store set a superset of the newest configuration (R23).
+// admitMembers adds the members of the newest reported configuration to the shard's allowed stores, which must
+// include every member (R23).
 func admitMembers(s *metapb.Shard, all []*pdpb.ReplicaReport) {
 	var newest *pdpb.ReplicaReport
 	for _, r := range all {
@@ -59,8 +61,9 @@ func admitMembers(s *metapb.Shard, all []*pdpb.ReplicaReport) {
 	}
 }
 
-// admitEnd makes a split ready that has ended although only its dead leader knew that it was ready.
-// The driver then finds the proof, and ends it (S16).
+// admitEnd handles a split that has ended although the surviving records still show it as building. Only the
+// store of the dead leader had the later record. admitEnd marks the split as ready, so that the driver accepts
+// the stores' proof of the end and completes it (S16).
 func (p *Plan) admitEnd(s *metapb.Shard, all reports) {
 	proves := func(r *pdpb.ReplicaReport) bool { return s.Split.HasChild(r.GetEnd().GetChild()) }
 	if s.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING || !slices.ContainsFunc(all[s.Id], proves) {

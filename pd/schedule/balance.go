@@ -37,7 +37,8 @@ func planBalance(ps *pass) {
 	}
 }
 
-// mostLoaded returns the most loaded store that is not spent.
+// mostLoaded returns the index of the most loaded connected store, or -1. It skips the stores marked in spent,
+// from which nothing more can move.
 func (ps *pass) mostLoaded(spent []bool) int {
 	most := -1
 	for at := range ps.Stores {
@@ -103,8 +104,8 @@ func (ps *pass) mostToMove(from, to int) float64 {
 	return ps.gap(from, to) / (gapShare * (1/ps.Stores[from].Weight + 1/ps.Stores[to].Weight))
 }
 
-// mostOver bounds the burden that may move over this gap between any two stores: a replica
-// counts least on the store with the highest weight.
+// mostOver returns an upper bound of the burden that could move between any two stores whose loads differ as
+// much as these two. It assumes the highest weight of any store, because a replica adds the least load there.
 func (ps *pass) mostOver(from, to int, heaviest float64) float64 {
 	return ps.gap(from, to) * heaviest / (2 * gapShare)
 }

@@ -2,6 +2,9 @@
 // A Pass visits all shards once and returns operations without running them. It adds each to
 // the ledger, so later decisions account for it.
 //
+// This package decides what should change, including the hash at which a shard splits. pd/placement chooses
+// the stores, pd/operation carries out a move, and pd/cluster carries out a split.
+//
 // The same code answers `miructl scheduler why`, recording each decision (note.go).
 //
 // It is pure: no goroutine, clock, lock or I/O. It must not import pd/meta.

@@ -69,9 +69,8 @@ func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
 // cold reports whether a shard has next to no traffic. A measured rate only approaches zero.
 func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat() <= ps.coldRate }
 
-// cools reports whether the receiver of a shard would have less traffic than the
-// source had, by a margin that noise does not reach. A cold or nearly cold shard cools nothing, and
-// wouldBeHot could let the leaders scheduler move it back.
+// cools reports whether moving a shard's leader would leave the target with clearly less traffic than the source has
+// now. It is false for a shard with almost no traffic: the move would not help, and the leaders scheduler could undo it.
 func (ps *pass) cools(sh *cluster.ShardInfo, from, to int) bool {
 	return sh.Heat() > 2*ps.coldRate && ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
 }

@@ -16,7 +16,7 @@ import (
 func planLeaders(ps *pass) {
 	ps.freeUnfit()
 	if ps.Origins.Awaited {
-		return // the numbers may be uneven for the sake of those routers
+		return // leaders may be uneven on purpose, to be near routers that have not reported yet
 	}
 	spent := make([]bool, len(ps.Stores))
 	for !ps.full(false) && ps.probes >= 0 {
@@ -28,8 +28,8 @@ func planLeaders(ps *pass) {
 	}
 }
 
-// leadsMost returns the store with the most leaders that is not spent, -1 if no store has few
-// enough to receive one.
+// leadsMost returns the index of the store with the most leaders for its weight, skipping those marked in spent.
+// It returns -1 if no store has few enough to receive one.
 func (ps *pass) leadsMost(spent []bool) int {
 	most, least := -1, -1.0
 	for at := range ps.Stores {

@@ -4,10 +4,9 @@ import "time"
 
 // For balance.go.
 const (
-	// gapShare is the part of a move's effect on both ends that the gap between them
-	// must have. At 1 the receiver would never carry more than the source, and stores
-	// with 25 and 23 replicas could stay so for a few bytes; at 0.5 moves could be
-	// undone.
+	// A replica moves only if the gap between the two stores' loads is at least gapShare times the amount by which
+	// the move narrows it. At 1, the target would never end above the source, but a few bytes could keep two stores
+	// at 25 and 23 replicas. At 0.5, moves could be undone.
 	gapShare = 0.75
 )
 
@@ -35,10 +34,11 @@ const (
 
 // For locality_history.go.
 const (
-	// localityShare of a shard's requests must come through one place. Two of three equal routers
-	// reach it, and one of two does not.
+	// localityShare is the part of a shard's requests that must come through one process, machine or failure domain
+	// to attract the leader. Two of three equally busy routers reach it, and one of two does not.
 	localityShare = 0.6
-	// localityDeviations is by how many standard deviations of the sampling error that place must lead.
+	// localityDeviations guards against noise in the routers' samples. A place's lead in requests must be this many
+	// standard deviations of the sampling error.
 	localityDeviations = 4
 	// localityFloor is the requests per second below which a shard counts as idle.
 	localityFloor = 5
@@ -55,7 +55,7 @@ const (
 // For pass.go.
 const (
 	maxProbes = 100_000
-	// hostProbes is how many stores a search for a host looks at for one probe.
+	// A search for a host spends one probe of the pass's budget for every hostProbes stores.
 	hostProbes = 3
 )
 
@@ -70,7 +70,7 @@ const (
 const (
 	// shardsPerStore is enough to balance stores within a few percent. More only cost CPU.
 	shardsPerStore = 4
-	// lopsidedShare of its parent's range in one child shows a single large key or tag.
+	// If one child holds lopsidedShare of the data in its parent's range, the cause is a single large key or hash tag.
 	lopsidedShare = 0.9
 	// Scans stop splits if their first pages are more than maxScanShare of all requests. Below
 	// minScanRate pages per second they cost too little to matter: in an otherwise idle cluster,

@@ -15,10 +15,10 @@ import (
 // LocalityScheduler is the name of the scheduler that moves leaders toward their traffic.
 const LocalityScheduler = "locality"
 
-// localityPlanner is that scheduler during one pass. Locality describes its rules.
+// localityPlanner is the locality scheduler during one pass. The comment of Locality describes its rules.
 type localityPlanner struct {
 	*pass
-	// fillTo is the fillLimit, which no transfer changes.
+	// fillTo caches the result of fillLimit, which leader transfers do not change.
 	fillTo float64
 }
 
@@ -87,8 +87,8 @@ func (p localityPlanner) options(i int) (options []handover) {
 	return options
 }
 
-// try plans a transfer after those that make headroom for it, and reports whether there is enough.
-// What the limits on transfers leave undone, the next pass finds again.
+// try plans a leader transfer, after those that move enough other traffic off its target. It returns false if
+// not enough can be moved. If the limit on concurrent transfers stops it halfway, the next pass plans the rest.
 func (p localityPlanner) try(h handover) bool {
 	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
 	displaced, ok := p.displace(h)
@@ -105,7 +105,8 @@ func (p localityPlanner) try(h handover) bool {
 	return true
 }
 
-// transfer checks the store again, because the transfers before it count toward its limit.
+// transfer plans one leader transfer. It checks the target again, because the transfers planned before it count
+// toward the store's limit.
 func (p localityPlanner) transfer(h handover, why string) bool {
 	sh := &p.Shards[h.shard]
 	return p.AdmitsLeader(&placement.Question{Shard: sh}, h.to) &&

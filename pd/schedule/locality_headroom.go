@@ -24,7 +24,7 @@ func (p projection) book(h handover, sign float64) {
 // hasHeadroom reports whether the scheduler hot would leave the shard of a booked transfer on its new store.
 func (p projection) hasHeadroom(h handover) bool {
 	shard, all := p.Shards[h.shard].Heat(), p.heat(h.to)
-	// No store would be cooler with a shard that has its store almost to itself, however busy it is.
+	// A shard that has its store almost to itself may stay however busy it is, because it would make any other store as hot.
 	return all <= p.fillTo || all-shard <= negligibleShare*shard
 }
 

@@ -86,7 +86,8 @@ func (l Locality) Observe(snap *cluster.Snapshot, rules placement.Rules) Localit
 	return next
 }
 
-// ledBy starts the comparison again if the leader has changed, for whatever reason.
+// ledBy returns the state under the given leader. If the leader has changed, for whatever reason, it forgets how
+// the voters compared with the former one.
 func (a affinity) ledBy(leader ident.StoreID, now time.Time) affinity {
 	if now.Sub(a.movedAt) > 2*longestLocalityPause {
 		a.moves = 0
@@ -156,7 +157,7 @@ func (l Locality) Holds(sh *cluster.ShardInfo, to ident.StoreID, now time.Time) 
 	return v.store != 0 && (v.nearness < a.voter(leader).nearness || a.leader == leader && now.Sub(v.fartherAt) < localityHold)
 }
 
-// holdsLeader reports whether that is so for any voter.
+// holdsLeader reports whether Holds is true for a transfer to any of the shard's voters.
 func (l Locality) holdsLeader(sh *cluster.ShardInfo, now time.Time) bool {
 	return slices.ContainsFunc(l.shards[sh.ID].voters, func(v voterAffinity) bool { return l.Holds(sh, v.store, now) })
 }

@@ -119,9 +119,9 @@ func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerIn
 	ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
 }
 
-// waitsFor returns a store that left the group and could take a replica, or zero. It must keep
-// its old replica until every voter knows that it left (R23). A lost voter never will, so it
-// is removed first, which does not weaken the majority.
+// waitsFor returns a store that has left the group and could otherwise take a new replica, or zero. Such a store
+// must keep its old replica until every voter knows that it left (R23). A lost voter never learns that, so the
+// caller removes the lost voter first, which does not weaken the majority.
 func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.StoreID {
 	for _, host := range sh.Hosts {
 		at := ps.Place(host)
@@ -234,7 +234,8 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	return worst.Store()
 }
 
-// leaderAway names a good leader if the present one leaves.
+// leaderAway returns the target layout with a suitable new leader if the leaving store leads, and otherwise with
+// any leader.
 func (ps *pass) leaderAway(sh *cluster.ShardInfo, to operation.Layout, leaver ident.StoreID) operation.Layout {
 	if sh.Leader.Store() != leaver {
 		return to.LedBy(0)

@@ -136,7 +136,7 @@ type splitReason struct {
 	text   string
 	bySize bool
 	cut    partition.Hash // zero for the middle
-	// onlySeparates is set if the shard need not split to spread or by size.
+	// onlySeparates is set if the only reason for the split is to separate namespaces.
 	onlySeparates bool
 }
 
@@ -179,7 +179,8 @@ func (sp *splitter) spreads(sh *cluster.ShardInfo) bool {
 		(sh.Bytes >= sp.Rules.SplitSpreadBytes || sp.history.busyFor(sh.ID) >= sp.Rules.SplitWindow)
 }
 
-// amongWidest ignores the few hashes by which uneven divisions differ.
+// amongWidest reports whether the shard can split, and has more than three quarters as many hashes as the widest
+// one. The margin allows for uneven cuts.
 func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool {
 	return !cluster.TooNarrow(sh.Split.Range) && 4*cluster.Width(sh.Split.Range) > 3*sp.widest
 }
@@ -234,7 +235,7 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 		return fmt.Sprintf("store %v: %s", v.Store, v.Why)
 	}
 	for i := range sh.Peers {
-		// A split to spread or to separate is the remedy for overload. One by size can wait.
+		// Overload delays only a split by size. A split that spreads load or separates namespaces is the remedy for it.
 		if store := sh.Peers[i].Store(); reason.bySize && sp.history.overloadedWithin(store, sp.Rules.SplitWindow) {
 			return fmt.Sprintf("store %v: it was overloaded in the last %v (split.window)", store, sp.Rules.SplitWindow)
 		}

@@ -44,9 +44,9 @@ func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, f
 
 // IsolationPlan describes the splits that give one hash a shard without the hashes of other namespaces.
 type IsolationPlan struct {
-	// Range is that of the shard in the end.
+	// Range is the range of the isolated shard after all splits.
 	Range partition.Range
-	// Cuts are those of zero to two splits, in their order. The second splits a child of the first.
+	// Cuts has the cut of each of up to two splits, in order. The second splits a child of the first.
 	Cuts []partition.Hash
 }
 
@@ -84,7 +84,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 	return best, found
 }
 
-// narrowestRange begins in start and ends in end. It has the hash h as near to its middle as it can.
+// narrowestRange returns the narrowest range of at least minHashes that begins within start and ends within end.
+// It places the hash h as near to the middle as possible.
 func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range, found bool) {
 	if start.low > start.high || end.low > end.high || end.high-start.low+1 < minHashes {
 		return partition.Range{}, false
@@ -95,7 +96,8 @@ func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range,
 	return partition.Range{First: partition.Hash(first), Last: partition.Hash(first + width - 1)}, true
 }
 
-// cutsAround removes the wider side first, so that the second split has less to copy.
+// cutsAround returns the cuts that carve inner out of outer. The wider side is cut off first, so that the second
+// split has less to copy.
 func cutsAround(outer, inner partition.Range) (cuts []partition.Hash) {
 	before, after := inner.First-outer.First, outer.Last-inner.Last
 	if before > 0 {

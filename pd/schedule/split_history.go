@@ -22,7 +22,8 @@ type History struct {
 	stores  map[ident.StoreID]storeHistory
 	// busySince is since when each shard has served split.spread-rate without a break.
 	busySince map[ident.ShardID]time.Time
-	// namespaceBusySince is the same for the namespaces of one shard, at their lower rate.
+	// namespaceBusySince is since when each namespace that lies in one shard has been busy. Its threshold is lower
+	// than a shard's (busyPart).
 	namespaceBusySince map[string]time.Time
 }
 

@@ -58,8 +58,8 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	return isolation, nil
 }
 
-// putIsolation accounts for the replicas that an isolation adds: those of the namespace's shard, and of
-// a second remainder.
+// putIsolation adds to the ledger the replicas that an isolation creates. Each store gets one for the
+// namespace's shard, and another if there are two splits.
 func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan IsolationPlan) {
 	var own, remainder cluster.ShardInfo
 	own.Split.Range, remainder.Split.Range = plan.Range, sh.Split.Range
@@ -95,7 +95,8 @@ func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
 		plural.List(names), sh.ID, humanize.Comma(cluster.MinShardHashes), n.Name)
 }
 
-// checkIsolationRoom looks ahead to the last split, because an earlier one cannot be undone.
+// checkIsolationRoom checks that the shard's stores have the replica slots and disk space for all splits of an
+// isolation. It does so before the first split, which cannot be undone.
 func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 	needed := splits - 1 + cluster.SplitReplicas
 	for i := range sh.Peers {

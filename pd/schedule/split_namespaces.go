@@ -15,13 +15,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A namespace that is not spread has one hash, so no split divides it. What the last split of a shard
-// left in each child cannot tell one such namespace from two whose hashes are close. Routers' counts can.
+// All keys of a namespace that is not spread have one hash, so no split divides it. The sizes of a split's
+// children do not show whether a shard has one such namespace, or two with nearby hashes. This file uses the
+// routers' counts for each namespace to tell them apart.
 
 const (
 	// Namespaces of 1/crowdPart of split.bytes are worth separating from a larger one.
 	crowdPart = 8
-	// A namespace's count may be 1/countPart of its share of a shard: stores add bytes to each key and element.
+	// A namespace may take up to countPart times its counted size in a shard, because stores add bytes to each key
+	// and element.
 	countPart = 4
 	// hotShare of a shard's requests make a namespace the cause of its load.
 	hotShare = 0.8

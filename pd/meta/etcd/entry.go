@@ -26,7 +26,7 @@ const willingHeader = "X-Miruvor-Bootstrap"
 // entry says how a member with an empty directory starts.
 type entry struct {
 	members []member
-	// existing says that the cluster was not bootstrapped with these members.
+	// existing is set if the member joins a running cluster, which was not bootstrapped with these members.
 	existing bool
 }
 
@@ -45,7 +45,7 @@ type entry struct {
 type entrant struct {
 	config Config
 	listed []member
-	// willing is what the peers are told.
+	// willing is set while this process tells its peers that it is ready to bootstrap a cluster.
 	willing atomic.Bool
 	// majoritySince is when the willing peers became a majority, zero while they are none.
 	majoritySince time.Time
@@ -209,14 +209,15 @@ func (e *entrant) takeVacancy(a peerAnswer) entry {
 
 var errNotListed = errors.New("--initial-cluster lists this placement driver at another address")
 
-// checkListed fails if the member's own entry does not lead to it. The list is then outdated, or
-// copied from another cluster, and must not cost a member its place.
+// checkListed fails if this member's address in --initial-cluster does not lead to this process. The list is
+// then outdated, or copied from another cluster, and acting on it could remove the wrong member.
 func (c Config) checkListed(ctx context.Context, listed []member) error {
 	at, own := c.listedAddr(listed), c.advertised(c.PeerAddr)
 	if at == own {
 		return nil
 	}
-	// A host name, or an address that is translated, must lead to an entrant.
+	// The listed address may be a host name, or translated by NAT. Accept it if a process that waits to enter a
+	// cluster answers there.
 	if header, _, _ := c.get(ctx, c.url(at)); header.Get(willingHeader) != "" {
 		return nil
 	}

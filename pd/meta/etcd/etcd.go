@@ -197,7 +197,7 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 	return e, nil
 }
 
-// embedded is the configuration but for the members.
+// embedded returns etcd's configuration, without the list of members.
 func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf := embed.NewConfig()
 	var err error
@@ -274,7 +274,7 @@ func (s *Server) Members() []string {
 func (s *Server) Failure(ctx context.Context) error {
 	select {
 	case err, ok := <-s.etcd.Err():
-		if !ok { // closed once the member is
+		if !ok { // the channel is closed when the member is closed
 			return errStopped
 		}
 		return err

@@ -47,7 +47,8 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 		}
 	}
 	added := slices.ContainsFunc(all, func(m *etcdserverpb.Member) bool { return isAdded(m, self) })
-	// A replacement is always safe: a majority without the former member has just listed the members.
+	// A replacement needs no check of the quorum: a majority without the former member has just answered the request
+	// for the list.
 	if i := slices.IndexFunc(all, func(m *etcdserverpb.Member) bool { return m.Name == c.Name }); i >= 0 {
 		all, err = c.remove(ctx, client, list.Header.ClusterId, all[i])
 	} else if !added {
@@ -96,8 +97,8 @@ func (c Config) remove(ctx context.Context, client *clientv3.Client, cluster uin
 	return resp.Members, nil
 }
 
-// checkDead returns ErrTaken if a member answers or keeps its lease. One at another address gets the
-// time of a restart to do so.
+// checkDead returns ErrTaken if the member to be replaced answers, or keeps its lease alive. If it has another
+// address than this process, it may only be restarting, so checkDead first waits for it.
 func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) (err error) {
 	addr := firstAddr(old.PeerURLs)
 	taken := fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, addr)

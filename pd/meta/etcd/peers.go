@@ -106,7 +106,7 @@ func (c Config) findServing(ctx context.Context, answers []peerAnswer) ([]string
 	return serving[first], nil
 }
 
-// clientURLs returns where the members in an answer serve clients, without the one of this name.
+// clientURLs returns the client URLs of the members in a peer's answer, except the member with this process's name.
 func (c Config) clientURLs(a peerAnswer) (urls []string) {
 	for _, m := range a.members {
 		if m.Name != c.Name {
@@ -119,7 +119,7 @@ func (c Config) clientURLs(a peerAnswer) (urls []string) {
 // Port is an address that a member has published.
 type Port struct {
 	Addr string
-	// Peer tells the address for Raft from the one for clients, which a join needs.
+	// Peer is set for the address of etcd's Raft, and unset for its client address, which a joining driver needs.
 	Peer bool
 }
 

@@ -111,7 +111,8 @@ func hasAddr(urls []string, addr string) bool {
 	})
 }
 
-// checkAllNew refuses a member that would call the former ones, or split from them unasked.
+// checkAllNew checks the flags of a member that begins a new etcd at a new address. They must list no address of
+// a former member, which it would call. They may list this member alone only with --alone.
 func (c Config) checkAllNew(self *membership.Member, former []*membership.Member) error {
 	configured, err := c.members()
 	if err != nil {
@@ -192,7 +193,7 @@ func (c Config) beginRelocation(r *Relocation) error {
 	return c.setAside()
 }
 
-// setAside makes the directory that of a new member.
+// setAside moves etcd's files to formerName, so that the next start is that of a new member.
 func (c Config) setAside() error {
 	former := filepath.Join(c.Dir, formerName)
 	if err := errors.Join(os.RemoveAll(former), os.RemoveAll(filepath.Join(c.Dir, copyName))); err != nil {

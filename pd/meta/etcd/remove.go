@@ -20,7 +20,7 @@ type Member struct {
 	// Name is its peer address if it has never started.
 	Name       string
 	ClientAddr string
-	// Serves: it has just answered a request that needs the quorum.
+	// Serves is set if the member has just answered a request that needs the quorum.
 	Serves bool
 }
 

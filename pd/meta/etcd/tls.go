@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// tls is for both ports. etcd reads the certificate and key at each handshake, and the authorities
-// only when it starts.
+// tls returns the TLS settings of the client and peer ports. etcd reads the certificate and key at each
+// handshake, and the CAs only when it starts.
 func (c Config) tls() transport.TLSInfo {
 	info := transport.TLSInfo{CertFile: c.TLS.Cert, KeyFile: c.TLS.Key, TrustedCAFile: c.TLS.CA, ClientCertAuth: c.TLS.CA != ""}
 	if c.TLS.RequireRole {

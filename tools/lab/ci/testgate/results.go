@@ -22,8 +22,8 @@ type result struct {
 	outcome string
 	// requestedRerun is set by rerun.Fatalf.
 	requestedRerun bool
-	// hasMessage says that the test printed a message, which may be an error. Those before
-	// rerun.Fatalf do not count, because it prints another one if any of them was an error.
+	// hasMessage is set if the test printed a message, which may be an error. Messages before rerun.Fatalf do not
+	// count, because rerun.Fatalf prints a further message if the test had already failed.
 	hasMessage bool
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/pairs"
 )
 
-// importTakes keeps a snapshot or a split under way for long enough to be struck.
+// importTakes is the duration of an import. It makes a snapshot or a split last long enough for a fault to hit it.
 const importTakes = 2 * time.Second
 
 // database stands for the files of RocksDB in one directory.
@@ -66,7 +66,7 @@ func (d *database) makeUnusable() error {
 	return nil
 }
 
-// damageSpaces spoils the lowest key of users in each space, which is the oldest.
+// damageSpaces marks the lowest user key of each space as lying in a damaged block. That is the workload's oldest key.
 func (d *database) damageSpaces() error {
 	return d.eachRecord(func(s engine.Space, key, _ []byte) {
 		if d.badKeys[s] == "" {
@@ -107,7 +107,7 @@ func (d *database) eachRecord(visit func(s engine.Space, key, value []byte)) err
 	return nil
 }
 
-// openDatabase is the engine of one process. Its writes meet the troubles of the machine.
+// openDatabase is the engine as one process sees it. Its writes suffer the faults that are injected into the machine.
 type openDatabase struct {
 	*mem.Engine
 	database *database
@@ -163,7 +163,7 @@ func (e *openDatabase) Import() (engine.Importer, error) {
 	return &slowImporter{Importer: importer, engine: e}, err
 }
 
-// Close leaves the engine readable for the search of the disks. The next open ends it.
+// Close does nothing, so that Site.Search can still read the engine. The next open simulates the end of this process.
 func (e *openDatabase) Close() error { return nil }
 
 type slowImporter struct {

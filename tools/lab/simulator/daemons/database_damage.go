@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Only iterators and checks of files meet a bad block, because the load gets no old key.
+// Only iterators and checks of files fail on a damaged block. Point reads need not, because the workload never
+// gets an old key.
 
 var errBadBlock = fmt.Errorf("%w: a simulated bad block", engine.ErrDamaged)
 

@@ -25,7 +25,7 @@ type etcdClient struct {
 	life context.Context
 }
 
-// connect lets the leases of earlier processes expire.
+// connect returns the client of a new process, and expires the leases of earlier processes.
 func (e *etcd) connect(life context.Context) *clientv3.Client {
 	e.endLeases()
 	c := &etcdClient{etcd: e, life: life}
@@ -85,7 +85,7 @@ func (c *etcdClient) KeepAlive(ctx context.Context, _ clientv3.LeaseID) (<-chan 
 	return ended, nil
 }
 
-// Revoke relies on a driver having one lease at a time.
+// Revoke ends all leases. That is correct because the only driver has one lease at a time.
 func (c *etcdClient) Revoke(context.Context, clientv3.LeaseID) (*clientv3.LeaseRevokeResponse, error) {
 	if err := c.life.Err(); err != nil {
 		return nil, err

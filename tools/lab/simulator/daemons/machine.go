@@ -22,7 +22,7 @@ import (
 
 const (
 	clockSkew = 5 * time.Second
-	// troubleInterval is how often a call that a trouble blocks looks for its end.
+	// troubleInterval is how often a call that an injected fault blocks checks whether the fault has ended.
 	troubleInterval = 200 * time.Millisecond
 )
 
@@ -47,8 +47,9 @@ func (m *machine) Addr() string { return m.host + ":1" }
 
 func (m *machine) Running() bool { return m.running.Load() }
 
-// Start gives the process a life, with which its connections, its engine and its etcd end. Goroutines
-// cannot be killed, so a killed daemon shuts down, but no longer reaches any of these.
+// Start runs the daemon under a context that stands for the life of its process. Its connections, engine and
+// etcd client fail once that context ends. Goroutines cannot be killed, so a killed daemon shuts down normally,
+// but can no longer affect anything through these.
 func (m *machine) Start(discardLog bool) error {
 	life, kill := context.WithCancel(context.Background())
 	ctx, terminate := context.WithCancel(life)
@@ -136,7 +137,7 @@ func (m *machine) DamageCopies() error { return m.withDatabase((*database).damag
 
 func (m *machine) DamageDatabase() error { return m.withDatabase((*database).makeUnusable) }
 
-// withDatabase does nothing on an empty volume.
+// withDatabase calls do for the machine's database. It does nothing if the volume is empty.
 func (m *machine) withDatabase(do func(*database) error) error {
 	synctest.Wait()
 	return m.site.databases.walk(filepath.Join(m.dir, "db"), func(_ string, d *database) error { return do(d) })

@@ -44,7 +44,8 @@ func (m *mutant) runTest(overlay string) error {
 // byRouterSeeds marks a mutant that the seeded tests of the router must find besides its directed test.
 var byRouterSeeds = regexp.MustCompile(`(?m)^Found by the router's seeds too\.$`)
 
-// runRouterSeeds takes more seeds than go test does. They end at the first violation.
+// runRouterSeeds expects the router's seeded tests to find the bug. It runs more seeds than they do by default,
+// up to the first violation.
 func (m *mutant) runRouterSeeds(overlay string) error {
 	out, _ := exec.Command("go", "test", withoutInlining, "-vet=off", "-count=1", "-overlay", overlay, "./router/simtest", "-seeds=140").CombinedOutput()
 	if !bytes.Contains(out, []byte("safety violation")) {

@@ -75,7 +75,7 @@ type mutant struct {
 	routerSeeds bool
 	// seedFlag, if set, limits the simulator to one kind of seeds.
 	seedFlag string
-	// real: only a real cluster shows it.
+	// real is set if only a cluster of real processes shows the bug.
 	real       bool
 	chaosFlags string // with which miruchaos finds it
 	dir        string // temporary

@@ -23,26 +23,26 @@ import (
 // checked separately.
 type Checker struct {
 	world      *World
-	histories  map[ident.ShardID][]*history // generation g at g-1
-	operations []*operation                 // number n at n-1
-	// versionBases are those that any replica of a shard has had.
+	histories  map[ident.ShardID][]*history // generation g is at index g-1
+	operations []*operation                 // operation number n is at index n-1
+	// versionBases holds, for each shard, every base of key versions that any of its replicas has used.
 	versionBases map[ident.ShardID]map[uint64]bool
-	// transfers: clients also send transactions.
+	// transfers is set if the clients also send transactions.
 	transfers    bool
 	splitLineage splitLineage
 }
 
 // history is a shard's history in one generation, including what it inherited.
 type history struct {
-	effects []effect          // sequence s at s-1
+	effects []effect          // sequence s is at index s-1
 	marks   map[uint64]mark   // by index, where some batch ended
-	entries map[entryID]entry // all that was sent
+	entries map[entryID]entry // every log entry that was sent
 	leaders map[uint64]ident.PeerID
 	rounds  map[string]uint64 // the term of each read round's context
 	// proposals holds the proposal IDs of all sent entries.
 	proposals map[proposalID]bool
 	keys      map[string]*keyHistory
-	// versionBase is that of the generation, nil until a replica has begun it.
+	// versionBase is the base of key versions in this generation. It is nil until a replica has begun the generation.
 	versionBase *uint64
 }
 
@@ -67,7 +67,7 @@ type keyHistory struct {
 	changes []uint64
 	// shown is the newest state that any finished operation has shown.
 	shown uint64
-	// expired is the newest record that any of them has shown to have expired.
+	// expired is the newest record that any finished operation has shown as expired.
 	expired uint64
 	// removes counts deletes not yet matched to an operation.
 	removes int
@@ -321,7 +321,7 @@ func (x *Checker) attribute(h *history, p *progress, e *effect, time uint64) {
 	o.effect, e.operation = p.sequence, o
 }
 
-// value is the newest one of a key, "" if it has none.
+// value returns the newest value of a key, or "" if it has none.
 func (h *history) value(k *keyHistory) string {
 	if len(k.changes) == 0 {
 		return ""

@@ -15,7 +15,7 @@ type client struct {
 	number  int
 	session clientSession
 	leaders map[ident.ShardID]ident.StoreID
-	// successors are what it believes has replaced each shard.
+	// successors lists, for each shard, the shards that the client believes have replaced it.
 	successors map[ident.ShardID][]*kvpb.Successor
 	known      map[string]observation // the newest record of a key that it saw
 	stopped    bool

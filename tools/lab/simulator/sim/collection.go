@@ -77,15 +77,16 @@ const (
 func isQueue(key string) bool         { return strings.Contains(key, queuePrefix) }
 func isCollectionKey(key string) bool { return isQueue(key) || strings.Contains(key, bagPrefix) }
 
-// Fields expire in two of fieldsEvery runs. It is prime, so that these are of all kinds.
+// Hash fields expire in two of every fieldsEvery runs. The number is prime, so that the choice is independent of
+// the others that derive from the seed.
 const fieldsEvery = 7
 
 // placement returns the full key of a collection in the nth group. The bags are one group, because a range
 // deletion takes them by their prefix.
 type placement func(nth int, name string) string
 
-// overShards spreads the collections by a salt: The seed decides which groups are in the root, in a namespace
-// of one shard, and in a spread namespace.
+// overShards spreads the collections over the shards by adding a salt to their names. The seed decides which
+// groups lie outside any namespace, in a namespace of one shard, or in a spread namespace.
 func overShards(seed uint64, salt int) placement {
 	return func(nth int, name string) string {
 		switch name = fmt.Sprint(name, "-", salt); (nth + int(seed/3%4)) % 4 {
@@ -120,7 +121,7 @@ func newCollections(w *World, place placement) *collections {
 		}
 		x.bags = append(x.bags, collectionKey{place(2, fmt.Sprint(bagPrefix, i, "-", t)), t})
 	}
-	if w.odds(0.5) { // puts are blind only in a shard without expiries
+	if w.odds(0.5) { // only a shard without expiries applies a put without reading the key
 		x.mix.expire = 0
 	}
 	// Collections have many more records than a snapshot or a split of the other runs could carry in time.
@@ -150,7 +151,8 @@ func (x *collections) historyOf(key string) *history {
 	return x.checker.history(x.checker.home(targetShard, key))
 }
 
-// mixEvery is prime, so that the runs with collections are of all kinds.
+// One in mixEvery ordinary runs also uses collections. The number is prime, so that the choice is independent of
+// the others that derive from the seed.
 const mixEvery = 11
 
 // mixCollections gives the clients of some ordinary runs collections, once their random faults
@@ -208,7 +210,7 @@ func collectionScenarios() []bankScenario {
 	}
 }
 
-// slowAppliers leaves committed writes for the middle of a read.
+// slowAppliers delays the appliers, so that committed writes are often applied in the middle of a read.
 func slowAppliers(_ *World, s *shape) {
 	s.speedUp()
 	s.applierDelay, s.readerDelay, s.quorumLoss = millisecond, 2*millisecond, false

@@ -24,11 +24,12 @@ var (
 )
 
 const (
-	// maxOperations bounds those of a call.
+	// maxOperations bounds the operations of one call.
 	maxOperations = 16
 	// longQueue is the length from which a queue is mostly popped.
 	longQueue = 40
-	// fillElements is more than one Reclaim deletes, and they are more than a session keeps (C12).
+	// fillElements is the number of elements with which a bag is filled. One Reclaim cannot delete so many, and a
+	// session cannot keep a reply that has them all (C12).
 	fillElements = 280
 )
 
@@ -89,7 +90,8 @@ func (x *collections) operationOf(id uint64) (c *bankCall, index int) {
 	return x.calls[number-1], int(id % maxOperations)
 }
 
-// addOp gives an op its ID as the seed, and perhaps the time of a router with a slow clock.
+// addOp appends an op to a call. It stores the op's ID in Op.Seed, and sometimes gives it the time of a router
+// whose clock is behind.
 func (x *collections) addOp(c *bankCall, key string, op collection.Op) {
 	op.Seed = c.nextID()
 	if op.Time == 0 && x.odds(0.5) {
@@ -110,7 +112,7 @@ func (x *collections) useQueue(c *bankCall, k collectionKey) {
 	x.addOp(c, k.name, popping(k.typ, pick(x.World, 1, 1, 2, 9)))
 }
 
-// length is that of a key's collection in the history.
+// length returns the number of elements that a key's collection has in the checker's history.
 func (x *collections) length(k collectionKey) int {
 	s := x.newest(k.name).stored(0)
 	if !s.Exists || s.Type != k.typ {
@@ -175,7 +177,7 @@ func blindDelete(key string) *kvpb.TxnOp {
 	return write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: []byte(key)}}})
 }
 
-// expire must add the last operation of its call.
+// expire appends an operation that gives the key a unique time of expiry. It must be the last operation of its call.
 func (x *collections) expire(c *bankCall, k collectionKey) {
 	at := x.clock() + uint64(x.rng.IntN(100))
 	for x.expiries[at] != nil {
@@ -241,7 +243,7 @@ func elementID(element []byte) string { return string(element[bytes.IndexByte(el
 func (x *collections) adding(c *bankCall, t collection.Type, count, padding int) collection.Op {
 	c.adds[len(c.txn.ThenOps)] = true
 	if padding == 0 {
-		padding = pick(x.World, 10, 200, 200, 300) // the last makes a node of each value
+		padding = pick(x.World, 10, 200, 200, 300) // with 300 bytes, each value needs a node of its own
 	}
 	op := collection.Op{Code: [...]collection.Code{
 		collection.Hash: collection.HSet, collection.Set: collection.SAdd, collection.SortedSet: collection.ZAdd,

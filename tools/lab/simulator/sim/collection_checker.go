@@ -21,7 +21,7 @@ type callCheck struct {
 	*collections
 	own    map[operationID]*effect
 	before map[*effect]*effect // the key's previous effect; nil for none
-	// states are by key, and names by the last effect of each.
+	// states lists the states of each key, each as its last effect. names maps such an effect to the name of the state.
 	states    map[string][]*effect
 	names     map[*effect]string
 	writes    map[*bankCall][]keyWrite
@@ -98,7 +98,7 @@ func (k *callCheck) index(key string) {
 	}
 }
 
-// readOf is the read of a step that has found an effect, or nil.
+// readOf describes a read that found the key as the effect e left it. A nil effect means that the key was absent.
 func (k *callCheck) readOf(key string, e *effect) keyRead {
 	if e == nil {
 		return keyRead{key: key}
@@ -160,8 +160,8 @@ func (k *callCheck) checkRollback(c *bankCall) {
 	}
 }
 
-// follow adds what an operation has read to the step of a call that has applied, and checks its
-// answer if it has one.
+// follow adds what one operation of an applied call has read to the call's step. It also checks the operation's
+// answer, if there is one.
 func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]*effect) {
 	c := s.call
 	op, e := c.txn.ThenOps[index], k.own[operationID{c, index}]
@@ -252,7 +252,8 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	}
 }
 
-// checkNoExpiredField checks the state that a call has found. A fetch of nodes need not reap: its job has read the head before.
+// checkNoExpiredField fails the run if a call has found a hash field that expired before the call began. Stale
+// reads are exempt. So are fetches of nodes, whose job has read the collection's head before.
 func (k *callCheck) checkNoExpiredField(s *step, found *effect) {
 	first := found.firstFieldExpiry()
 	if first != 0 && first <= k.slowestAt(s.began) && s.call.kind != nodeFetch && s.call.kind != staleRead {

@@ -17,7 +17,8 @@ import (
 type contents struct {
 	nodes nodeMap // also those that have become garbage
 
-	// call is nil for a deletion that no op has made, and for a Reap of fields. index is that of its operation.
+	// call is the call that caused the effect, and index is the position of the operation in it. call is nil for a
+	// deletion that no op has made, and for the removal of expired fields.
 	call  *bankCall
 	index int
 	// If an op has made the effect: the op, its reply, and whether it found the key.
@@ -37,7 +38,7 @@ func (m nodeMap) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
-// stored is the input of an op that finds the effect's record. A nil effect is an absent key.
+// stored returns the key's state after this effect, as the input for an op. A nil effect is an absent key.
 func (e *effect) stored(nowMs uint64) collection.Stored {
 	if e == nil || e.deleted {
 		return collection.Stored{Now: nowMs}
@@ -53,7 +54,7 @@ func (e *effect) firstFieldExpiry() uint64 {
 	return collection.FirstFieldExpiry([]byte(e.value))
 }
 
-// shownValue is the value in a scan or a change, where a collection has none.
+// shownValue returns the value that a scan or a watch shows after the effect. They show none for a collection.
 func (e *effect) shownValue() string {
 	if e.typ != collection.String {
 		return ""
@@ -137,8 +138,8 @@ func (n *node) read() bool {
 	return n.stepper.Read()
 }
 
-// addObserved adds to the effects of a batch those on collections, between two sequences. The batch
-// itself has only the last head of each key, and no op.
+// addObserved merges the observed writes on collections into the effects of a batch, in the order of their
+// sequences. They cannot be read from the batch, which has only the last head of each key, and no op.
 func (n *node) addObserved(t *touched, from, to uint64) {
 	others := t.effects
 	t.effects = nil

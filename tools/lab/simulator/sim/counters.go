@@ -25,7 +25,8 @@ func inOneShardNamespace(namespace string, database int, name string) string {
 	return fmt.Sprintf("{__ns:%s__}%d:%s", namespace, database, name)
 }
 
-// plainKey is one of the keys that clients put and delete. The first stays in the root, where puts are blind.
+// plainKey returns one of the keys that clients put and delete. Key 0 lies outside any namespace, where a put
+// need not read the key first.
 func plainKey(shard ident.ShardID, number int) string {
 	name := fmt.Sprintf("%d/%d", shard, number)
 	if number == 0 {

@@ -13,7 +13,7 @@ type driver struct {
 	pd     *pd
 	number uint64
 	view   *cluster.View
-	known  []shardRecord // shard i+1 as last read or written
+	known  []shardRecord // the records as last read or written; shard i+1 is at index i
 	dead   bool
 	rounds int
 	// An unreachable driver gets no reports. An idle one plans no moves, so it does not notice

@@ -132,8 +132,8 @@ func (n *node) checkRestart() {
 		if !ok || now.left && n.lost {
 			continue
 		}
-		// A commit index alone is not written (R29). A stop applies all persisted entries up to it, unless
-		// the copy is damaged.
+		// The commit index may go back, because a change of it alone is not persisted (R29). It must still cover the
+		// entries that the stop has applied, unless the replica was removed or its data is damaged.
 		mayForgetCommit := now.left || was.suspended || len(n.badBlocks) > 0
 		if now.term < was.term || now.commit < min(was.commit, was.applicable) && !mayForgetCommit {
 			n.world.fail("store %v stopped with %v at %+v and starts at %+v", n.id, peer, was, now)

@@ -29,7 +29,7 @@ func (s *shape) created() *metapb.Durability {
 	return d.Settled()
 }
 
-// certain is the durability that the cluster's status shows at most.
+// certain returns the durability that etcd's plan guarantees. The cluster's status never shows a stronger one.
 func (w *World) certain() *metapb.Durability {
 	if plan := w.durability.plan; plan != nil {
 		return plan.Certain

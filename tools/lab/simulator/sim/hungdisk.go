@@ -11,7 +11,7 @@ import (
 // A store whose disk hangs gives up its leaderships, unless the other disks hang too (R50). The
 // watchdog checks once a tick here, so it needs half a second.
 const (
-	// hungTimeout allows for the verdict, a failed transfer and several elections.
+	// hungTimeout is the time for the watchdog to detect a hung disk, for a failed transfer, and for several elections.
 	hungTimeout = 2500 * millisecond
 	// hungForgotten is when the last warning of a hang has ended.
 	hungForgotten = 3 * second
@@ -53,7 +53,8 @@ func (n *node) hangDisk() (resume func()) {
 	return n.hang(n.stepper.HangSync, n.loopsOf(applierLoop, recorderLoop, readerLoop, logSyncLoop, syncerLoop, copierLoop)...)
 }
 
-// mustReplace fails unless another store soon leads. The disk then returns, with what it has held back.
+// mustReplace fails the run unless another store soon leads in place of the hung one. It then lets the disk
+// resume its blocked work.
 func (w *World) mustReplace(hung *node, resume func()) {
 	defer resume()
 	if !w.poll(hungTimeout, func() bool { l := w.leader(targetShard); return l != nil && l != hung }) {

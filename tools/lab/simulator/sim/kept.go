@@ -34,7 +34,8 @@ func (b *tappedBatch) recordKept(key, value []byte) {
 func (k *keptChecker) check(n *node, record *localpb.Kept) {
 	w := n.world
 	w.tracef("store %v keeps %v", n.id, record)
-	// A recovery leaves no proof for an unreadable copy, nor at a level that records too little.
+	// After a recovery, a store may be unable to prove that its copy is redundant: the copy may be unreadable, or
+	// the feature level may record too little about earlier generations.
 	unprovable := w.recovered > 0 && (record.State.Unreadable || newReleases(w.seed).level < level.Repair)
 	if !k.forced && !unprovable {
 		w.fail("store %v keeps its copy of shard %d after ordinary faults, because %s", n.id, record.State.Shard, record.Reason)

@@ -48,7 +48,8 @@ func changeLeases(w *World) {
 	c.planLost = false
 }
 
-// checkStages runs for the rest of the seed.
+// checkStages fails the run if one store uses leases while another does not honour them. It repeats every 2 ms
+// for the rest of the run.
 func (c *leaseChanges) checkStages() {
 	c.after(2*millisecond, c.checkStages)
 	var user, ignorer *node

@@ -17,7 +17,7 @@ type releases struct {
 	// rng is separate, so that releases do not change the faults of a seed.
 	rng   *rand.Rand
 	level level.Level // in etcd
-	// finishing: only the newest release is started.
+	// finishing is set once processes may start only with the newest release.
 	finishing bool
 }
 

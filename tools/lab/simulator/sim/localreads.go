@@ -11,7 +11,7 @@ import (
 // store's process does (R82). All other work goes on between the steps of that read.
 func (n *node) submit(r *store.Request) {
 	var read *store.LocalRead
-	if bits.OnesCount64(n.world.seed)%2 == 1 { // a remainder would leave out whole scenarios
+	if bits.OnesCount64(n.world.seed)%2 == 1 { // the seed modulo 2 would exclude whole scenarios
 		read = n.store.LocalReads.Begin(r.Call)
 	}
 	if read == nil {
@@ -62,7 +62,7 @@ func (n *node) dropLocalRead() {
 	}
 }
 
-// GetCached sometimes misses. Otherwise it meets damage as GetMany does.
+// GetCached reports a cache miss at random. Otherwise it is GetMany, and fails on damaged blocks.
 func (v damageableView) GetCached(all [][]byte, found func(i int, value []byte, ok bool)) error {
 	if v.node.world.odds(0.05) {
 		return engine.ErrNotCached
@@ -70,7 +70,7 @@ func (v damageableView) GetCached(all [][]byte, found func(i int, value []byte, 
 	return v.GetMany(all, found)
 }
 
-// GetCached lets writes overtake a local read.
+// GetCached is GetMany, so that writes can be applied in the middle of a local read too.
 func (v observedView) GetCached(all [][]byte, found func(i int, value []byte, ok bool)) error {
 	return v.GetMany(all, found)
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// proveLineage shows a started store to a witness that has heard all its heartbeats (R1). So every
-// start of every run also checks that a current directory is never taken for an old copy.
-// tools/lab/model/copies.pml covers witnesses that have missed something.
+// proveLineage checks a starting store for an old copy of its directory, as a peer would that has received all
+// its heartbeats (R1). Every start of every run thus also tests that a current directory is never taken for an
+// old copy. tools/lab/model/copies.pml covers peers that have missed heartbeats.
 func (n *node) proveLineage() error {
 	boot := n.local.Boot
 	err := lineage.Check(n.witnessed, lineage.Claim{Boot: boot.Boot, Nonce: boot.Nonce, Ancestors: boot.Ancestors})
@@ -92,7 +92,7 @@ func (n *node) copyDirectory() (restore func()) {
 
 // rejoinFromOldCopy is what an operator does with a refused store.
 func (n *node) rejoinFromOldCopy() {
-	const maxStarts = 64 // each records the refusal with even odds
+	const maxStarts = 64 // each start records the refusal with a probability of one half
 	n.rejoinOldCopy, n.lost = true, true
 	for range maxStarts {
 		n.start()

@@ -33,7 +33,7 @@ type operation struct {
 	answer       *kvpb.Response    // if answered
 	floor        uint64            // the key's newest observed sequence when it began
 	expired      uint64            // the newest sequence observed as expired by then
-	floors       map[string]floors // of a scan: of all keys of the shard
+	floors       map[string]floors // for a scan: floor and expired of every key of the shard
 	effect       uint64            // the sequence that it got, 0 for none
 
 	returned    sentResponse // the store's response, delivered or not

@@ -17,7 +17,8 @@ const lossEvery = 5
 type etcdLoss struct {
 	pd      *pd
 	enabled bool
-	// lost is set from a loss to the rebuild. Instructions up to lostVersion went with their streams.
+	// lost is set from the loss of etcd until its rebuild. Instructions from records up to lostVersion were lost
+	// with their streams.
 	lost        bool
 	lostVersion uint64
 	// states holds version i at i-1.
@@ -37,7 +38,8 @@ func (l *etcdLoss) enable() {
 	}
 }
 
-// noteWrite begins a version. A loss is most telling while the stores are receiving it.
+// noteWrite saves etcd's state as a new version, and sometimes schedules the loss of etcd right afterwards. A
+// loss finds the most bugs while only some stores have received the version.
 func (l *etcdLoss) noteWrite() {
 	l.states = append(l.states, etcdState{slices.Clone(l.pd.records), slices.Clone(l.pd.registry)})
 	odds := 0.2
@@ -67,8 +69,8 @@ func (l *etcdLoss) strike() {
 	w.after(w.between(millisecond, 200*millisecond), l.rebuild)
 }
 
-// checkerCanFollow is false while etcd has a generation that no store has heard of. The checker has
-// begun its history, and cannot take that back.
+// checkerCanFollow reports whether etcd may be lost now. It may not while it has a generation that no store has
+// heard of, because the checker has begun that generation's history and cannot undo it.
 func (l *etcdLoss) checkerCanFollow() bool {
 	var newest uint64
 	for _, n := range l.pd.world.nodes {
@@ -122,7 +124,8 @@ func (l *etcdLoss) input() (in rebuild.Input) {
 	return in
 }
 
-// install leaves the children of a lost split in place, as IDs that are skipped.
+// install makes the plan's records those of etcd, and starts a new driver. The records of the children of a lost
+// split stay in place, and stand for the IDs that a real rebuild skips.
 func (l *etcdLoss) install(plan *rebuild.Plan) {
 	p, w := l.pd, l.pd.world
 	for i, s := range plan.Shards {

@@ -123,8 +123,8 @@ func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (los
 	return lost
 }
 
-// returnedSequence is the newest sequence that an answer to an operation shows, 0 if it
-// shows none or there is none.
+// returnedSequence returns the newest sequence that the store's response to an operation reveals. It is 0 if
+// there was no response, or it reveals none.
 func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 	if o.returned.by == nil {
 		return 0

@@ -25,7 +25,8 @@ func (d *smallDisk) configure(c *store.Config) {
 	}
 }
 
-// crowd takes the receiver's free space until the returned function is called, if it has a small disk and a copy.
+// crowd leaves the receiver of a snapshot too little free space, if it has a small disk and already a copy of
+// the shard. The returned function frees the space again.
 func (s *snapshotStream) crowd() (undo func()) {
 	if h := s.source.Header(); s.to.smallDisk.on && s.to.reached(h.Shard).index > 0 {
 		s.to.smallDisk.freeBytes = h.Bytes

@@ -13,8 +13,8 @@ import (
 // A merged scan asks for its shard together with others, so that a term check confirms it (R12a).
 // The checker sees only the records of its own shard.
 
-// mergeWithOthers adds the shards of other initial shards to a scan. Every other time, one that the
-// store leads becomes the target.
+// mergeWithOthers turns a scan into a merged one, by adding the shards that descend from other initial shards.
+// For half of the scans, it addresses the request to one of these shards that the store leads.
 func (a *attempt) mergeWithOthers(n *node, r *kvpb.Request) {
 	w, o := a.client.world, a.operation
 	own, _ := w.keyIn(o.shard)

@@ -86,7 +86,8 @@ func drawShape(w *World) shape {
 	s.chunkDelay = pick(w, 300*microsecond, 3*millisecond, 10*millisecond)
 	if s.tinyLog = w.odds(0.4); s.tinyLog {
 		s.retain = int64(s.workers) * pick[int64](w, 1<<10, 2<<10, 8<<10)
-		// The other runs need more snapshots, and directed splits wait for them.
+		// Spilled entries avoid snapshots, so only half of these runs spill. Directed splits never do, because they wait
+		// for snapshots.
 		s.spills = w.seed/7%2 == 0 && directedSplitOf(w.seed) == nil
 	}
 	s.replicas = 3

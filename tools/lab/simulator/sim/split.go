@@ -45,7 +45,7 @@ type moment int
 
 const (
 	splitBegun  moment = iota // in etcd; there is no node
-	splitReady                // likewise
+	splitReady                // in etcd; there is no node
 	endApplied                // by a node
 	childBegun                // on a node
 	endRecorded               // in etcd
@@ -76,7 +76,7 @@ func (s *shape) drawSplits(w *World) {
 	}
 }
 
-// splitScenarios are the random ones of the runs with splits.
+// splitScenarios lists the scenarios with random faults for the runs with splits.
 func splitScenarios() []scenario {
 	return []scenario{
 		{name: "splits in chaos", act: splitAtRandom, chaos: true},
@@ -201,8 +201,9 @@ func (d *driver) beginSplit(id ident.ShardID) bool {
 	return d.write(step.Parent, step.Children...)
 }
 
-// drawCut returns the middle of a shard for half of the attempts, and else an uneven cut. With random splits
-// that may leave a child as few hashes as an isolation does. The draws do not shift the run's other ones.
+// drawCut returns the middle of a shard for half of the attempts, and otherwise an uneven cut. With random
+// splits, that may leave a child the minimum of hashes. It has its own random source, so that it does not change
+// the run's other choices.
 func (d *driver) drawCut(id ident.ShardID) partition.Hash {
 	w := d.pd.world
 	r := cluster.RangeOf(w.pd.records[id-1].Range)
@@ -293,7 +294,7 @@ func (w *World) unfinishedSplit() string {
 	return ""
 }
 
-// wholeRange is that of the initial shards.
+// wholeRange returns the whole hash range, which each initial shard has.
 func wholeRange() *metapb.HashRange { return &metapb.HashRange{Last: math.MaxUint32} }
 
 func (t Time) duration() time.Duration { return time.Duration(t) * time.Microsecond }

@@ -54,7 +54,7 @@ type bank struct {
 	counts TransactionCounts
 }
 
-// routerFaults are odds.
+// routerFaults holds the probabilities of the faults of routers and their messages.
 type routerFaults struct {
 	death, freeze float64 // of a router, before it sends a step
 	loss          float64 // of a response
@@ -144,7 +144,7 @@ func newBank(w *World) *bank {
 	return b
 }
 
-// evenRange is that of one of the initial shards of a bank.
+// evenRange returns the hash range of a bank's initial shard i.
 func evenRange(i, shards int) *metapb.HashRange {
 	r := partition.Even(shards)[i]
 	return &metapb.HashRange{First: uint32(r.First), Last: uint32(r.Last)}

@@ -30,8 +30,8 @@ type bankCall struct {
 	answer        *kvpb.TxnResponse
 	answersDiffer bool // a repeat was told another result
 
-	// unsynced are the responses to it that a power failure may take back. If one does, the call is
-	// excused, and checked like one whose outcome is unknown.
+	// unsynced lists the responses to the call that a power failure may undo. If that happens, excused is set, and
+	// the call is checked like one whose outcome is unknown.
 	unsynced []unsyncedResponse
 	excused  bool
 
@@ -126,7 +126,8 @@ func (b *bank) some(keys []string, count int) []string {
 	return keys[:count]
 }
 
-// reading makes a call that shows keys. A range deletion shows that they are absent.
+// reading returns a call that the checker treats as a read of the keys. A range deletion counts as a read that
+// finds them absent.
 func (b *bank) reading(kind callKind, keys []string) *bankCall {
 	c := b.newCall(kind)
 	for _, key := range keys {

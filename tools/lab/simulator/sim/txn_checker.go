@@ -159,7 +159,7 @@ func (c *bankCall) answeredStep() *step {
 	return s
 }
 
-// compared is what the keys had if all comparisons held.
+// compared returns the values that the compared keys had, assuming that all comparisons held.
 func (c *bankCall) compared() (reads []keyRead) {
 	for _, compare := range c.txn.Compare {
 		reads = append(reads, keyRead{key: string(compare.Key), value: c.expected[compare.Condition]})
@@ -194,7 +194,8 @@ func (b *bank) unknownSteps(c *bankCall) []*step {
 	return []*step{s}
 }
 
-// quietSteps is unknownSteps for a transfer whose answer has no results of writes.
+// quietSteps returns the step of a transfer whose answer omits the results of its writes. It takes them from the
+// histories, as unknownSteps does.
 func (b *bank) quietSteps(c *bankCall) []*step {
 	if moved := slices.ContainsFunc(c.txn.ThenOps, b.tookEffect); moved != (c.answer.Succeeded && c.answer.Applied) {
 		b.fail("%v was answered with %v, and its effect is %v", c, c.answer, moved)

@@ -69,8 +69,8 @@ type callRun struct {
 	bank *bank
 	call *bankCall
 	then func()
-	sent int // times
-	open int // of these may take effect
+	sent int // how often the call was sent
+	open int // how many of these attempts may take effect
 }
 
 func (a *callRun) send() {
@@ -103,8 +103,8 @@ func (a *callRun) sendTo(r *router) {
 	})
 }
 
-// receive also takes the response of an earlier router, and one after the teller has given up. The
-// checker holds them all to their word.
+// receive handles a response, even one to an earlier attempt, or one that arrives after the teller has given up.
+// All of them must be consistent with what happened.
 func (a *callRun) receive(sent int, response *kvpb.Response) {
 	c, d := a.call, response.GetError()
 	if d.GetKind() == kvpb.Kind_KIND_REFUSED {

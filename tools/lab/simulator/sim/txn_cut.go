@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// A backup runs on the real router/routing/cut. The checker takes it for a transaction that reads all keys.
-// It must therefore have the sum, and of each teller's writes the first few and no later one.
+// A backup runs on the real router/routing/cut. The checker treats it as a transaction that reads all keys. Its
+// balances must therefore add up to zero, and it must hold a prefix of each teller's writes.
 
 // The stores' timing of backups.
 const (
@@ -126,7 +126,7 @@ func (k *backup) end(response *kvpb.Response) {
 	k.respond(response)
 }
 
-// The scenes of backups follow. A cut that they defeat is made again.
+// The rest of this file has the directed scenarios for backups. If one makes a cut fail, the router makes another.
 
 // holdCutStep holds one step of cuts at some shards.
 func (s bankScene) holdCutStep(step kvpb.CutStep, shards ...ident.ShardID) *gate {

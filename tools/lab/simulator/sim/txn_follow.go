@@ -183,7 +183,8 @@ func (r *followerRound) complete() {
 	r.end(nil)
 }
 
-// apply takes the elements that a delta would read from the whole cut.
+// apply applies a delta to the saved keys. Where a real backup would fetch a collection's elements from the cut,
+// it takes them from whole.
 func (f *follower) apply(changed []*kvpb.Record, whole map[string]*savedKey) {
 	f.bank.counts.Deltas++
 	for _, record := range changed {
@@ -224,7 +225,8 @@ func edited(old []collection.Element, runs []byte, now []collection.Element) (el
 	return append(elements, part(old, e.Rest, uint64(len(old)))...)
 }
 
-// compare allows only a key that has expired and is not reaped yet to be missing from the cut.
+// compare fails the run unless the saved keys equal the whole cut. Only a key that has expired, and whose
+// removal no delta has shown yet, may be missing from the cut.
 func (f *follower) compare(whole map[string]*savedKey) {
 	b := f.bank
 	latestMs := uint64(b.wallTime().UnixMilli() + b.mostSkew)

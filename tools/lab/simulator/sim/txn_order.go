@@ -36,8 +36,8 @@ type step struct {
 	writes       []keyWrite
 	// showsExpired allows it to read records that have expired.
 	showsExpired bool
-	// deletesBlindly allows it to read an absence that it causes itself, in a part that is finished
-	// after its end.
+	// deletesBlindly allows the step to see a key as absent that it deletes itself, in a part of its transaction
+	// that is applied after the call has returned.
 	deletesBlindly bool
 
 	later   []*step
@@ -208,7 +208,7 @@ func (o *serialOrder) nextWriter(key string, at int) *step {
 	return o.states[key][at+1].writer
 }
 
-// place puts a step after the first of some states has begun, and before the last has ended.
+// place orders a step after the writer of the key's state first, and before the writer that ends its state last.
 func (o *serialOrder) place(s *step, key string, first, last int) {
 	precede(o.states[key][first].writer, s)
 	precede(s, o.nextWriter(key, last))

@@ -30,7 +30,7 @@ type router struct {
 	frozenUntil      Time
 }
 
-// forgetEvery is the interval at which a router has finished transactions forgotten.
+// forgetEvery is how often a router tells the shards to forget the transactions that it has finished.
 const forgetEvery = 30 * millisecond
 
 // startRouter starts a process in place of the router with that number.

@@ -30,9 +30,9 @@ func bankScenarios() []bankScenario {
 	}
 }
 
-// bankPeriod is the number of seeds after which the scenarios repeat. Each scene has one of them, and
-// the random scenarios share the others. It is odd, so that a campaign that takes every fourth seed
-// also meets all.
+// bankPeriod is the number of seeds after which the scenarios repeat. Each directed scenario gets one of these
+// seeds, and the random scenarios share the rest. The period is odd, so that a campaign that takes every fourth
+// seed still runs all scenarios.
 const bankPeriod = 49
 
 // bankScenarioOf returns nil for a seed without transactions over shards.

@@ -24,7 +24,7 @@ const (
 	otherShard = targetShard + 1
 )
 
-// directed makes a scenario of a scene.
+// directed returns the scenario that prepares two shards and their keys, runs act, and then reads all accounts.
 func directed(name string, act func(s bankScene)) bankScenario {
 	return bankScenario{name: name, shape: calmBank, act: func(b *bank) {
 		b.limit = 3 * second

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// verification checks R49. Some runs compare their replicas all through the random faults, and every run
-// does at its end. No two digests of one index may differ, unless the run has planted a difference.
+// verification tests the comparison of replicas (R49). Some runs compare them all through the random faults, and
+// every run does so at its end. No two digests of one index may differ, unless the run has planted a difference.
 type verification struct {
 	records map[ident.ShardID]*pdpb.VerifyRecord // in etcd
 	digests map[digestPlace]*pdpb.VerifyReport
@@ -40,7 +40,7 @@ func newVerification() verification {
 	return verification{records: map[ident.ShardID]*pdpb.VerifyRecord{}, digests: map[digestPlace]*pdpb.VerifyReport{}}
 }
 
-// install gives a driver ranges so small that a pass has several.
+// install gives a driver its verifier. The ranges are so small that a pass takes several rounds.
 func (v *verification) install(d *driver) {
 	records := map[ident.ShardID]*pdpb.VerifyRecord{}
 	for id, record := range v.records {
@@ -74,7 +74,8 @@ func (v *verification) step(d *driver) {
 	}
 }
 
-// observe is stricter than a driver, which overlooks a difference that is overwritten before it has confirmed it.
+// observe fails the run if two stores report different digests for one index. That is stricter than a driver,
+// which overlooks a difference that is overwritten before further rounds have confirmed it.
 func (v *verification) observe(n *node, report *pdpb.VerifyReport) {
 	if !report.GetDone() || report.Error != "" || n.id == v.planted {
 		return

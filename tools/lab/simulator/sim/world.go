@@ -20,7 +20,7 @@ type World struct {
 	planned uint64 // events so far
 
 	shape          shape
-	nodes          []*node // store n at n-1
+	nodes          []*node // store n is at index n-1
 	network        *network
 	clients        []*client
 	consumers      []*consumer
@@ -92,7 +92,7 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	return w
 }
 
-// seededReader is Raft's randomness (P-18).
+// seededReader replaces crypto/rand.Reader, from which Raft draws its election timeouts (P-18).
 type seededReader struct{ rng *rand.Rand }
 
 func (c seededReader) Read(p []byte) (int, error) {
