@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -25,7 +27,7 @@ type applier struct {
 	batchBytes int
 	committing inFlightTimer
 	// step is a task, a batch, or the work between two pauses.
-	step watchedStep
+	step watchdog.Step
 	// splitCount is the length of splits, for the worker.
 	splitCount atomic.Int32
 	// cacheBytes is the size of cache, for the metrics.
@@ -90,7 +92,7 @@ func (a *applier) enqueue(j job) {
 
 // runOnce is one turn of the loop.
 func (a *applier) runOnce() {
-	defer a.step.end()
+	defer a.step.End()
 	for {
 		a.spare = a.jobs.drain(a.spare)
 		a.pauses.postponed = false
@@ -128,7 +130,7 @@ func (a *applier) execute(jobs []job) {
 	p := &a.progress[a.pauses.depth]
 	p.jobs = jobs
 	for len(p.jobs) > 0 && !a.store.faulted.Load() {
-		a.step.begin()
+		a.step.Begin()
 		if a.pauses.depth == 0 {
 			clear(a.pauses.counts)
 		}
@@ -343,15 +345,13 @@ func (e *applied) handle(w *worker) {
 		w.store.syncNow.notify()
 	}
 	if e.history != nil {
-		w.feed.noteHistory(e.replica, e.history)
+		e.replica.feed.NoteHistory(e.history)
 	}
 	if e.garbage {
-		e.replica.garbage.none = false
+		e.replica.upkeep.NoteGarbage()
 	}
-	w.counts.noteApplied(e.replica, &e.state, e.counted)
-	if e.replica.cut != nil {
-		w.cuts.pinIfApplied(e.replica.cut)
-	}
+	e.replica.upkeep.NoteCounters(!e.counted && e.state.Level >= level.Counters)
+	e.replica.cuts.NoteApplied()
 	w.txns.countParts(e.replica)
 	w.submitBacklog()
 	w.touch(e.replica)

@@ -42,7 +42,7 @@ var errFaultInPause = errors.New("the store has failed during a pause")
 func (a *applier) Pause() error {
 	p := &a.progress[a.pauses.depth]
 	a.pauses.counts[p.applying().shard]++
-	a.step.advance()
+	a.step.Advance()
 	a.pauses.shareCore()
 	if a.pauses.depth == maxPaused {
 		return nil

@@ -140,7 +140,7 @@ func TestNothingPassesATaskThatMayConcernAnyShard(t *testing.T) {
 
 func TestNeitherASplitNorTheEndOfAPinMakesOtherShardsWait(t *testing.T) {
 	x := newPauseRig(t)
-	released := &pin{snapshot: releaseFunc{f: func() { x.done = append(x.done, "released") }}}
+	released := releaseFunc{f: func() { x.done = append(x.done, "released") }}
 	x.post(x.long(2), job{task: reviewSplit{&split{}}}, job{task: dropPin{released}}, x.short(3))
 	x.want(t, "released", "short 3", "long 2")
 }

@@ -42,7 +42,10 @@ func TestLargeRunsGetTheirOwnBatches(t *testing.T) {
 	var faults []error
 	e := mem.New(mem.Options{})
 	counted := &commits{Engine: e}
-	s := &Store{config: Config{Engine: counted, TurnBytes: 1000, Fault: func(err error) { faults = append(faults, err) }}, metrics: newMetrics(nil, func() float64 { return 0 }, func() float64 { return 0 })}
+	s := &Store{
+		config:  Config{Engine: counted, TurnBytes: 1000, Fault: func(err error) { faults = append(faults, err) }},
+		metrics: newMetrics(nil, func() float64 { return 0 }, func() float64 { return 0 }),
+	}
 	a := newApplier(s, newWorker(s, 0))
 	defer a.close()
 	h, responses := newMachine(t, e, 1), make([]int, 6)

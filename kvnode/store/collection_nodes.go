@@ -120,7 +120,7 @@ func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Node
 // Node implements collection.Nodes.
 func (k *keyReader) Node(number uint64) ([]byte, error) {
 	k.nodes++
-	k.meter.request.reader.advance()
+	k.meter.request.reader.Advance()
 	if !k.long && (k.nodes > shortReadNodes || k.meter.peak > smallReplyBytes) {
 		return nil, errLong
 	}

@@ -114,9 +114,9 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 // readPinGet runs on a reader. Like a page of the pin, it expires records by the pin's time.
 func (r *Request) readPinGet() {
 	get, got := r.Call.GetPinGet().Get, &kvpb.GetResponse{}
-	r.at = readTime{shard: r.pin.timeMs, leader: r.pin.timeMs}
+	r.at = readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()}
 	k := keyReader{key: get.Key, long: true, meter: opMeter{request: r}}
-	err := k.readSnapshot(r.pin.snapshot, r.at, func(k *keyReader) error {
+	err := k.readSnapshot(r.pin.Snapshot(), r.at, func(k *keyReader) error {
 		_, err := r.reply(k, get.Op, got)
 		return err
 	})

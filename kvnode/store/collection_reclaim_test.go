@@ -71,7 +71,7 @@ func TestGarbageThatStaysIsAProblem(t *testing.T) {
 	x.must(fillCall("h", 8000, "a"))
 	x.must(deleteCall("h"))
 	x.driver.Tick()
-	for x.handle().garbage.behindMs == 0 {
+	for all := stored(t, x.handle().view, keys.Nodes); stored(t, x.handle().view, keys.Nodes) == all; { // until the first Reclaim
 		x.driver.Work(0)
 		x.driver.Apply(0)
 	}
@@ -82,7 +82,7 @@ func TestGarbageThatStaysIsAProblem(t *testing.T) {
 	if age := x.garbageAge(); age < 2*time.Second || age > 3*time.Second || stuck() {
 		t.Fatalf("after 3 s the age is %v, with the problems %v", age, x.Problems())
 	}
-	x.nowMs += uint64(garbageStuckAfter.Milliseconds())
+	x.nowMs += uint64((10 * time.Minute).Milliseconds())
 	x.pass(time.Second)
 	if !stuck() {
 		t.Fatalf("at the age %v the problems are %v", x.garbageAge(), x.Problems())

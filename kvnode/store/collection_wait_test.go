@@ -26,8 +26,8 @@ func (x *txnRig) wantWoken(p *pendingCall, version uint64) {
 
 func (x *txnRig) wantNoWaits() {
 	x.t.Helper()
-	if n, bytes, others := x.waitingKeys.Load(), x.waitBytes.Load(), x.inFlight.Load(); n != 0 || bytes != 0 || others != 0 {
-		x.t.Errorf("%d Waits with %d bytes are left, and %d bytes are in flight", n, bytes, others)
+	if n, others := x.services.waits.Count(), x.inFlight.Load(); n != 0 || others != 0 {
+		x.t.Errorf("%d Waits are left, and %d bytes are in flight", n, others)
 	}
 }
 
@@ -87,8 +87,8 @@ func TestAWaitEndsWithItsTimeItsCancellationOrItsConnection(t *testing.T) {
 
 	x.must(cancel)
 	x.pass(time.Second)
-	if named.GetWait() == nil || named.GetWait().Changed || x.waitingKeys.Load() != 2 {
-		t.Fatalf("the canceled Wait got %v, and %d are left", named.Response, x.waitingKeys.Load())
+	if named.GetWait() == nil || named.GetWait().Changed || x.services.waits.Count() != 2 {
+		t.Fatalf("the canceled Wait got %v, and %d are left", named.Response, x.services.waits.Count())
 	}
 	router.closed = true
 	x.pass(2 * time.Second)
@@ -136,7 +136,7 @@ func (c *cluster) holdWait() (holder ident.StoreID, responses chan *kvpb.Respons
 		call, s, to := waitCall("awaited", 0), c.stores[holder], responses
 		call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 		s.Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { to <- r }})
-		c.eventually("it is held or refused", func() bool { return len(to) > 0 || s.waitingKeys.Load() > 0 })
+		c.eventually("it is held or refused", func() bool { return len(to) > 0 || s.services.waits.Count() > 0 })
 		return len(to) == 0
 	})
 	return holder, responses

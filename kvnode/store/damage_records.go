@@ -40,7 +40,7 @@ func dropSuspension(b engine.Batch, id ident.ShardID) {
 }
 
 // resumeSuspensions must precede the start of the replicas.
-func resumeSuspensions(s *Store) error {
+func (s *Store) resumeSuspensions() error {
 	return s.config.Local.each(suspensionPrefix, func(number uint64, value []byte) error {
 		id, record := ident.ShardID(number), &localpb.Suspension{}
 		if err := parse(value, record); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard"
@@ -38,9 +39,9 @@ type replicaEligibility struct {
 
 // tick compares the disks, and wakes the leaders that must act.
 func (e *workerEligibility) tick() {
-	w, watchdog := e.worker, e.store.watchdog
+	w := e.worker
 	diskBefore, betterBefore := e.disk, len(e.better)
-	e.disk = watchdog.verdict()
+	e.disk = e.store.watchdog.Verdict()
 	e.better = e.better[:0]
 	live := 1
 	for _, n := range w.liveness.peers {
@@ -53,11 +54,11 @@ func (e *workerEligibility) tick() {
 		}
 	}
 	if w.index == 0 {
-		watchdog.outclassed.Store(2*len(e.better) > live)
+		e.store.watchdog.SetOutclassed(2*len(e.better) > live)
 	}
 	changed := e.disk != diskBefore || len(e.better) > betterBefore
 	if changed && slices.ContainsFunc(w.byShard, e.hasWithdrawn) {
-		watchdog.retryDue.Store(true)
+		e.store.watchdog.RequestRetry()
 	}
 	if e.keepsLeadersAwake() {
 		w.wakeIf(func(s *quiescence) bool { return s.leader == e.store.config.Store })
@@ -79,11 +80,6 @@ func (e *workerEligibility) tickReplica(h *replicaHandle) {
 
 // update passes a replica its conditions. A change that must not wait for the next tick calls it too.
 func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of(h)) }
-
-// allowsUpkeep reports whether a leader may propose background work.
-func (e *workerEligibility) allowsUpkeep(h *replicaHandle) bool {
-	return !e.of(h).Blocks(fitness.Upkeep)
-}
 
 // waivesSyncLag reports whether a leader accepts a write beyond the bound of R52, which only the end of
 // a rebuild could restore. Its log and its reports then say so (R73).
@@ -115,8 +111,8 @@ func (e *workerEligibility) ofStore(store ident.StoreID) fitness.Conditions {
 	}
 	peer, clocks := e.worker.liveness.of(store), e.store.clocks.Load()
 	return fitness.ClockSkew.If(clocks != nil && slices.Contains(clocks.skewedStores, store)) |
-		fitness.SlowWarning.If(peer.disk == diskSlow && e.disk != diskHung) |
-		fitness.HangWarning.If(peer.disk == diskHung) |
+		fitness.SlowWarning.If(peer.disk == watchdog.Slow && e.disk != watchdog.Hung) |
+		fitness.HangWarning.If(peer.disk == watchdog.Hung) |
 		fitness.DiskLow.If(peer.room >= roomScarce)
 }
 
@@ -136,12 +132,12 @@ func (e *workerEligibility) hasBetterMajority(h *replicaHandle) bool {
 
 // hasWithdrawn reports whether a replica leaves all requests to the others, because its disk hangs.
 func (e *workerEligibility) hasWithdrawn(h *replicaHandle) bool {
-	return e.disk == diskHung && e.hasBetterMajority(h)
+	return e.disk == watchdog.Hung && e.hasBetterMajority(h)
 }
 
 // suppresses reports whether a message would keep followers loyal to a leader that could not transfer.
 func (e *workerEligibility) suppresses(m *shard.Message) bool {
-	if e.disk != diskHung || m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
+	if e.disk != watchdog.Hung || m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return false
 	}
 	h := e.worker.replicas[m.Shard]

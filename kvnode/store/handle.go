@@ -8,6 +8,10 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
+	"github.com/miruvor/miruvor/kvnode/store/cuts"
+	"github.com/miruvor/miruvor/kvnode/store/feed"
+	"github.com/miruvor/miruvor/kvnode/store/upkeep"
+	"github.com/miruvor/miruvor/kvnode/store/waits"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -40,24 +44,21 @@ type replicaHandle struct {
 	touched      bool
 	unapplied    []job // committed, not yet passed to the applier
 	queueState   queueState
-	feed         replicaFeed
 	txns         replicaTxns
-	waits        replicaWaits
-	garbage      replicaGarbage
 	eviction     replicaEviction
 	confirmation confirmation
 	eligibility  replicaEligibility
 	lastVerify   verifyProposal
-	reaping      bool // a removal of expired records is in progress
-	raising      bool // a RaiseLevel command is proposed
-	uncounted    bool // its counters need a further Count
 	// snapshotPauses has the stores to which the last snapshot has failed.
 	snapshotPauses map[ident.StoreID]backoff
 	// peersConf is the index of the configuration that worker.peerStores covers.
 	peersConf uint64
-	// cut is nil unless it takes part in one. cutRestMs is when the next may begin, in the store's Elapsed.
-	cut       *cutAttempt
-	cutRestMs uint64
+
+	// These are the replica's states in the packages of the same names. The worker sets and owns them (host.go).
+	upkeep *upkeep.Replica
+	feed   *feed.Replica
+	waits  *waits.Replica
+	cuts   *cuts.Replica
 
 	// Published by the applier after each commit, and by the worker after a snapshot. The view may
 	// be newer than time but never older, because time decides whether the view may serve a stale

@@ -18,18 +18,18 @@ import (
 //
 //	Store.Execute creation, discard, instruction, sealRequest
 //	Store         depart, suspected, unreachable
-//	applier       applied, created, dropped, expiredFound, garbageFound, keysWritten, pinTaken,
-//	              excerptApply, locksLoaded, queueHasRoom, snapshotInstalled, trimPlanned
+//	applier       applied, created, dropped, keysWritten, pinTaken,
+//	              excerptApply, locksLoaded, queueHasRoom, snapshotInstalled
 //	recorder      damageCleared, spanRecorded, voteRecorded
 //	both of them  phaseReached, sealWritten
 //	log syncer    logSync, and after it imagePersisted, replies, spanWritten
 //	state syncer  stateSynced
 //	spiller       spillRead
 //	other workers pageShared
-//	readers       expiryAwaited, leaseExpired, versionRead
-//	proposals     countEnded, expiryCommitted, heldWriteEnded, preparesEnded, raiseEnded, reaped, reclaimed,
-//	              evictionStep, recordingSet, trimEnded, writeLocked
+//	readers       expiryAwaited, leaseExpired
+//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, writeLocked
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
+//	any loop      callback
 //	reply budget  writeReserved
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }

@@ -53,7 +53,7 @@ func (x *snapshotRequest) addRequest(m *transport.Envelope) {
 
 // fetchEnd lets a parent that cannot get the end of its split through Raft fetch it, so that its children
 // begin on their copies (S17). The caller holds s.mu.
-func fetchEnd(s *Store, parent *lifecycle, child *metapb.Shard) {
+func (s *Store) fetchEnd(parent *lifecycle, child *metapb.Shard) {
 	switch h, d := parent.running, parent.sealed; {
 	case parent.busy():
 	case h != nil && h.end.Load() == nil && h.status.Load().rejoinReason != "": // an ended shard admits no members
@@ -154,7 +154,7 @@ func (t *excerptApply) apply(a *applier) error {
 	defer m.Close()
 	entries := t.excerpt.Entries
 	for i := range entries {
-		a.step.advance()
+		a.step.Advance()
 		run := fsm.Run{Entries: entries[i : i+1], Newest: a.store.config.Raft.Newest}
 		t.refusal = m.Apply(&run)
 		if m.Configuration().End != nil && !t.request.endsParent() {

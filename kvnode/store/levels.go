@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // risingLevel is a feature level that never falls. It is safe for concurrent use.
@@ -34,47 +34,6 @@ func (s *Store) ClusterLevel() level.Level { return s.clusterLevel.load() }
 // shards that this store leads follow.
 func (s *Store) NoteClusterLevel(l level.Level) { s.clusterLevel.raise(l) }
 
-// raiseLevels proposes the cluster's level in the shards that are below it.
-func (w *worker) raiseLevels() {
-	s := w.store
-	if w.ticks%raiseTicks != 0 || w.departing || s.config.PeerLevel == nil {
-		return
-	}
-	target, budget := min(s.ClusterLevel(), s.config.Raft.Newest), max(1, maxRaises/len(s.workers))
-	for _, h := range w.byShard {
-		current := h.level.load()
-		s.NoteClusterLevel(current)
-		if current >= target || budget == 0 || h.raising || !h.raft.Leads() || h.raft.Ended() || !s.membersSupport(h, target) {
-			continue
-		}
-		budget--
-		h.raising = true
-		h.raft.Propose(&fsm.Proposal{
-			Command: command.Command{Kind: command.RaiseLevel, Number: int64(target)},
-			Done:    func(*fsm.Proposal) { w.inbox.post(raiseEnded{h}) },
-		})
-		w.touch(h)
-	}
-}
-
-// membersSupport reports whether the stores of all other members, learners
-// included, have reported a level in a handshake.
-func (s *Store) membersSupport(h *replicaHandle, l level.Level) bool {
-	conf := h.raft.Configuration()
-	for _, member := range conf.Members() {
-		if store := member.Store(); store != s.config.Store && s.config.PeerLevel(store) < l {
-			return false
-		}
-	}
-	return true
-}
-
-// raiseEnded reports that a RaiseLevel proposal was applied or failed. The
-// shard's level shows which, and a failed one is proposed again.
-type raiseEnded struct{ replica *replicaHandle }
-
-func (e raiseEnded) handle(*worker) { e.replica.raising = false }
-
 // checkLevel refuses a command above the shard's level before it reaches the log (L4).
 func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	if needed := c.Level(); needed > h.level.load() {
@@ -98,7 +57,5 @@ func (h *replicaHandle) ifLeading(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 }
 
 func aboveLevel(h *replicaHandle, needed level.Level) *kvpb.ErrorDetail {
-	return refused(kvpb.Reason_REASON_UNIMPLEMENTED, h.shard,
-		"the request needs feature level %d, and shard %v is at level %d: `miructl cluster level` shows what blocks the raise",
-		needed, h.shard, h.level.load())
+	return refusal.AboveLevel(h.shard, h.level.load(), needed)
 }

@@ -295,6 +295,7 @@ func (w *worker) addReplica(h *replicaHandle) {
 	h.publishEnd(h.machine.Configuration().End)
 	w.store.NoteClusterLevel(h.level.load())
 	h.locks = h.machine.Txns()
+	w.attachServices(h)
 	w.attachSpill(h)
 	w.repairs.attach(h)
 	w.replicas[h.shard] = h

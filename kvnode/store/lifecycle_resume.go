@@ -44,7 +44,7 @@ func (s *Store) resume() error {
 	if err != nil {
 		return err
 	}
-	if err := resumeSuspensions(s); err != nil {
+	if err := s.resumeSuspensions(); err != nil {
 		return fmt.Errorf("read the suspensions: %w", err)
 	}
 	var renamed []*localpb.Replica

@@ -55,45 +55,16 @@ const (
 	shortReadNodes = 32
 )
 
-// For collection_reclaim.go.
-const (
-	// garbageTicks is the interval at which a worker updates its figures: a second.
-	garbageTicks = 20
-	// garbageStuckAfter is the age from which garbage is a problem. The leader must also have been
-	// behind for so long, or the start after an outage would raise it.
-	garbageStuckAfter = 10 * time.Minute
-)
-
-// For collection_wait.go.
-const (
-	maxWaitMs = 30_000
-	// waitTicks is the interval at which a worker looks at each Wait: half a second.
-	waitTicks = 10
-)
-
 // For cost.go.
 const (
 	// leastReportedWork keeps the responses of small ops as short as they can be. Routers charge nothing for less.
 	leastReportedWork = 64 << 10
 )
 
-// For feed.go.
+// For host_feed.go.
 const (
-	maxPageWaitMs  = 30_000
+	// shortPageBytes is the size of a page of changes when the reply budget has no room for a full one.
 	shortPageBytes = 64 << 10
-	// maxWaitingPages bounds those of a store. A router has one for each shard that it watches.
-	maxWaitingPages = 16 << 10
-)
-
-// For feed_trim.go.
-const (
-	// feedTicks is the interval at which a worker checks the histories: a second.
-	feedTicks = 20
-	// maxStoreFeedBytes bounds the histories of all shards that a store leads.
-	maxStoreFeedBytes = 1 << 30
-	// trimSlack makes trims rare: a history exceeds its age by this fraction before one, and is
-	// below its size by as much after one.
-	trimSlack = 16
 )
 
 // For inbox.go.
@@ -116,14 +87,6 @@ const (
 	longReadWait, longSyncWait = 200 * time.Microsecond, time.Millisecond
 	// minSwitchInterval spaces changes of GOMAXPROCS, which stop the world.
 	minSwitchInterval = time.Second
-)
-
-// For levels.go.
-const (
-	// A store raises at most maxRaises shards every raiseTicks, which is a second,
-	// so that quiesced groups do not all wake at once (L9).
-	raiseTicks = 20
-	maxRaises  = 64
 )
 
 // For lifecycle_adopt.go.
@@ -173,20 +136,6 @@ const (
 	maxPageRows    = 128 << 10
 	// sizedPerPageByte bounds the values that a page of sizes reads without returning them.
 	sizedPerPageByte = 16
-)
-
-// For pin.go.
-const (
-	// maxPinsPerShard bounds the old versions that a store keeps (B5). It allows two backups at once,
-	// beside the pins of two that were killed.
-	maxPinsPerShard = 4
-)
-
-// For pin_cut.go.
-const (
-	// pauseRestFactor is how much longer a shard takes writes than it has paused them: after the longest
-	// pause, 250 ms, the next may begin 5 s later (B5).
-	pauseRestFactor = 19
 )
 
 // For problems.go.
@@ -289,25 +238,6 @@ const (
 	maxBackgroundWaitMs = 250
 	// maxGather bounds the wait of a sync for the writes that are in a log already. It is about two syncs of a fast disk.
 	maxGather = 2 * time.Millisecond
-)
-
-// For watchdog.go. All but the interval count checks.
-const (
-	watchdogInterval = 50 * time.Millisecond
-	// A step of hungChecks (2.5 s) hangs. That leaves time for a failed transfer and an election, so
-	// that writes resume within 5 s. Other stores are warned after a second.
-	hungChecks, hungWarningChecks = 50, 20
-	// A write of slowChecks (100 to 150 ms) is slow. So is the disk if such writes follow each other
-	// for hungChecks, at most maxStreakGapChecks apart.
-	slowChecks, maxStreakGapChecks = 2, 10
-	// These say how long a state outlasts its evidence. A disk that has hung counts as slow afterwards.
-	// Warnings last longer than verdicts, so that disks which recover together move no leader.
-	hungVerdictLasts, hungWarningLasts = hungChecks + 5, 70
-	slowVerdictLasts, slowWarningLasts = 200, 250
-	// All threads are examined once a second. That is less than the lead of a warning over a verdict.
-	backgroundScanChecks = 20
-	// A background call moves megabytes and delays no client, so it may take twice as long as a step.
-	backgroundAllowanceChecks = hungChecks
 )
 
 // For worker.go.

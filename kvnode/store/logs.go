@@ -248,8 +248,8 @@ func (w *worker) replicaByID(peer ident.PeerID) *replicaHandle {
 
 // syncState makes the applied state durable, so that the workers may compact (R28).
 func (s *Store) syncState() {
-	s.watchdog.stateSync.begin()
-	defer s.watchdog.stateSync.end()
+	s.stateSync.Begin()
+	defer s.stateSync.End()
 	marks := make([]map[*replicaHandle]uint64, len(s.workers))
 	runs := s.runs.Load()
 	if runs != s.syncedRuns {

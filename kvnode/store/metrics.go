@@ -26,32 +26,10 @@ type metrics struct {
 	receivedBytes     prometheus.Counter
 
 	splits  splitMetrics
-	feed    feedMetrics
-	pins    pinMetrics
 	txns    txnMetrics
 	repairs repairMetrics
 
 	collections collectionMetrics
-}
-
-// feedMetrics describe the histories of changes.
-type feedMetrics struct {
-	pages, gone      prometheus.Counter
-	recording, bytes prometheus.Gauge
-}
-
-func newFeedMetrics(r prometheus.Registerer, waiting func() float64) feedMetrics {
-	f := promauto.With(r)
-	named := func(name, help string) prometheus.Opts {
-		return prometheus.Opts{Namespace: "miruvor", Subsystem: "store", Name: name, Help: help}
-	}
-	f.NewGaugeFunc(prometheus.GaugeOpts(named("feed_waiting_pages", "Requests of routers that wait for a shard's next change.")), waiting)
-	return feedMetrics{
-		pages:     f.NewCounter(prometheus.CounterOpts(named("feed_pages_total", "Pages of changes served to routers, empty ones included."))),
-		gone:      f.NewCounter(prometheus.CounterOpts(named("feed_history_gone_total", "Pages of changes refused with HISTORY_GONE."))),
-		recording: f.NewGauge(prometheus.GaugeOpts(named("feed_recording_replicas", "Replicas that record their changes for watches."))),
-		bytes:     f.NewGauge(prometheus.GaugeOpts(named("feed_bytes", "Bytes of recorded changes in all replicas."))),
-	}
 }
 
 // repairMetrics count the replicas whose copies were damaged or differed.
@@ -76,14 +54,16 @@ func newCollectionMetrics(s *Store) collectionMetrics {
 		return prometheus.Opts{Namespace: "miruvor", Subsystem: "store", Name: name, Help: help}
 	}
 	f.NewGaugeFunc(prometheus.GaugeOpts(named("key_waits", "Requests of routers that wait for a key to change, for blocking commands.")),
-		func() float64 { return float64(s.waitingKeys.Load()) })
-	f.NewGaugeFunc(prometheus.GaugeOpts(named("garbage_age_seconds", "Age of the oldest deleted part of a collection whose nodes are still stored, in the shards that this store leads.")),
+		func() float64 { return float64(s.services.waits.Count()) })
+	f.NewGaugeFunc(prometheus.GaugeOpts(named("garbage_age_seconds",
+		"Age of the oldest deleted part of a collection whose nodes are still stored, in the shards that this store leads.")),
 		func() float64 { return s.garbageAge().Seconds() })
 	f.NewGaugeFunc(prometheus.GaugeOpts(named("collection_cache_bytes", "Heads and nodes of collections that are kept in memory for further writes.")),
 		func() float64 { return float64(s.collectionCacheBytes()) })
 	return collectionMetrics{
-		reclaimed: f.NewCounter(prometheus.CounterOpts(named("reclaimed_nodes_total", "Nodes of deleted or trimmed collections that this store has removed as a leader."))),
-		rereads:   f.NewCounter(prometheus.CounterOpts(named("collection_rereads_total", "Reads of a collection that started over because a write overtook them."))),
+		reclaimed: f.NewCounter(prometheus.CounterOpts(named("reclaimed_nodes_total",
+			"Nodes of deleted or trimmed collections that this store has removed as a leader."))),
+		rereads: f.NewCounter(prometheus.CounterOpts(named("collection_rereads_total", "Reads of a collection that started over because a write overtook them."))),
 	}
 }
 

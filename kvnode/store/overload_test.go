@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/kvnode/store/waits"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -255,7 +256,10 @@ func TestBusyWorkerSkipsMissedTicks(t *testing.T) {
 func TestNothingIsAppliedAfterAFault(t *testing.T) {
 	e := mem.New(mem.Options{})
 	var faults []error
-	s := &Store{config: Config{Engine: e, Fault: func(err error) { faults = append(faults, err) }}, metrics: newMetrics(nil, func() float64 { return 0 }, func() float64 { return 0 })}
+	s := &Store{
+		config:  Config{Engine: e, Fault: func(err error) { faults = append(faults, err) }},
+		metrics: newMetrics(nil, func() float64 { return 0 }, func() float64 { return 0 }),
+	}
 	a := newApplier(s, newWorker(s, 0))
 	defer a.close()
 	broken, other := newMachine(t, e, 1), newMachine(t, e, 2)
@@ -290,7 +294,7 @@ func newMachine(t *testing.T, e *mem.Engine, id ident.ShardID) *replicaHandle {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &replicaHandle{shard: id, view: view, machine: fsm.NewMachine(id, 0, view, state, fsm.Configuration{})}
+	return &replicaHandle{shard: id, view: view, waits: &waits.Replica{}, machine: fsm.NewMachine(id, 0, view, state, fsm.Configuration{})}
 }
 
 func increment(index uint64) raftpb.Entry {

@@ -50,7 +50,7 @@ func TestAHeldHistoryOutlastsThatOfWatchesAndThenEnds(t *testing.T) {
 		t.Errorf("the changes are %v", got)
 	}
 	x.pass(25 * time.Second)
-	if x.handle().feed.history.Recording {
+	if x.handle().machine.History().Recording {
 		t.Error("the shard records after the end of its hold")
 	}
 	_, changes = x.heldCut(3, second)

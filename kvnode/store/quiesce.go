@@ -154,8 +154,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		w.repairs.tick(h)
 		h.raft.Tick()
 		w.requestJoin(h)
-		w.reap(h)
-		w.garbage.reclaim(h)
+		h.upkeep.Tick()
 		if h.raft.HasWork() || h.txns.waiting() {
 			w.touch(h)
 		}
@@ -188,7 +187,7 @@ func (w *worker) wakeLeader(h *replicaHandle) {
 // quiesceLeader quiesces a group that this store leads, if it is idle.
 func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	after := w.store.config.QuiesceAfter
-	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || w.hasExpired(h) || h.mayHaveGarbage() || h.hasOpenTxns() || w.eligibility.keepsLeadersAwake() {
+	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || h.upkeep.NeedsTicks() || h.hasOpenTxns() || w.eligibility.keepsLeadersAwake() {
 		return false
 	}
 	if w.awaitsFollowerSyncs(h) {
@@ -298,7 +297,7 @@ func (w *worker) publishPeerStores() {
 
 // sendHeartbeats sends none while the log is stuck or a worker is blocked, so that the groups elect other leaders.
 func (s *Store) sendHeartbeats() {
-	if s.logStuck() || s.watchdog.workerIsBlocked() {
+	if s.logStuck() || s.watchdog.WorkerIsBlocked() {
 		return
 	}
 	from := ident.NewPeerID(s.config.Store, s.config.Boot, 1) // only store and boot matter
@@ -307,9 +306,9 @@ func (s *Store) sendHeartbeats() {
 		s.config.Network.Send(store, []transport.Envelope{{
 			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: s.config.Raft.Clock(), ChecksTerms: true,
 			Synced:  s.config.Engine.SyncedSequence(),
-			Disk:    s.watchdog.status.Load().warning,
+			Disk:    s.watchdog.Warning(),
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
-			Room:    diskRoomOf(s),
+			Room:    s.diskRoom(),
 		}})
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -45,7 +46,7 @@ type LocalRead struct {
 	reads *LocalReads
 	// inUse is held from Begin to Finish, and guards the fields below.
 	inUse   sync.Mutex
-	step    watchedStep
+	step    watchdog.Step
 	leader  *leaderRecord
 	request Request
 	// These save the allocations of a get.
@@ -96,7 +97,7 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 		l.inUse.Unlock()
 		return nil
 	}
-	l.step.begin()
+	l.step.Begin()
 	l.leader = leader
 	r := &l.request
 	r.Call, r.store, r.replica, r.reader = call, p.store, leader.replica, &l.step
@@ -121,7 +122,7 @@ func (p *LocalReads) takeSlot() *LocalRead {
 func (l *LocalRead) admit() bool {
 	r, h, s := &l.request, l.leader.replica, l.reads.store
 	switch {
-	case s.faulted.Load(), s.watchdog.verdict() == diskHung:
+	case s.faulted.Load(), s.watchdog.Verdict() == watchdog.Hung:
 		return false
 	case h.checkEpoch(r.Call.Target.Epoch) != nil:
 		return false
@@ -202,7 +203,7 @@ func (l *LocalRead) release() {
 	l.request.releaseReservation()
 	l.leader.release()
 	l.leader, l.request = nil, Request{}
-	l.step.end()
+	l.step.End()
 	l.inUse.Unlock()
 }
 

@@ -217,8 +217,8 @@ func TestLocalReadsThatHangAreBoundedAndWatched(t *testing.T) {
 	x := newLocalRig(t)
 	defer x.LocalReads.Begin(x.routed(getCall("k"))).Finish()
 	x.wantDeclined(getCall("k")) // the store has one slot
-	for range hungChecks + 1 {
-		x.watchdog.check()
+	for range 51 {               // a step hangs after 50 checks
+		x.watchdog.Check()
 	}
 	if p := x.DiskProblem(); !strings.Contains(p.GetWhat(), "hangs: a read") {
 		t.Errorf("the problem is %v", p)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -17,10 +18,10 @@ type readers struct {
 	jobs mailbox[*Request]
 	disk *ioWaitDetector
 	// steps has an element for each reader.
-	steps []watchedStep
+	steps []watchdog.Step
 }
 
-func (p *readers) run(ctx context.Context, step *watchedStep) {
+func (p *readers) run(ctx context.Context, step *watchdog.Step) {
 	var batch []*Request
 	for p.jobs.signal.wait(ctx) {
 		batch = p.nextBatch(batch)
@@ -60,11 +61,11 @@ func (p *readers) nextBatch(empty []*Request) []*Request {
 
 // serve answers reads. Adjacent gets of one space share an engine call. Reads past their
 // deadline are refused, because serving them would make later reads late too.
-func (p *readers) serve(batch []*Request, step *watchedStep) {
-	defer step.end()
+func (p *readers) serve(batch []*Request, step *watchdog.Step) {
+	defer step.End()
 	for together := firstMultiGet; len(batch) > 0; {
 		n := 1
-		step.begin()
+		step.Begin()
 		batch[0].reader = step
 		batch[0].reservation.used = 0 // it may be starting over
 		switch {
@@ -212,7 +213,7 @@ func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 func readFault(r *Request, err error) *kvpb.ErrorDetail {
 	r.store.noteDamagedSpace(r.readSpace(), err)
 	if errors.Is(err, engine.ErrDamaged) && r.pin != nil {
-		return r.store.cutLost(r.shard(), "store %v cannot read shard %v as it was at the cut: %v", r.store.config.Store, r.shard(), err)
+		return r.store.services.cuts.Lost(r.shard(), "store %v cannot read shard %v as it was at the cut: %v", r.store.config.Store, r.shard(), err)
 	}
 	if errors.Is(err, engine.ErrDamaged) && r.replica != nil && len(r.replica.status.Load().Conf.Voters) > 1 {
 		return r.replica.suspendedRefusal(err.Error())
@@ -227,7 +228,7 @@ func readFault(r *Request, err error) *kvpb.ErrorDetail {
 func (r *Request) readSpace() engine.Space {
 	switch {
 	case r.pin != nil:
-		return r.pin.space
+		return r.pin.Space()
 	case r.read.View != nil:
 		return r.read.View.Space()
 	}

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -14,7 +15,7 @@ import (
 type recorder struct {
 	store   *Store
 	records mailbox[record]
-	step    watchedStep
+	step    watchdog.Step
 
 	// Owned by the loop.
 	manifest segment.Manifest
@@ -47,8 +48,8 @@ func (c *recorder) runOnce() {
 	if len(records) == 0 || c.store.faulted.Load() {
 		return
 	}
-	c.step.begin()
-	defer c.step.end()
+	c.step.Begin()
+	defer c.step.End()
 	b := c.store.config.Engine.NewBatch()
 	defer b.Release()
 	sync := false
@@ -68,8 +69,8 @@ func (c *recorder) runOnce() {
 }
 
 func (c *recorder) changeDurability() {
-	c.step.begin()
-	defer c.step.end()
+	c.step.Begin()
+	defer c.step.End()
 	if err := c.store.Durability.applyPending(); err != nil {
 		c.store.fault("change its durability", err)
 	}

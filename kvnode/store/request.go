@@ -1,9 +1,11 @@
 package store
 
 import (
-	"fmt"
-
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store/cuts"
+	"github.com/miruvor/miruvor/kvnode/store/feed"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/command"
@@ -34,12 +36,12 @@ type Request struct {
 	// found is the result of a read, held until its lease is checked.
 	found   *kvpb.Response
 	at      readTime // of a read
-	page    *pageState
+	page    *feed.Page
 	merged  *mergedPage
 	txnRead *txnRead
 	reaps   *command.Command // see noteExpiry
 	wait    *lockWait        // nil until it has met a lock
-	pin     *pin             // that a page is read from, instead of read.View
+	pin     *cuts.Pin        // that a page is read from, instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
 	// expected is set while the response syncer expects the write. A step is expected without it.
@@ -52,7 +54,7 @@ type Request struct {
 	// reservation is the request's share of the store's memory for replies.
 	reservation replyReservation
 	// reader is the step of the reader that serves it. A long read shows its progress there.
-	reader *watchedStep
+	reader *watchdog.Step
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
@@ -102,7 +104,7 @@ func (r *Request) releaseView() {
 		return
 	}
 	if r.pin != nil {
-		r.pin.snapshot.Release()
+		r.pin.Snapshot().Release()
 		return
 	}
 	if r.read.View != nil { // a write has one only while it is measured
@@ -199,14 +201,9 @@ func writeDone(p *fsm.Proposal) {
 func readFailed(q *shard.Read) { q.Owner.(*Request).refuse(q.Failure) }
 
 func refused(reason kvpb.Reason, shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
-	return &kvpb.ErrorDetail{
-		Kind: kvpb.Kind_KIND_REFUSED, Reason: reason, Shard: uint64(shard),
-		Message: fmt.Sprintf(format, args...),
-	}
+	return refusal.New(reason, shard, format, args...)
 }
 
-func busy(shard ident.ShardID, retryMS uint32, format string, args ...any) *kvpb.ErrorDetail {
-	d := refused(kvpb.Reason_REASON_BUSY, shard, format, args...)
-	d.RetryAfterMs = retryMS
-	return d
+func busy(shard ident.ShardID, retryMs uint32, format string, args ...any) *kvpb.ErrorDetail {
+	return refusal.Busy(shard, retryMs, format, args...)
 }

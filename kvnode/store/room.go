@@ -46,7 +46,7 @@ func (s *Store) SetDiskRoom(room peerpb.DiskRoom) {
 	s.diskScarce.Store(room >= roomScarce)
 }
 
-func diskRoomOf(s *Store) peerpb.DiskRoom {
+func (s *Store) diskRoom() peerpb.DiskRoom {
 	switch {
 	case s.diskScarce.Load():
 		return roomScarce
@@ -85,7 +85,7 @@ func (wr *workerRoom) of(h *replicaHandle) (s shardRoom) {
 
 func (wr *workerRoom) ofStore(store ident.StoreID) (room peerpb.DiskRoom, live bool) {
 	if store == wr.store.config.Store {
-		return diskRoomOf(wr.store), true
+		return wr.store.diskRoom(), true
 	}
 	p := wr.worker.liveness.of(store)
 	if p == nil {

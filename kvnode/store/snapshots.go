@@ -388,9 +388,9 @@ func (e *snapshotInstalled) handle(w *worker) {
 	h.locks = e.locks
 	w.store.mu.Unlock()
 	former.Release()
-	h.feed.history = nil                 // until the new machine has applied a run
+	h.feed.ForgetHistory()
 	h.publishApplied(e.state, e.nextDue) // no race: the replica has no runs to apply before Installed
-	h.garbage.none = false
+	h.upkeep.NoteGarbage()
 	h.publishEnd(e.conf.End)
 	h.raft.Installed(e.conf, &w.out)
 	h.publishStatus()

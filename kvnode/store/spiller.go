@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/spill"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
@@ -18,7 +19,7 @@ type spiller struct {
 	store *Store
 	dir   *spill.Dir
 	jobs  mailbox[func()]
-	step  watchedStep
+	step  watchdog.Step
 	// queuedBytes counts the entries that wait to be written. They use the log's reserve of memory.
 	queuedBytes atomic.Int64
 	// awaitsTick asks the ticker to raise the allowance.
@@ -66,13 +67,13 @@ func (p *spiller) run(ctx context.Context) {
 
 // runOnce is one turn of the loop. A read sees all entries that were queued before it.
 func (p *spiller) runOnce() {
-	defer p.step.end()
+	defer p.step.End()
 	for _, job := range p.jobs.drain(nil) {
-		p.step.begin()
+		p.step.Begin()
 		job()
 	}
 	for len(p.reads) > 0 && p.allowanceBytes >= 0 {
-		p.step.begin()
+		p.step.Begin()
 		p.read(p.reads[0])
 		p.reads[0] = nil
 		p.reads = p.reads[1:]

@@ -99,7 +99,7 @@ func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 		!x.parent.Split.HasChild(promised.Id) {
 		return false
 	}
-	fetchEnd(s, parent, promised)
+	s.fetchEnd(parent, promised)
 	var applied uint64
 	var ended bool
 	now := s.config.Raft.Elapsed()

@@ -18,20 +18,20 @@ func (h StepDriver) Workers() int { return len(h.s.workers) }
 
 // Tick passes one tick to all workers, after one check of the watchdog.
 func (h StepDriver) Tick() {
-	h.s.watchdog.check()
+	h.s.watchdog.Check()
 	h.s.tick()
 }
 
 // HangSync shows the watchdog a sync that lasts until resume is called, or the state syncer is stepped.
 func (h StepDriver) HangSync() (resume func()) {
-	h.s.watchdog.stateSync.begin()
-	return h.s.watchdog.stateSync.end
+	h.s.stateSync.Begin()
+	return h.s.stateSync.End
 }
 
 // HangWorker does the same for a turn of worker i.
 func (h StepDriver) HangWorker(i int) (resume func()) {
-	h.s.workers[i].turn.begin()
-	return h.s.workers[i].turn.end
+	h.s.workers[i].turn.Begin()
+	return h.s.workers[i].turn.End
 }
 
 // Work steps worker i.

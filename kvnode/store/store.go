@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -75,7 +77,8 @@ type Store struct {
 	spiller  *spiller
 	journal  *journalReader
 	replies  *replyBudget
-	watchdog *watchdog
+	watchdog *watchdog.Watchdog
+	services services
 
 	responseSyncer *responseSyncer
 	partBytes      atomic.Int64 // of the prepared parts of all replicas
@@ -91,13 +94,11 @@ type Store struct {
 	// syncedRuns is the value of runs at the last sync; the state syncer owns it. It starts
 	// behind, because resumed state may not be synced.
 	syncedRuns   uint64
-	stalledTicks atomic.Int64 // for how long the engine has held writes back
+	stateSync    watchdog.Step // shows the state syncer's progress to the watchdog
+	stalledTicks atomic.Int64  // for how long the engine has held writes back
 	diskLow      atomic.Bool
 	diskScarce   atomic.Bool
 	load         loadCounters
-	waitingPages atomic.Int64 // of watches
-	waitingKeys  atomic.Int64 // of blocking commands
-	waitBytes    atomic.Int64 // of these Waits
 	clusterLevel risingLevel
 	recency      recency
 	// syncNow wakes the state syncer; departed reports progress to Depart.
@@ -137,12 +138,11 @@ func Open(c Config) (*Store, error) {
 	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.quiescedCount.Load()) }, s.skew)
 	s.metrics.splits = newSplitMetrics(c.Metrics, s.splitBacklog)
 	s.copier = &copier{store: s, jobs: newMailbox[*copyJob]()}
-	s.metrics.feed = newFeedMetrics(c.Metrics, func() float64 { return float64(s.waitingPages.Load()) })
+	s.services = newServices(s)
 	s.metrics.txns = newTxnMetrics(s)
 	s.Durability = newDurability(s)
 	s.responseSyncer = newResponseSyncer(s)
 	s.metrics.repairs = newRepairMetrics(c.Metrics)
-	s.metrics.pins = newPinMetrics(c.Metrics)
 	s.metrics.collections = newCollectionMetrics(s)
 	s.spiller = newSpiller(s)
 	s.journal = newJournalReader(s)
@@ -150,11 +150,12 @@ func Open(c Config) (*Store, error) {
 	s.Kept = &KeptCopies{store: s}
 	s.runs.Store(1)
 	s.recorder = &recorder{store: s, records: newMailbox[record]()}
-	s.readers = &readers{jobs: newMailbox[*Request](), steps: make([]watchedStep, c.Readers)}
+	s.readers = &readers{jobs: newMailbox[*Request](), steps: make([]watchdog.Step, c.Readers)}
 	s.LocalReads = newLocalReads(s)
 	s.replies = newReplyBudget(&s.config)
 	for i := range c.Workers {
 		w := newWorker(s, i)
+		w.joinServices()
 		w.applier = newApplier(s, w)
 		w.logSyncer = &logSyncer{store: s, worker: w, jobs: newMailbox[*logSync]()}
 		w.logs.disk = c.Segments.Disk()
@@ -186,7 +187,7 @@ func (s *Store) Start() {
 	for i := range s.readers.steps {
 		loops = append(loops, func(ctx context.Context) { s.readers.run(ctx, &s.readers.steps[i]) })
 	}
-	loops = append(loops, s.journal.run, s.watchdog.run)
+	loops = append(loops, s.journal.run, s.watchdog.Run)
 	for _, loop := range loops {
 		s.loops.Go(func() { loop(ctx) })
 	}
@@ -207,7 +208,7 @@ func (s *Store) Submit(requests ...*Request) {
 			continue
 		}
 		w := s.workerOf(r.shard()).index
-		if s.workers[w].turn.hangs() {
+		if s.workers[w].turn.Hangs() {
 			r.refuse(hungRefusal(r))
 			continue
 		}
@@ -356,16 +357,14 @@ func (w *worker) close() {
 		h.machine.Close()
 		h.view.Release()
 	}
-	w.feed.close()
-	w.waits.close()
+	w.feed.Close()
+	w.waits.Close()
 	w.termChecks.close()
-	w.cuts.close()
+	w.cuts.Close()  // before the applier closes, which releases the pins
 	w.submitReads() // release refuses them
 	w.logs.close()
 }
 
 func (s *Store) shuttingDown(id ident.ShardID) *kvpb.ErrorDetail {
-	d := refused(kvpb.Reason_REASON_SHUTTING_DOWN, id, "store %v is stopping", s.config.Store)
-	d.Store = uint64(s.config.Store)
-	return d
+	return refusal.ShuttingDown(s.config.Store, id)
 }

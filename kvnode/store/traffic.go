@@ -3,6 +3,8 @@ package store
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 )
 
 // served counts a replica's admitted requests, by which the placement driver balances load.
@@ -52,19 +54,19 @@ func (p *latencyAverage) recent() uint64 {
 // inFlightTimer holds the start of the write that a loop waits for, nil if there is none.
 type inFlightTimer struct {
 	began atomic.Pointer[time.Time]
-	step  watchedStep
+	step  watchdog.Step
 }
 
 func (s *inFlightTimer) begin() {
 	now := time.Now()
 	s.began.Store(&now)
-	s.step.begin()
+	s.step.Begin()
 }
 
 func (s *inFlightTimer) end() (took time.Duration) {
 	took = time.Since(*s.began.Load())
 	s.began.Store(nil)
-	s.step.end()
+	s.step.End()
 	return took
 }
 

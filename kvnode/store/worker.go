@@ -9,6 +9,11 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/kvnode/segment"
+	"github.com/miruvor/miruvor/kvnode/store/cuts"
+	"github.com/miruvor/miruvor/kvnode/store/feed"
+	"github.com/miruvor/miruvor/kvnode/store/upkeep"
+	"github.com/miruvor/miruvor/kvnode/store/waits"
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard"
 )
@@ -18,7 +23,7 @@ type worker struct {
 	store *Store
 	index int
 	inbox inbox
-	turn  watchedStep
+	turn  watchdog.Step
 
 	// Owned by the loop.
 	replicas   map[ident.ShardID]*replicaHandle
@@ -44,9 +49,10 @@ type worker struct {
 	eligibility workerEligibility
 
 	// Features, which the loop calls at fixed points of its turn.
-	feed       workerFeed
-	cuts       workerCuts
-	waits      workerWaits
+	upkeep     *upkeep.Runner
+	feed       *feed.Worker
+	cuts       *cuts.Worker
+	waits      *waits.Worker
 	room       workerRoom
 	scans      workerScans
 	termChecks termChecks
@@ -54,8 +60,6 @@ type worker struct {
 	drains     workerDrains
 	locks      workerLocks
 	splits     workerSplits
-	garbage    workerGarbage
-	counts     workerCounts
 	repairs    workerRepairs
 	eviction   workerEviction
 	journal    workerJournal
@@ -87,13 +91,11 @@ func newWorker(s *Store, index int) *worker {
 		sends:    map[ident.StoreID]*outgoing{},
 	}
 	f := feature{worker: w, store: s}
-	w.feed, w.cuts, w.waits = workerFeed{feature: f}, workerCuts{feature: f}, workerWaits{feature: f}
 	w.repairs = workerRepairs{feature: f, byShard: map[ident.ShardID]*repair{}}
 	w.room, w.eviction = workerRoom{f}, workerEviction{f}
 	w.scans, w.termChecks = workerScans{f}, termChecks{feature: f}
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
-	w.splits, w.garbage = workerSplits{f}, workerGarbage{feature: f}
-	w.counts, w.journal = workerCounts{feature: f}, workerJournal{feature: f}
+	w.splits, w.journal = workerSplits{f}, workerJournal{feature: f}
 	w.acks = workerAcknowledgements{feature: f}
 	w.eligibility = workerEligibility{feature: f}
 	return w
@@ -121,8 +123,8 @@ func (w *worker) runOnce() {
 	if w.store.faulted.Load() {
 		return // nothing can be persisted any more
 	}
-	w.turn.begin()
-	defer w.turn.end()
+	w.turn.Begin()
+	defer w.turn.End()
 	w.inbox.drain(&w.lanes)
 	w.logs.admitted = 0
 	for _, e := range w.lanes.events {
@@ -164,13 +166,11 @@ func (w *worker) tick() {
 	w.flushDeferred(w.staysDeferred)
 	w.requestSnapshots()
 	w.journal.tick()
-	w.raiseLevels()
 	w.splits.review()
-	w.feed.tick()
-	w.cuts.tick()
-	w.waits.tick()
-	w.garbage.measure()
-	w.counts.advance()
+	w.feed.Tick(w.ticks, w.departing)
+	w.cuts.Tick()
+	w.waits.Tick(w.ticks)
+	w.upkeep.Tick(w.ticks)
 	w.eviction.tick()
 	w.acks.tick()
 	w.txns.announceAbandoned()
@@ -363,7 +363,7 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 // must wait for (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
-	if r.isOfCut() { // the round was all that workerCuts.confirm needed
+	if r.isOfCut() { // the round was all that cutStep.RespondIfLeader needed
 		r.respond(r.found)
 		return
 	}
@@ -373,8 +373,7 @@ func (w *worker) confirm(q *shard.Read) {
 		return
 	}
 	if r.page != nil {
-		r.page.confirmed = true
-		w.feed.servePage(r)
+		r.page.Confirmed()
 		return
 	}
 	r.at = h.readTime(r.at)

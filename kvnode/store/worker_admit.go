@@ -11,7 +11,7 @@ func (w *worker) handleRequests(requests []*Request) {
 	for _, r := range requests {
 		h := w.replicas[r.shard()]
 		if r.isOfCut() {
-			w.cuts.handleRequest(h, r, now)
+			w.handleCutRequest(h, r, now)
 			continue
 		}
 		if d := w.admit(h, r, now); d != nil {
@@ -27,12 +27,13 @@ func (w *worker) handleRequests(requests []*Request) {
 				continue
 			}
 		}
-		if r.isFeedPage() {
-			w.feed.beginPage(h, r, now)
+		if r.Call.GetFeedPage() != nil {
+			h.beginFeedPage(r)
 			continue
 		}
 		if r.Call.GetWait() != nil {
-			w.waits.begin(h, r, now)
+			bytes := r.leaveInFlight()
+			h.waits.Begin(requestHost{r}, r.Call.GetWait(), bytes)
 			continue
 		}
 		if r.Call.GetEvict() != nil {

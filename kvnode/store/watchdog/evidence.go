@@ -1,4 +1,4 @@
-package store
+package watchdog
 
 import (
 	"slices"
@@ -19,7 +19,7 @@ type diskEvidence struct {
 type fadingState struct{ slowLeft, hungLeft int }
 
 // add takes the age of the oldest step of each kind at one check.
-func (e *diskEvidence) add(ages [stepKinds]int64) {
+func (e *diskEvidence) add(ages [kinds]int64) {
 	e.verdict.fade()
 	e.warning.fade()
 	if e.gapLeft > 0 {
@@ -28,10 +28,10 @@ func (e *diskEvidence) add(ages [stepKinds]int64) {
 	} else {
 		e.streak = 0
 	}
-	if max(ages[foregroundWrite], ages[backgroundWrite]) >= slowChecks {
+	if max(ages[ForegroundWrite], ages[BackgroundWrite]) >= slowChecks {
 		e.warning.slowLeft = slowWarningLasts
 	}
-	if ages[foregroundWrite] >= slowChecks {
+	if ages[ForegroundWrite] >= slowChecks {
 		e.gapLeft = maxStreakGapChecks
 		if e.streak >= hungChecks {
 			e.verdict.slowLeft = slowVerdictLasts
@@ -41,7 +41,7 @@ func (e *diskEvidence) add(ages [stepKinds]int64) {
 	if longest >= hungWarningChecks {
 		e.warning = fadingState{slowLeft: slowWarningLasts, hungLeft: max(e.warning.hungLeft, hungWarningLasts)}
 	}
-	if ages[readStep] >= hungChecks { // the request may be the cause, and its retry must not depose the next leader too
+	if ages[Read] >= hungChecks { // the request may be the cause, and its retry must not depose the next leader too
 		e.warning.hungLeft = slowVerdictLasts
 	}
 	if longest >= hungChecks {
@@ -57,9 +57,9 @@ func (f *fadingState) fade() {
 func (f *fadingState) state() peerpb.DiskState {
 	switch {
 	case f.hungLeft > 0:
-		return diskHung
+		return Hung
 	case f.slowLeft > 0:
-		return diskSlow
+		return Slow
 	}
-	return diskGood
+	return Good
 }

@@ -1,0 +1,88 @@
+package cuts
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Pin is the snapshot of one shard for one cut. Readers may call its methods.
+//
+// It refers to no replica, so it stays readable after the replica has stopped leading, has moved or has
+// split (B4). It lives in memory only, so a restart leaves nothing to clean up.
+type Pin struct {
+	cut      uint64
+	shard    ident.ShardID
+	row      *metapb.Shard // of the replica that took it
+	space    engine.Space
+	snapshot engine.Snapshot
+	// These are the shard's applied index, time and history of changes in the snapshot.
+	index, timeMs uint64
+	history       fsm.History
+	// untilMs is when the pin expires, by Config.Elapsed. Only the worker uses it.
+	untilMs uint64
+}
+
+// Take pins the state of a machine. It must run on the applier between two batches, where the machine's state and
+// locks are those of the engine.
+func Take(e engine.Engine, m *fsm.Machine, needsHistory bool) (*Pin, error) {
+	state, history := m.State(), m.History()
+	switch {
+	case m.Stopped() != nil:
+		return nil, m.Stopped()
+	case m.Configuration().End != nil: // its children may have newer values
+		return nil, errors.New("the shard has split")
+	case m.Txns().Locked(): // another shard may have committed its part of the transaction
+		return nil, errors.New("a transaction is open")
+	case needsHistory && !history.IsHeld(state.Time):
+		return nil, errors.New("it does not hold its history yet")
+	}
+	snapshot, err := e.Snapshot(m.Space())
+	if err != nil {
+		return nil, err
+	}
+	return &Pin{space: m.Space(), snapshot: snapshot, index: state.Applied.Index, timeMs: state.Time, history: history}, nil
+}
+
+// Snapshot is the shard's data. It holds no prepared transaction, so reads need not check for locks.
+func (p *Pin) Snapshot() engine.Snapshot { return p.snapshot }
+
+// Space is the space of the engine that the snapshot was taken of.
+func (p *Pin) Space() engine.Space { return p.space }
+
+// TimeMs is the shard's time in the snapshot. Reads judge expiry by it, so that all pages of a pin agree.
+func (p *Pin) TimeMs() uint64 { return p.timeMs }
+
+// ReadChanged returns a page of the records that were written after the position of an earlier cut (B9). The rules
+// for positions are those of watches (F5). room is asked for the bytes of each record, as in fsm.Pinned.ReadChanged.
+func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
+	from, hashes := after.GetPosition(), after.GetRange()
+	switch own := p.row.GetRange(); {
+	case from == nil || hashes == nil || hashes.First > hashes.Last || own != nil && (hashes.First < own.First || hashes.Last > own.Last):
+		// An inherited history also has the keys of other shards, which would pass for deleted (S21).
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the position is missing, or its hashes are not those of one shard in the cut")
+	case from.Generation < p.row.GetFormation().NewestLoss():
+		return nil, p.changesGone("was recovered, and may have lost writes that the backup has")
+	case from.Generation > p.row.Generation || p.history.Recording && from.Version > p.history.Version:
+		return nil, p.changesGone("has not reached the position of the backup, so it has been rolled back")
+	}
+	q := fsm.PageQuery{
+		After: from.Version, Generation: p.row.Generation,
+		Hashes: partition.Range{First: partition.Hash(hashes.First), Last: partition.Hash(hashes.Last)},
+	}
+	page, err := fsm.Pinned{Snapshot: p.snapshot, History: p.history, TimeMs: p.timeMs}.ReadChanged(q, room)
+	if errors.Is(err, fsm.ErrHistoryGone) {
+		return nil, p.changesGone("no longer has all changes since the last delta: there were too many, or it was too long ago")
+	}
+	return page, err
+}
+
+// changesGone returns HISTORY_GONE. why continues a sentence about the shard.
+func (p *Pin) changesGone(why string) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_HISTORY_GONE, "shard %v %s", p.shard, why)
+}

@@ -1,0 +1,89 @@
+package cuts
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+const (
+	// maxPinsPerShard bounds the old versions that a store keeps (B5). It allows two backups at once,
+	// beside the pins of two that were killed.
+	maxPinsPerShard = 4
+	// pauseRestFactor is how much longer a shard takes writes than it has paused them: after the longest
+	// pause, 250 ms, the next may begin 5 s later (B5).
+	pauseRestFactor = 19
+)
+
+// Config describes the store.
+type Config struct {
+	Store ident.StoreID
+	// MaxWait bounds an attempt until its pause begins, and MaxPause bounds the pause.
+	MaxWait, MaxPause time.Duration
+	// PinLifetime is how long a pin is kept without being read or renewed.
+	PinLifetime time.Duration
+	// TickEvery is the interval between two calls of Worker.Tick.
+	TickEvery time.Duration
+	// Elapsed is the store's monotonic clock, in milliseconds.
+	Elapsed func() uint64
+	// DiskLow reports whether the disk is almost full.
+	DiskLow func() bool
+	Log     *slog.Logger
+	Metrics prometheus.Registerer
+}
+
+// Service holds what the workers of a store share.
+type Service struct {
+	config  Config
+	metrics metrics
+}
+
+// New returns the service of a store, and registers its metrics.
+func New(c Config) *Service { return &Service{config: c, metrics: newMetrics(c.Metrics)} }
+
+// Lost returns CUT_LOST. A router does not repeat the refused request, because only a new cut can succeed.
+func (s *Service) Lost(shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
+	d := refusal.New(kvpb.Reason_REASON_CUT_LOST, shard, format, args...)
+	d.Store = uint64(s.config.Store)
+	return d
+}
+
+func (s *Service) noPin(shard ident.ShardID) *kvpb.ErrorDetail {
+	return s.Lost(shard, "store %v no longer has shard %v as it was at the cut: the store has restarted or is short of disk space, "+
+		"or the cut was released or not scanned for %v", s.config.Store, shard, s.config.PinLifetime)
+}
+
+func (s *Service) response(step *kvpb.CutStepResponse) *kvpb.Response {
+	step.Store = uint64(s.config.Store)
+	return &kvpb.Response{Answer: &kvpb.Response_CutStep{CutStep: step}}
+}
+
+// metrics describe cuts.
+type metrics struct {
+	held   prometheus.Gauge
+	lost   *prometheus.CounterVec
+	pauses prometheus.Histogram
+}
+
+func newMetrics(r prometheus.Registerer) metrics {
+	f := promauto.With(r)
+	m := metrics{
+		held: f.NewGauge(prometheus.GaugeOpts{Name: "miruvor_store_pins", Help: "Snapshots of shards that are held for backups."}),
+		lost: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "miruvor_store_pins_lost_total", Help: "Snapshots for backups that were dropped without a release.",
+		}, []string{"cause"}),
+		pauses: f.NewHistogram(prometheus.HistogramOpts{
+			Name: "miruvor_store_cut_pause_seconds", Help: "Time for which a shard held writes back for a backup.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 2, 10),
+		}),
+	}
+	m.lost.WithLabelValues("expired")
+	m.lost.WithLabelValues("disk_low")
+	return m
+}

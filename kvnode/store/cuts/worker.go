@@ -1,0 +1,157 @@
+package cuts
+
+import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
+)
+
+// Request is a router's call for one step of a cut. It gets exactly one of the three kinds of response.
+type Request interface {
+	// Admit makes the store's checks of any request, and refuses unless a replica here leads the shard.
+	Admit() *kvpb.ErrorDetail
+	Respond(response *kvpb.Response)
+	// RespondIfLeader responds once a ReadIndex round has shown that the replica still leads, and refuses otherwise.
+	RespondIfLeader(response *kvpb.Response)
+	Refuse(why *kvpb.ErrorDetail)
+}
+
+// Worker holds the attempts and pins of one worker's shards.
+type Worker struct {
+	service  *Service
+	release  func(engine.Snapshot)
+	attempts []*attempt
+	pins     []*Pin // only confirmed ones
+}
+
+// NewWorker returns the state for one worker of the store. release must release a snapshot on another goroutine,
+// because that may wait for the engine.
+func (s *Service) NewWorker(release func(engine.Snapshot)) *Worker {
+	return &Worker{service: s, release: release}
+}
+
+// Step takes a step of a cut. r is nil if the shard has no replica here; its pins may still exist.
+func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvpb.CutStepRequest) {
+	s, now := w.service, w.service.config.Elapsed()
+	switch step := ask.GetStep(); step {
+	case kvpb.CutStep_CUT_STEP_DRAIN:
+		if d := request.Admit(); d != nil {
+			request.Refuse(d)
+			return
+		}
+		r.begin(request, ask, now)
+	case kvpb.CutStep_CUT_STEP_PIN:
+		if a := r.attemptOf(ask.Cut); w.mayContinue(shard, a, drained, request, now) {
+			a.pause(request, now)
+		}
+	case kvpb.CutStep_CUT_STEP_CONFIRM:
+		if a := r.attemptOf(ask.Cut); w.mayContinue(shard, a, pinned, request, now) {
+			a.confirm(request, now)
+		}
+	case kvpb.CutStep_CUT_STEP_RENEW:
+		if w.renew(shard, ask.Cut) == nil {
+			request.Refuse(s.noPin(shard))
+			return
+		}
+		request.Respond(s.response(&kvpb.CutStepResponse{}))
+	case kvpb.CutStep_CUT_STEP_RELEASE:
+		if a := r.attemptOf(ask.Cut); a != nil {
+			a.end(s.Lost(shard, "the cut was released"))
+		}
+		w.dropPins(func(p *Pin) bool { return p.cut == ask.Cut && p.shard == shard })
+		request.Respond(s.response(&kvpb.CutStepResponse{}))
+	default:
+		request.Refuse(refusal.New(kvpb.Reason_REASON_UNIMPLEMENTED, shard,
+			"this store does not know step %d of a cut; upgrade it to the router's version", step))
+	}
+}
+
+// mayContinue reports whether the attempt exists, is at the stage, and is still valid. If not, it refuses the request.
+func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request Request, now uint64) bool {
+	if a == nil || a.stage != at {
+		request.Refuse(w.service.Lost(shard, "shard %v has stopped waiting for the cut, or has another leader", shard))
+		return false
+	}
+	if d := a.check(now); d != nil {
+		a.end(d)
+		request.Refuse(d)
+		return false
+	}
+	return true
+}
+
+// Use renews and returns the pin that a cut has taken at an applied index. The caller must retain the pin's snapshot
+// before it passes the pin to a reader.
+func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
+	p := w.renew(shard, cut)
+	if p == nil || p.index != index {
+		return nil, w.service.noPin(shard)
+	}
+	return p, nil
+}
+
+// renew restarts the lifetime of a pin and returns it, or returns nil if there is none.
+func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
+	c := &w.service.config
+	for _, p := range w.pins {
+		if p.cut == cut && p.shard == shard {
+			p.untilMs = c.Elapsed() + uint64(c.PinLifetime.Milliseconds())
+			return p
+		}
+	}
+	return nil
+}
+
+// keep makes a confirmed pin readable.
+func (w *Worker) keep(p *Pin, now uint64) {
+	p.untilMs = now + uint64(w.service.config.PinLifetime.Milliseconds())
+	w.pins = append(w.pins, p)
+	w.service.metrics.held.Inc()
+}
+
+// Tick ends the attempts and pins whose time is over, and all pins if the disk is almost full (B5).
+func (w *Worker) Tick() {
+	if len(w.attempts)+len(w.pins) == 0 {
+		return
+	}
+	s, now := w.service, w.service.config.Elapsed()
+	for _, a := range slices.Clone(w.attempts) {
+		if d := a.check(now); d != nil {
+			a.end(d)
+		}
+	}
+	cause, lost := "expired", w.dropPins(func(p *Pin) bool { return p.untilMs <= now })
+	if lost == 0 && s.config.DiskLow() {
+		cause, lost = "disk_low", w.dropPins(func(*Pin) bool { return true })
+	}
+	if lost > 0 {
+		s.metrics.lost.WithLabelValues(cause).Add(float64(lost))
+		s.config.Log.Warn("dropped the pins of a cut; a backup that still reads them starts over", "cause", cause, "shards", lost)
+	}
+}
+
+// dropPins ends the confirmed pins that match, and counts them. Reads in progress complete, because they have
+// retained the snapshot.
+func (w *Worker) dropPins(match func(*Pin) bool) (dropped int) {
+	w.pins = slices.DeleteFunc(w.pins, func(p *Pin) bool {
+		if !match(p) {
+			return false
+		}
+		dropped++
+		w.release(p.snapshot)
+		return true
+	})
+	w.service.metrics.held.Sub(float64(dropped))
+	return dropped
+}
+
+// Close ends all attempts and pins, because the store stops.
+func (w *Worker) Close() {
+	for _, a := range slices.Clone(w.attempts) {
+		a.end(refusal.ShuttingDown(w.service.config.Store, a.replica.shard))
+	}
+	w.dropPins(func(*Pin) bool { return true })
+}

@@ -1,0 +1,15 @@
+package feed
+
+const (
+	// maxPageWaitMs bounds how long a request for a page waits for the next change.
+	maxPageWaitMs = 30_000
+	// maxWaitingPages bounds the requests that wait on a store. A router has one for each shard that it watches.
+	maxWaitingPages = 16 << 10
+	// reviewTicks is the interval at which a worker checks the histories: a second.
+	reviewTicks = 20
+	// maxStoreBytes bounds the histories of all shards that a store leads.
+	maxStoreBytes = 1 << 30
+	// trimSlack makes trims rare. A history may exceed its maximum age by one part in trimSlack before it is
+	// trimmed, and a trim leaves it by as much below its maximum size.
+	trimSlack = 16
+)

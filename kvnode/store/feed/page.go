@@ -1,0 +1,168 @@
+package feed
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+// Request is a router's call for a page. It ends with one call of Respond, Refuse or Fail, unless the store
+// itself refuses it after Confirm or PassToReader.
+type Request interface {
+	Respond(response *kvpb.Response)
+	Refuse(why *kvpb.ErrorDetail)
+	// Fail reports that the history could not be read.
+	Fail(err error)
+	// WaitUntil returns when, by Config.Elapsed, a wait of waitMs from now ends. A deadline shortens the wait.
+	WaitUntil(waitMs uint32) uint64
+	// Late reports whether the deadline has passed.
+	Late() bool
+	// Confirm starts a ReadIndex round, after which the worker calls Page.Confirmed.
+	Confirm()
+	// PassToReader has a reader call Page.Read with a view of the replica's data.
+	PassToReader()
+}
+
+// Page is a request for the changes after a position, on its way through the store.
+type Page struct {
+	replica   *Replica
+	request   Request
+	ask       *kvpb.FeedPageRequest
+	untilMs   uint64       // the end of its wait, by Config.Elapsed
+	confirmed bool         // a ReadIndex round has shown that the replica leads
+	history   *fsm.History // for the reader: what the replica had applied while it led
+}
+
+// NewPage takes a request. The caller then calls Serve.
+func (r *Replica) NewPage(request Request, ask *kvpb.FeedPageRequest) *Page {
+	r.askedMs = r.service.config.Elapsed()
+	return &Page{replica: r, request: request, ask: ask, untilMs: request.WaitUntil(min(ask.WaitMs, maxPageWaitMs))}
+}
+
+// Serve decides what becomes of the page:
+//
+//	the shard does not record        FeedSet is proposed, and the page waits for it
+//	it asks for "now"                a ReadIndex round, then the present position
+//	its position is ahead            a ReadIndex round; if it is still ahead, it is not of this shard
+//	its position is lost or trimmed  HISTORY_GONE
+//	it is at the end                 it waits for a change, or for its time to pass
+//	it is near the end               it is answered from memory
+//	otherwise                        a reader reads it
+//
+// The last four cases need no round, because a page from a deposed leader can be late but not wrong. They do not
+// wake the replica either, so a shard that is watched and idle stays quiesced.
+func (p *Page) Serve() {
+	r, after := p.replica, p.ask.After
+	if d := p.check(); d != nil {
+		p.request.Refuse(d)
+		return
+	}
+	switch history := r.history; {
+	case history == nil, r.switching:
+		r.holdPage(p)
+	case !history.Recording:
+		r.holdPage(p)
+		r.proposeSet(recordingOn)
+	case !p.confirmed && (after == nil || after.Version > history.Version || after.Generation > r.row.Generation):
+		p.request.Confirm()
+	case after == nil:
+		p.respondAt(history.Version)
+	case after.Generation > r.row.Generation: // the round has shown that no later generation serves
+		p.request.Refuse(p.gone("has not reached the generation of the watch's position, so the token is not of this history"))
+	case after.Version > history.Version:
+		p.request.Refuse(p.gone("has not reached the watch's position, so it has been rolled back"))
+	case after.Version < history.Floor:
+		p.refuseTrimmed()
+	case history.HasRecent(after.Version):
+		p.finish(history.RecentPage(p.query()))
+	case after.Version < history.Version:
+		p.history = history
+		p.request.PassToReader()
+	case r.service.config.Elapsed() < p.untilMs:
+		r.holdPage(p)
+	default:
+		p.respondAt(history.Version)
+	}
+}
+
+// check refuses a page that this replica must not serve.
+func (p *Page) check() *kvpb.ErrorDetail {
+	r, after := p.replica, p.ask.After
+	if d := r.host.CheckLeader(); d != nil {
+		return d
+	}
+	switch {
+	case r.host.Level() < level.Watch:
+		return refusal.AboveLevel(r.shard, r.host.Level(), level.Watch)
+	case p.request.Late():
+		return refusal.New(kvpb.Reason_REASON_DEADLINE, r.shard, "the deadline passed before shard %v could record its changes", r.shard)
+	case after != nil && after.Generation < r.row.GetFormation().NewestLoss():
+		return p.gone("was recovered and may have lost changes that the watch has seen")
+	}
+	return nil
+}
+
+// Confirmed continues after the round that Request.Confirm has started.
+func (p *Page) Confirmed() {
+	p.confirmed = true
+	p.Serve()
+}
+
+// MaxBytes is the largest size that the router accepts for the page.
+func (p *Page) MaxBytes() int { return p.query().MaxBytes }
+
+// Read answers the request with up to maxBytes of changes from the engine. It runs on a reader.
+func (p *Page) Read(view engine.View, maxBytes int) {
+	q := p.query()
+	q.MaxBytes = maxBytes
+	p.finish(fsm.ReadPage(view, *p.history, q))
+}
+
+func (p *Page) query() fsm.PageQuery {
+	row := p.replica.row
+	q := fsm.QueryOf(p.ask, row.Generation)
+	if own := row.GetRange(); own != nil { // the history from before a split also has the sibling's keys (S21)
+		q.Hashes.First = max(q.Hashes.First, partition.Hash(own.First))
+		q.Hashes.Last = min(q.Hashes.Last, partition.Hash(own.Last))
+	}
+	return q
+}
+
+func (p *Page) finish(page *kvpb.FeedPageResponse, err error) {
+	switch {
+	case errors.Is(err, fsm.ErrHistoryGone):
+		p.refuseTrimmed()
+	case err != nil:
+		p.request.Fail(err)
+	default:
+		p.respond(page)
+	}
+}
+
+// respondAt sends a page without changes.
+func (p *Page) respondAt(version uint64) {
+	reached := &kvpb.FeedPosition{Generation: p.replica.row.Generation, Version: version}
+	p.respond(&kvpb.FeedPageResponse{Reached: reached, Hint: p.ask.Hint})
+}
+
+func (p *Page) respond(page *kvpb.FeedPageResponse) {
+	p.replica.service.metrics.pages.Inc()
+	p.request.Respond(&kvpb.Response{Answer: &kvpb.Response_FeedPage{FeedPage: page}})
+}
+
+func (p *Page) refuseTrimmed() {
+	retain := p.replica.service.config.Retain
+	p.request.Refuse(p.gone("no longer has the changes that the watch needs next; it keeps them for up to " + retain.String()))
+}
+
+// gone counts and returns HISTORY_GONE. why continues a sentence about the shard.
+func (p *Page) gone(why string) *kvpb.ErrorDetail {
+	r := p.replica
+	r.service.metrics.gone.Inc()
+	return refusal.New(kvpb.Reason_REASON_HISTORY_GONE, r.shard, "shard %v %s: watch again without the token, with the state first", r.shard, why)
+}

@@ -1,0 +1,144 @@
+package feed
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
+)
+
+// Config describes the store.
+type Config struct {
+	Store ident.StoreID
+	// Workers is the number of workers that share the store's limits.
+	Workers int
+	// Retain is how long changes are kept for watches, and Hold how long they are kept for a backup.
+	Retain, Hold time.Duration
+	// ShardBytes bounds the history of one shard.
+	ShardBytes uint64
+	// Elapsed is the store's monotonic clock, in milliseconds.
+	Elapsed func() uint64
+	Metrics prometheus.Registerer
+}
+
+// Service holds what the workers of a store share.
+type Service struct {
+	config       Config
+	waitingPages atomic.Int64
+	metrics      metrics
+}
+
+// New returns the service of a store, and registers its metrics.
+func New(c Config) *Service {
+	s := &Service{config: c}
+	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.waitingPages.Load()) })
+	return s
+}
+
+// Worker does the periodic work for the histories of one worker's shards.
+type Worker struct {
+	service  *Service
+	replicas iter.Seq[*Replica]
+	waiting  []*Replica // those that have had waiting pages since the last tick
+	// shardBytes is the size that the history of each shard that the worker leads may have.
+	shardBytes uint64
+	// recording and bytes are this worker's present contributions to the store's gauges.
+	recording, bytes float64
+}
+
+// NewWorker returns the state for one worker of the store. replicas yields the replicas that run on it.
+func (s *Service) NewWorker(replicas iter.Seq[*Replica]) *Worker {
+	return &Worker{service: s, replicas: replicas, shardBytes: s.config.ShardBytes}
+}
+
+// Tick ends waits, and stops recordings that are no longer used. ticks is the worker's count of ticks.
+// A store that is stopping proposes nothing.
+func (w *Worker) Tick(ticks uint64, stopping bool) {
+	now := w.service.config.Elapsed()
+	w.checkWaitingPages(now)
+	if ticks%reviewTicks != 0 {
+		return
+	}
+	w.measure()
+	if stopping {
+		return
+	}
+	for r := range w.replicas {
+		r.stopIfUnused(now)
+	}
+}
+
+// checkWaitingPages ends the waits that are over, and those at replicas that no longer lead.
+func (w *Worker) checkWaitingPages(now uint64) {
+	for _, r := range w.waiting {
+		over := slices.ContainsFunc(r.waiting, func(p *Page) bool { return p.untilMs <= now })
+		if over || r.host.CheckLeader() != nil {
+			r.servePages()
+		}
+		if len(r.waiting) > 0 {
+			r.askedMs = now
+		}
+	}
+	w.waiting = slices.DeleteFunc(w.waiting, func(r *Replica) bool {
+		r.listed = len(r.waiting) > 0
+		return !r.listed
+	})
+}
+
+// measure divides the worker's part of maxStoreBytes among the recording shards that it leads, and updates the gauges.
+func (w *Worker) measure() {
+	var led, recording, bytes uint64
+	for r := range w.replicas {
+		if r.history == nil {
+			continue
+		}
+		bytes += r.history.Bytes()
+		if r.history.Recording {
+			recording++
+		}
+		if r.history.Recording && r.host.Leads() {
+			led++
+		}
+	}
+	c, m := &w.service.config, &w.service.metrics
+	w.shardBytes = min(c.ShardBytes, maxStoreBytes/uint64(c.Workers)/cmp.Or(led, 1))
+	m.recording.Add(float64(recording) - w.recording)
+	m.bytes.Add(float64(bytes) - w.bytes)
+	w.recording, w.bytes = float64(recording), float64(bytes)
+}
+
+// Close refuses the waiting pages, because the store stops.
+func (w *Worker) Close() {
+	for _, r := range w.waiting {
+		for _, p := range r.takePages() {
+			p.request.Refuse(refusal.ShuttingDown(w.service.config.Store, r.shard))
+		}
+	}
+}
+
+// metrics describe the histories of changes.
+type metrics struct {
+	pages, gone      prometheus.Counter
+	recording, bytes prometheus.Gauge
+}
+
+func newMetrics(r prometheus.Registerer, waiting func() float64) metrics {
+	f := promauto.With(r)
+	named := func(name, help string) prometheus.Opts {
+		return prometheus.Opts{Namespace: "miruvor", Subsystem: "store", Name: name, Help: help}
+	}
+	f.NewGaugeFunc(prometheus.GaugeOpts(named("feed_waiting_pages", "Requests of routers that wait for a shard's next change.")), waiting)
+	return metrics{
+		pages:     f.NewCounter(prometheus.CounterOpts(named("feed_pages_total", "Pages of changes served to routers, empty ones included."))),
+		gone:      f.NewCounter(prometheus.CounterOpts(named("feed_history_gone_total", "Pages of changes refused with HISTORY_GONE."))),
+		recording: f.NewGauge(prometheus.GaugeOpts(named("feed_recording_replicas", "Replicas that record their changes for watches."))),
+		bytes:     f.NewGauge(prometheus.GaugeOpts(named("feed_bytes", "Bytes of recorded changes in all replicas."))),
+	}
+}

@@ -1,0 +1,158 @@
+package store
+
+import (
+	"iter"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/store/cuts"
+	"github.com/miruvor/miruvor/kvnode/store/feed"
+	"github.com/miruvor/miruvor/kvnode/store/upkeep"
+	"github.com/miruvor/miruvor/kvnode/store/waits"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// The packages upkeep, feed, waits, cuts and watchdog cannot import this one. Each declares what it needs of the
+// store, and the files host_*.go provide that. This file has what several of them share.
+
+// services are the parts of those packages that all workers share.
+type services struct {
+	feed  *feed.Service
+	waits *waits.Service
+	cuts  *cuts.Service
+}
+
+func newServices(s *Store) services {
+	c := &s.config
+	return services{
+		feed: feed.New(feed.Config{
+			Store: c.Store, Workers: c.Workers, Elapsed: c.Raft.Elapsed, Metrics: c.Metrics,
+			Retain: c.FeedRetain, Hold: c.FeedHold, ShardBytes: uint64(c.FeedShardBytes),
+		}),
+		waits: waits.New(waits.Config{Store: c.Store, Elapsed: c.Raft.Elapsed, MaxBytes: c.MaxInFlightBytes / 4}),
+		cuts: cuts.New(cuts.Config{
+			Store: c.Store, Elapsed: c.Raft.Elapsed, DiskLow: s.diskLow.Load, Log: s.log, Metrics: c.Metrics,
+			MaxWait: c.CutWait, MaxPause: c.CutPause, PinLifetime: c.PinLifetime, TickEvery: c.TickEvery,
+		}),
+	}
+}
+
+// joinServices creates the worker's state in each package.
+func (w *worker) joinServices() {
+	s := w.store
+	w.feed = s.services.feed.NewWorker(eachReplica(w, func(h *replicaHandle) *feed.Replica { return h.feed }))
+	w.waits = s.services.waits.NewWorker()
+	w.cuts = s.services.cuts.NewWorker(func(snapshot engine.Snapshot) { w.applier.jobs.post(job{task: dropPin{snapshot}}) })
+	w.upkeep = upkeep.NewRunner(upkeep.Config{
+		Replicas: eachReplica(w, func(h *replicaHandle) *upkeep.Replica { return h.upkeep }),
+		Workers:  s.config.Workers, Elapsed: s.config.Raft.Elapsed, TargetLevel: w.targetLevel,
+		CountStepBytes: int64(s.config.CountStepBytes), Reclaimed: s.metrics.collections.reclaimed,
+	})
+}
+
+// eachReplica yields one part of each replica that runs on the worker at the time of the iteration.
+func eachReplica[T any](w *worker, part func(*replicaHandle) T) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for _, h := range w.byShard {
+			if !yield(part(h)) {
+				return
+			}
+		}
+	}
+}
+
+// attachServices creates a new replica's state in each package.
+func (w *worker) attachServices(h *replicaHandle) {
+	host := &replicaHost{w, h}
+	h.feed = w.feed.NewReplica(h.shard, h.row, host)
+	h.waits = w.waits.NewReplica(h.shard, host)
+	h.cuts = w.cuts.NewReplica(h.shard, h.row, host)
+	h.upkeep = w.upkeep.NewReplica(h.shard, host, host, h.feed.NewTrim())
+}
+
+// replicaHost implements the Host interface of each package for one replica. The interfaces document its
+// methods, which only the worker may call.
+type replicaHost struct {
+	worker  *worker
+	replica *replicaHandle
+}
+
+// runs is false once the replica is sealed or discarded, or has restarted with another handle.
+func (rh *replicaHost) runs() bool { return rh.worker.replicas[rh.replica.shard] == rh.replica }
+
+func (rh *replicaHost) Leads() bool { return rh.replica.raft.Leads() && rh.runs() }
+
+func (rh *replicaHost) Now() uint64 { return rh.replica.raft.Now() }
+
+func (rh *replicaHost) Level() level.Level { return rh.replica.level.load() }
+
+func (rh *replicaHost) Propose(c command.Command, done func(*fsm.Proposal)) {
+	rh.replica.raft.Propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) {
+		rh.worker.inbox.post(callback(func() { done(p) }))
+	}})
+	rh.worker.touch(rh.replica)
+}
+
+// CheckLeader keeps watches and Waits away from followers, because a follower may have applied entries that a
+// recovery undoes without reporting a loss (R22).
+func (rh *replicaHost) CheckLeader() *kvpb.ErrorDetail {
+	w, h := rh.worker, rh.replica
+	if !rh.runs() {
+		return w.store.noReplica(h.shard)
+	}
+	if h.end.Load() != nil { // its children have its history
+		return h.ended()
+	}
+	if d := h.raft.CheckLeading(); d != nil {
+		return d
+	}
+	if w.departing {
+		return w.store.shuttingDown(h.shard)
+	}
+	if h.quiescence.quiesced && !w.hearsMajority(h) { // without ticks it would never step down
+		return refused(kvpb.Reason_REASON_NOT_LEADER, h.shard, "store %v hears from no majority of shard %v", w.store.config.Store, h.shard)
+	}
+	return nil
+}
+
+func (w *worker) hearsMajority(h *replicaHandle) bool {
+	voters, heard := h.raft.Configuration().Voters, 0
+	for _, id := range voters {
+		if store := ident.PeerID(id).Store(); store == w.store.config.Store || w.isLive(store) {
+			heard++
+		}
+	}
+	return 2*heard > len(voters)
+}
+
+// callback is an event that calls a function on the worker. It is dropped if the store stops first.
+type callback func()
+
+func (f callback) handle(*worker) { f() }
+
+// requestHost implements the Request interfaces of the packages.
+type requestHost struct{ request *Request }
+
+func (q requestHost) Respond(response *kvpb.Response) { q.request.respond(response) }
+
+func (q requestHost) Refuse(why *kvpb.ErrorDetail) { q.request.refuse(why) }
+
+// WaitUntil uses at most half of the time to the deadline, so that the response arrives before it.
+func (q requestHost) WaitUntil(waitMs uint32) uint64 {
+	now, deadline := q.request.store.config.Raft.Elapsed(), q.request.deadline
+	if deadline == 0 {
+		return now + uint64(waitMs)
+	}
+	return now + min(uint64(waitMs), (deadline-min(deadline, now))/2)
+}
+
+// leaveInFlight stops counting a request against MaxInFlightBytes, and returns its bytes. A request that may wait
+// for many seconds has a bound of its own, and must not keep other requests out.
+func (r *Request) leaveInFlight() (bytes int64) {
+	bytes, r.bytes = r.bytes, 0
+	r.store.inFlight.Add(-bytes)
+	return bytes
+}

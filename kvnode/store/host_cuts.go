@@ -1,0 +1,158 @@
+package store
+
+import (
+	"errors"
+
+	"github.com/miruvor/miruvor/kvnode/store/cuts"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// isOfCut reports whether the request is a step of a cut, or a read of a pin.
+func (r *Request) isOfCut() bool {
+	switch r.Call.Call.(type) {
+	case *kvpb.Request_CutStep, *kvpb.Request_PinPage, *kvpb.Request_PinGet:
+		return true
+	}
+	return false
+}
+
+// handleCutRequest takes such a request. h is nil if the shard has no replica here.
+func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
+	if ask := r.Call.GetPinPage(); ask != nil {
+		w.readPin(r, ask.Cut, ask.Index)
+		return
+	}
+	if ask := r.Call.GetPinGet(); ask != nil {
+		w.readPin(r, ask.Cut, ask.Index)
+		return
+	}
+	var replica *cuts.Replica
+	if h != nil {
+		replica = h.cuts
+	}
+	w.cuts.Step(r.shard(), replica, cutStep{requestHost{r}, w, h, now}, r.Call.GetCutStep())
+}
+
+// cutStep implements cuts.Request.
+type cutStep struct {
+	requestHost
+	worker  *worker
+	replica *replicaHandle // nil if the shard has none here
+	nowMs   uint64
+}
+
+func (s cutStep) Admit() *kvpb.ErrorDetail {
+	if d := s.worker.admit(s.replica, s.request, s.nowMs); d != nil {
+		return d
+	}
+	return s.replica.raft.CheckLeading()
+}
+
+// RespondIfLeader continues in worker.confirm. It does not use the lease, which would have to be checked again.
+func (s cutStep) RespondIfLeader(response *kvpb.Response) {
+	r := s.request
+	r.found = response
+	r.read = shard.Read{Done: readFailed, Owner: r, Lapsed: true}
+	s.replica.raft.Read(&r.read)
+	s.worker.touch(s.replica)
+}
+
+func (rh *replicaHost) HoldHistory() { rh.replica.feed.Hold() }
+
+func (rh *replicaHost) Drain(done func(*kvpb.ErrorDetail)) (end func()) {
+	d := rh.worker.drains.begin(rh.replica, done)
+	return func() { rh.worker.drains.end(d) }
+}
+
+func (rh *replicaHost) PauseWrites() { rh.replica.raft.PauseWrites() }
+
+func (rh *replicaHost) ResumeWrites() {
+	rh.replica.raft.ResumeWrites()
+	if rh.runs() {
+		rh.worker.touch(rh.replica)
+	}
+}
+
+func (rh *replicaHost) AppliedAll() (index uint64, all bool) { return rh.replica.raft.AppliedAll() }
+
+func (rh *replicaHost) TakePin(needsHistory bool, done func(*cuts.Pin, error)) {
+	rh.worker.queueJob(job{replica: rh.replica, task: takePin{rh.replica, needsHistory, done}})
+}
+
+// takePin is the applier's part in a cut.
+type takePin struct {
+	replica      *replicaHandle
+	needsHistory bool
+	done         func(*cuts.Pin, error)
+}
+
+func (t takePin) execute(a *applier) bool {
+	pin, err := cuts.Take(a.store.config.Engine, t.replica.machine, t.needsHistory)
+	a.worker.inbox.post(pinTaken{pin, err, t.done})
+	return true
+}
+
+// pinTaken is the result of takePin.
+type pinTaken struct {
+	pin  *cuts.Pin
+	err  error
+	done func(*cuts.Pin, error)
+}
+
+func (e pinTaken) handle(*worker) { e.done(e.pin, e.err) }
+
+func (e pinTaken) abandon() {
+	if e.err == nil {
+		e.pin.Snapshot().Release()
+	}
+}
+
+// dropPin runs on the applier, because releasing a snapshot may wait for the engine.
+type dropPin struct{ snapshot engine.Snapshot }
+
+func (t dropPin) execute(*applier) bool {
+	t.abandon()
+	return true
+}
+
+func (t dropPin) abandon() { t.snapshot.Release() }
+
+// readPin passes a read of a pin to a reader.
+func (w *worker) readPin(r *Request, cut, index uint64) {
+	pin, d := w.cuts.Use(r.shard(), cut, index)
+	switch code := collection.CodeOf(r.Call.GetPinGet().GetGet().GetOp()); {
+	case d != nil:
+		r.refuse(d)
+	case r.Call.GetPinPage().GetPage() == nil && r.Call.GetPinPage().GetChangedAfter() == nil && (!code.Known() || code.Writes()):
+		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the read of a cut names no range, and no op that only reads"))
+	default:
+		pin.Snapshot().Retain()
+		r.pin = pin
+		w.confirmed = append(w.confirmed, r)
+	}
+}
+
+// readPinPage runs on a reader.
+func (r *Request) readPinPage() {
+	var page *kvpb.ScanPageResponse
+	var err error
+	if ask := r.Call.GetPinPage(); ask.Page != nil {
+		page, err = r.readPage(r.pin.Snapshot(), ask.Page, readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()})
+	} else {
+		page, err = r.pin.ReadChanged(ask.ChangedAfter, func(bytes int) bool { return r.reserveReply(recordOverhead + bytes) })
+	}
+	if errors.Is(err, errReplyBudgetFull) || errors.Is(err, fsm.ErrNoRoom) {
+		r.awaitReservation()
+		return
+	}
+	r.releaseView()
+	if err != nil {
+		r.respond(r.failedRead(err))
+		return
+	}
+	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: page}})
+}

@@ -1,0 +1,40 @@
+package store
+
+// beginFeedPage passes an admitted request for a page of changes to package feed.
+func (h *replicaHandle) beginFeedPage(r *Request) {
+	r.replica = h
+	r.leaveInFlight()
+	r.page = h.feed.NewPage(requestHost{r}, r.Call.GetFeedPage())
+	r.page.Serve()
+}
+
+func (q requestHost) Late() bool { return q.request.late() }
+
+func (q requestHost) Fail(err error) { q.request.refuse(readFault(q.request, err)) }
+
+// Confirm continues in worker.confirm.
+func (q requestHost) Confirm() {
+	r := q.request
+	r.read.Lapsed = true // do not use the lease, which would have to be checked again after the read
+	r.replica.raft.Read(&r.read)
+	r.store.workerOf(r.shard()).touch(r.replica)
+}
+
+// PassToReader continues in readFeedPage.
+func (q requestHost) PassToReader() {
+	q.request.store.workerOf(q.request.shard()).retainView(q.request)
+}
+
+// readFeedPage runs on a reader.
+func (r *Request) readFeedPage() {
+	maxBytes := r.page.MaxBytes()
+	if !r.reserveReply(maxBytes) { // a short page need not wait among large replies
+		maxBytes = min(maxBytes, shortPageBytes)
+		if !r.reserveReply(maxBytes) {
+			r.awaitReservation()
+			return
+		}
+	}
+	defer r.read.View.Release()
+	r.page.Read(r.read.View, maxBytes)
+}

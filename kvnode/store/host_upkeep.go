@@ -1,0 +1,84 @@
+package store
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/internal/fitness"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/store/upkeep"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+func (rh *replicaHost) Ended() bool { return rh.replica.end.Load() != nil }
+
+func (rh *replicaHost) Conditions() fitness.Conditions { return rh.worker.eligibility.of(rh.replica) }
+
+func (rh *replicaHost) NextExpiry() uint64 { return rh.replica.nextDue.Load() }
+
+func (rh *replicaHost) CountExpired(p *fsm.Proposal) {
+	rh.replica.eviction.countExpired(rh.replica.raft.Term(), p)
+}
+
+// MembersSupport includes learners. Each store reports its level in the handshake of its connection.
+func (rh *replicaHost) MembersSupport(l level.Level) bool {
+	s, conf := rh.worker.store, rh.replica.raft.Configuration()
+	for _, member := range conf.Members() {
+		if store := member.Store(); store != s.config.Store && s.config.PeerLevel(store) < l {
+			return false
+		}
+	}
+	return true
+}
+
+func (rh *replicaHost) Search(doing string, search upkeep.Search, done func()) {
+	rh.worker.queueJob(job{replica: rh.replica, task: upkeepSearch{rh.replica, doing, search, done}})
+}
+
+// upkeepSearch is the applier's part in a step of background work.
+type upkeepSearch struct {
+	replica *replicaHandle
+	doing   string
+	search  upkeep.Search
+	done    callback
+}
+
+func (t upkeepSearch) execute(a *applier) bool {
+	h := t.replica
+	if err := t.search(h.machine); err != nil {
+		return a.failReplica(h, t.doing, err)
+	}
+	h.nextDue.Store(h.machine.NextDue()) // a search for expired records advances it
+	a.worker.inbox.post(t.done)
+	return true
+}
+
+// targetLevel returns the feature level to which the worker raises its shards. It also passes the levels of these
+// shards to the store, which thus learns the cluster's level without the placement driver.
+func (w *worker) targetLevel() level.Level {
+	s := w.store
+	if s.config.PeerLevel == nil {
+		return 0
+	}
+	target := min(s.ClusterLevel(), s.config.Raft.Newest)
+	for _, h := range w.byShard {
+		s.NoteClusterLevel(h.level.load())
+	}
+	return target
+}
+
+func (s *Store) garbageAge() (age time.Duration) {
+	for _, w := range s.workers {
+		age = max(age, w.upkeep.GarbageAge())
+	}
+	return age
+}
+
+func (s *Store) garbageProblem() *pdpb.StoreProblem {
+	for _, w := range s.workers {
+		if p := w.upkeep.GarbageProblem(); p != nil {
+			return p
+		}
+	}
+	return nil
+}

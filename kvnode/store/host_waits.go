@@ -1,0 +1,47 @@
+package store
+
+import (
+	"github.com/miruvor/miruvor/kvnode/store/waits"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// Origin is a Request.Context that knows whether its submitter still wants a response.
+type Origin interface{ Gone() bool }
+
+func (q requestHost) Gone() bool {
+	origin, known := q.request.Context.(Origin)
+	return known && origin.Gone()
+}
+
+// ReadVersion makes a request of its own, because a write may answer the Wait while a reader has the get.
+func (rh *replicaHost) ReadVersion(key []byte, done func(*kvpb.Response)) {
+	w, h := rh.worker, rh.replica
+	get, now := &kvpb.GetRequest{Key: key, OmitValue: true}, h.time.Load()
+	w.retainView(&Request{
+		Call:    &kvpb.Request{Target: &kvpb.Target{Shard: uint64(h.shard)}, Call: &kvpb.Request_Get{Get: get}},
+		Respond: func(_ *Request, got *kvpb.Response) { w.inbox.post(callback(func() { done(got) })) },
+		store:   w.store, replica: h, at: readTime{shard: now, leader: now},
+	})
+}
+
+// reportWrites tells the worker of the keys in a batch that has just been committed, if a Wait may concern them.
+func (a *applier) reportWrites(h *replicaHandle) {
+	if !h.waits.Any() {
+		return
+	}
+	e := keysWritten{replica: h}
+	for key, version := range h.machine.Written() {
+		e.writes = append(e.writes, waits.WriteOf(key, version))
+	}
+	if len(e.writes) > 0 {
+		a.worker.inbox.post(e)
+	}
+}
+
+// keysWritten holds the writes of a batch, oldest first.
+type keysWritten struct {
+	replica *replicaHandle
+	writes  []waits.Write
+}
+
+func (e keysWritten) handle(*worker) { e.replica.waits.Wake(e.writes) }

@@ -1,0 +1,40 @@
+package store
+
+import (
+	"github.com/miruvor/miruvor/kvnode/store/watchdog"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// newWatchdog registers the steps of all loops that use the disk, so these loops must exist already.
+func newWatchdog(s *Store) *watchdog.Watchdog {
+	d := watchdog.New(watchdog.Config{Dirs: s.config.WatchedDirs, RetryRequests: s.config.RetryRequests, Metrics: s.config.Metrics})
+	for _, w := range s.workers {
+		d.Watch(&w.applier.committing.step, watchdog.ForegroundWrite, "a write to its database")
+		d.Watch(&w.logSyncer.syncing.step, watchdog.ForegroundWrite, "a sync of its Raft log")
+		d.Watch(&w.applier.step, watchdog.Mixed, "applying entries")
+		d.WatchWorker(&w.turn, "writing its Raft log")
+	}
+	for i := range s.readers.steps {
+		d.Watch(&s.readers.steps[i], watchdog.Read, "a read")
+	}
+	for i := range s.LocalReads.slots {
+		d.Watch(&s.LocalReads.slots[i].step, watchdog.Read, "a read")
+	}
+	d.WatchVarying(&s.responseSyncer.syncing.step, s.kindOfResponseSync, "a sync that responses wait for")
+	d.Watch(&s.stateSync, watchdog.BackgroundWrite, "a sync of its database")
+	d.Watch(&s.recorder.step, watchdog.BackgroundWrite, "recording a vote or a log file")
+	d.Watch(&s.spiller.step, watchdog.Mixed, "spilling entries")
+	return d
+}
+
+// kindOfResponseSync keeps slow syncs from moving leaders under SyncNever. Only leaders sync then, so the disk of
+// every follower would look better.
+func (s *Store) kindOfResponseSync() watchdog.Kind {
+	if s.Durability.rules.Load().sync == SyncNever {
+		return watchdog.BackgroundWrite
+	}
+	return watchdog.ForegroundWrite
+}
+
+// DiskProblem says that the disk hangs or is slow, or is nil. It never waits.
+func (s *Store) DiskProblem() *pdpb.StoreProblem { return s.watchdog.Problem() }

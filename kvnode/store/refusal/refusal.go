@@ -1,0 +1,40 @@
+// Package refusal builds the errors with which a store and its features refuse a request. A refusal
+// promises that the request had no effect. The package has no state, and must not import kvnode/store.
+package refusal
+
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+)
+
+// New returns a refusal of a request for a shard.
+func New(reason kvpb.Reason, shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
+	return &kvpb.ErrorDetail{
+		Kind: kvpb.Kind_KIND_REFUSED, Reason: reason, Shard: uint64(shard),
+		Message: fmt.Sprintf(format, args...),
+	}
+}
+
+// Busy asks the router to send the request again after retryMs.
+func Busy(shard ident.ShardID, retryMs uint32, format string, args ...any) *kvpb.ErrorDetail {
+	d := New(kvpb.Reason_REASON_BUSY, shard, format, args...)
+	d.RetryAfterMs = retryMs
+	return d
+}
+
+// AboveLevel refuses a request that needs a higher feature level than the shard has reached.
+func AboveLevel(shard ident.ShardID, reached, needed level.Level) *kvpb.ErrorDetail {
+	return New(kvpb.Reason_REASON_UNIMPLEMENTED, shard,
+		"the request needs feature level %d, and shard %v is at level %d: `miructl cluster level` shows what blocks the raise",
+		needed, shard, reached)
+}
+
+// ShuttingDown refuses a request because the store is stopping.
+func ShuttingDown(store ident.StoreID, shard ident.ShardID) *kvpb.ErrorDetail {
+	d := New(kvpb.Reason_REASON_SHUTTING_DOWN, shard, "store %v is stopping", store)
+	d.Store = uint64(store)
+	return d
+}

@@ -1,0 +1,35 @@
+package upkeep
+
+import (
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsm"
+)
+
+// expiry removes expired records, a bounded batch in each step. Reads do not depend on it: they hide a record
+// as soon as it has expired (R34).
+type expiry struct {
+	shard Shard
+	found *command.Command // the result of the search; nil if nothing has expired
+}
+
+func (e *expiry) Due() bool { return e.shard.NextExpiry() <= e.shard.Now() }
+
+func (e *expiry) Begin() Search {
+	now := e.shard.Now()
+	return func(m *fsm.Machine) (err error) {
+		e.found, err = m.Due(now)
+		return err
+	}
+}
+
+func (e *expiry) Command() *command.Command {
+	c := e.found
+	e.found = nil // an idle replica must not keep a batch of keys in memory
+	return c
+}
+
+// Done goes on at once after a full batch, because records may expire as fast as they are written.
+func (e *expiry) Done(p *fsm.Proposal) (again bool) {
+	e.shard.CountExpired(p)
+	return len(p.Command.Writes) == fsm.MaxReap || p.Outcome.LeftFields()
+}

@@ -1,0 +1,14 @@
+package upkeep
+
+import "time"
+
+const (
+	// sweepTicks is the interval, a second, at which a runner visits all its replicas, including quiesced ones.
+	sweepTicks = 20
+	// maxRaises bounds the shards whose level a store raises in one sweep, so that quiesced groups do not
+	// all wake at once (L9).
+	maxRaises = 64
+	// garbageStuckAfter is the age from which garbage is a health problem. The leader must also have had
+	// garbage for so long, or every start after a long outage would report the problem.
+	garbageStuckAfter = 10 * time.Minute
+)

@@ -1,0 +1,42 @@
+package watchdog
+
+import "sync/atomic"
+
+// Step shows the watchdog whether a loop makes progress. Marking a step reads no clock, so it is cheap.
+type Step struct {
+	// number is odd during a step, and differs for each step.
+	number atomic.Uint64
+	// ageChecks is how often the watchdog has found the present step again.
+	ageChecks atomic.Int64
+}
+
+// Begin starts a step, and so ends the one before.
+func (s *Step) Begin() { s.number.Store((s.number.Load() + 2) | 1) }
+
+// Advance shows progress within a long step. s may be nil.
+func (s *Step) Advance() {
+	if s != nil {
+		s.number.Add(2)
+	}
+}
+
+// End marks the loop as idle.
+func (s *Step) End() { s.number.Store(s.number.Load() &^ 1) }
+
+// Hangs reports whether the present step has taken so long that the disk counts as hung. Any goroutine may call it.
+func (s *Step) Hangs() bool { return s.ageChecks.Load() >= hungChecks }
+
+// Kind says what a slow step proves about the disk. Steps of all kinds can hang.
+type Kind int
+
+const (
+	// Mixed steps also compute, so a slow one proves nothing.
+	Mixed Kind = iota
+	// Read steps compute too, and usually run only on leaders.
+	Read
+	// BackgroundWrite delays no client, and is enough for a warning.
+	BackgroundWrite
+	// ForegroundWrite delays clients, and can lead to a verdict.
+	ForegroundWrite
+	kinds
+)
