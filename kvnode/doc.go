@@ -18,6 +18,7 @@
 //	to change                                      edit
 //	a fixed limit, timeout or interval             limits.go
 //	a flag; its default and validation             cmd/miruvor-kvnode/options.go; config.go
+//	the records that a store keeps about itself    localspace
 //	how a setting reaches the store; registration  join.go
 //	default sizes: caches, retained log, requests  internal/process/memory/plans.go
 //	start and stop; the timeout of a stop          node.go; config.go

@@ -2,9 +2,9 @@ package kvnode
 
 import (
 	"github.com/miruvor/miruvor/internal/version"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/kvnode/segment"
-	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -15,7 +15,7 @@ func Formats() []version.Format {
 	return []version.Format{
 		{Name: "log entries", Version: command.Format},
 		{Name: "log files", Version: segment.Format},
-		{Name: "store records", Version: store.Format},
+		{Name: "store records", Version: localspace.Format},
 		{Name: "applied state", Version: fsm.StateFormat},
 		{Name: "driver records", Version: pdcopy.Format},
 		{Name: "directory summary", Version: summaryFormat},

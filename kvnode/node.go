@@ -22,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
@@ -45,7 +46,7 @@ type Node struct {
 	hops      *hop.Server // for routers and stores
 	health    *health.Server
 	engine    engine.Engine
-	local     *store.Local
+	local     *localspace.Records
 	pd        *client.Client
 	segments  *segment.Dir
 	log       logPlace
@@ -204,7 +205,7 @@ func (n *Node) openEngine() (err error) {
 	if err != nil {
 		return fmt.Errorf("learn the machine's boot id: %w", err)
 	}
-	n.local, err = store.OpenLocal(n.engine, store.Start{
+	n.local, err = localspace.Open(n.engine, localspace.Start{
 		OSBoot: cmp.Or(n.config.OSBoot, osBoot), Random: rand.Uint64, RestoreAs: n.config.restoredCluster(),
 		Suspect: n.checkDataLoss(), RejoinOldCopy: n.config.CopiedRaftLog == segment.DiscardCopies,
 	})

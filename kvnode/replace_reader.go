@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/kvnode/store"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -36,13 +36,13 @@ func (r *asideReader) open(dir dataDir) (err error) {
 	if r.engine, err = r.openEngine(dir.path("db")); err != nil {
 		return err
 	}
-	copies, err := store.Inventory(r.engine)
+	copies, err := localspace.Inventory(r.engine)
 	if err != nil {
 		return err
 	}
 	// For equal keys the first view wins. A copy that was kept before is known to have what the cluster
 	// lacks, and the parent of a split is older than its children.
-	rank := func(c store.Copy) int {
+	rank := func(c localspace.Copy) int {
 		switch {
 		case c.Kept:
 			return 0
@@ -51,7 +51,7 @@ func (r *asideReader) open(dir dataDir) (err error) {
 		}
 		return 1
 	}
-	slices.SortStableFunc(copies, func(a, b store.Copy) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(copies, func(a, b localspace.Copy) int { return cmp.Compare(rank(a), rank(b)) })
 	for _, c := range copies {
 		view, err := r.engine.View(c.Space)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -21,10 +22,10 @@ import (
 
 func TestOnlyUnusableFilesLeadToAReplacement(t *testing.T) {
 	for err, want := range map[error]bool{
-		engine.ErrUnusable:      true,
-		store.ErrCopiedLog:      true,
-		&lineage.OldCopyError{}: true,
-		store.ErrNewerFormat:    false,
+		engine.ErrUnusable:        true,
+		store.ErrCopiedLog:        true,
+		&lineage.OldCopyError{}:   true,
+		localspace.ErrNewerFormat: false,
 
 		&fs.PathError{Op: "read", Err: syscall.EIO}:     true,
 		&fs.PathError{Op: "write", Err: syscall.EIO}:    false,
@@ -152,7 +153,7 @@ func TestASummaryOutlivesTheBootsThatItsDatabaseLoses(t *testing.T) {
 // nodeOfStore3 has the files of store 3, and a database without an identity.
 func nodeOfStore3(t *testing.T) *Node {
 	c := Config{DataDir: t.TempDir(), RaftLogDir: t.TempDir()}.withDefaults()
-	n := &Node{config: c, dir: dataDir(c.DataDir), local: &store.Local{Identity: &localpb.Identity{}}}
+	n := &Node{config: c, dir: dataDir(c.DataDir), local: &localspace.Records{Identity: &localpb.Identity{}}}
 	err := errors.Join(n.dir.writeOwner(dirOwner{Cluster: 1, Store: 3}), os.WriteFile(n.dir.path(summaryName), nil, 0o600))
 	for _, name := range []string{"db", "db.synced", "raft", "quarantine"} {
 		err = errors.Join(err, os.MkdirAll(n.dir.path(name+"/old"), 0o700))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/transport"
@@ -61,7 +62,7 @@ type cluster struct {
 // parts are a store's dependencies, which survive its restarts.
 type parts struct {
 	engine   *mem.Engine
-	local    *Local
+	local    *localspace.Records
 	segments *segment.Dir
 	senders  *snapshot.Sender
 	life     context.Context
@@ -134,7 +135,7 @@ func (c *cluster) isolate(id ident.StoreID) {
 
 func (c *cluster) start(id ident.StoreID, e *mem.Engine) {
 	c.t.Helper()
-	local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: rand.Uint64})
+	local, err := localspace.Open(e, localspace.Start{OSBoot: c.osBoot, Random: rand.Uint64})
 	c.must(err)
 	c.must(local.Admit(7, id))
 	dir := filepath.Join(c.dir, fmt.Sprint(id))

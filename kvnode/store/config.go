@@ -12,6 +12,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/iowait"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/transport"
@@ -41,7 +43,7 @@ type Config struct {
 	Cluster ident.ClusterID
 	Store   ident.StoreID
 	Boot    ident.Boot
-	Local   *Local
+	Local   *localspace.Records
 	Engine  engine.Engine
 	Network Network
 	// Segments is the open directory of the log, LogDir its path for messages.
@@ -177,7 +179,7 @@ const (
 
 func (c Config) withDefaults() Config {
 	c.Workers = cmp.Or(c.Workers, max(1, runtime.GOMAXPROCS(0)/2))
-	c.Readers = cmp.Or(c.Readers, max(diskReads, runtime.GOMAXPROCS(0)))
+	c.Readers = cmp.Or(c.Readers, max(iowait.DiskReads, runtime.GOMAXPROCS(0)))
 	c.TickEvery = cmp.Or(c.TickEvery, 50*time.Millisecond)
 	c.MaxClockSkew = cmp.Or(c.MaxClockSkew, DefaultMaxClockSkew)
 	c.RetainBytes = cmp.Or(c.RetainBytes, 256<<20)

@@ -5,15 +5,14 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Only the suspension of a copy that differs is recorded. Damage shows again at the next read.
-const suspensionPrefix = "suspension/"
-
 // recordSuspension runs on the applier, so that it is ordered with the replacement of the copy.
+// Only the suspension of a copy that differs is recorded. Damage shows again at the next read.
 type recordSuspension struct {
 	replica *replicaHandle
 	suspension
@@ -24,8 +23,7 @@ func (t recordSuspension) execute(a *applier) bool {
 		return true
 	}
 	err := a.commit(true, func(b engine.Batch) error {
-		put(b, numberedKey(suspensionPrefix, uint64(t.replica.shard)),
-			&localpb.Suspension{Format: localFormat, Space: uint32(t.space), Reason: t.reason, Rebuild: t.rebuild})
+		localspace.PutSuspension(b, t.replica.shard, &localpb.Suspension{Space: uint32(t.space), Reason: t.reason, Rebuild: t.rebuild})
 		return nil
 	})
 	if err != nil {
@@ -34,23 +32,18 @@ func (t recordSuspension) execute(a *applier) bool {
 	return err == nil
 }
 
-// dropSuspension belongs in each batch that replaces or removes a copy.
-func dropSuspension(b engine.Batch, id ident.ShardID) {
-	b.Delete(engine.Local, numberedKey(suspensionPrefix, uint64(id)))
-}
-
 // resumeSuspensions must precede the start of the replicas.
 func (s *Store) resumeSuspensions() error {
-	return s.config.Local.each(suspensionPrefix, func(number uint64, value []byte) error {
-		id, record := ident.ShardID(number), &localpb.Suspension{}
-		if err := parse(value, record); err != nil {
-			return err
-		}
+	records, err := s.config.Local.Suspensions()
+	if err != nil {
+		return err
+	}
+	for id, record := range records {
 		s.workerOf(id).repairs.byShard[id] = &repair{suspension: suspension{
 			space: engine.Space(record.Space), reason: record.Reason, differs: true, rebuild: record.Rebuild,
 		}}
-		return nil
-	})
+	}
+	return nil
 }
 
 // resumedState is a replica's applied state at a start.

@@ -43,7 +43,7 @@
 //	when a store answers BUSY                       overload.go, store.go (Submit), inbox.go
 //	gets and their batches; scans and page limits   reader.go; pages.go, limits.go
 //	a page of many shards; confirming them all      scan_shards.go, scan_merge.go; scan_terms.go
-//	the number of readers                           config.go, limits.go (diskReads)
+//	the number of readers                           config.go, kvnode/iowait
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	reads on a router's goroutine; their leases     read_local.go; read_local_leaders.go
 //	when keys are reaped; how many per entry        expiry.go; shard/fsm/limits.go (MaxReap)
@@ -73,6 +73,6 @@
 //	a long op's pauses; the cost that is reported   applier_pause.go; cost.go
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go
 //	a change of wal.sync; followers' lag in syncs   durability.go; shard/synclag.go
-//	the store's own records                         local.go
+//	the store's own records                         kvnode/localspace
 //	which copies are deleted; how others are kept   internal/coverage; kept.go
 package store

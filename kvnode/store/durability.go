@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard"
@@ -86,7 +85,7 @@ func (d *Durability) applyPending() error {
 	sync, every := SyncOf(plan.Assigned)
 	next := d.rulesOf(plan, sync, every)
 	d.rules.Store(d.rules.Load().tightenedBy(next))
-	if err := d.store.config.Local.save(durabilityKey, &localpb.Durability{Format: localFormat, Plan: plan}, true); err != nil {
+	if err := d.store.config.Local.SaveDurabilityPlan(plan); err != nil {
 		return err
 	}
 	d.rules.Store(next)

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/kvnode/localspace"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -32,7 +34,13 @@ func (e *observedCommits) Commit(b engine.Batch, sync bool) error {
 func TestAStoreSyncsAlwaysForAsLongAsItsRecordMaySaySo(t *testing.T) {
 	x := newTxnRig(t)
 	var syncedAlways, recordSynced bool
-	x.config.Local.engine = &observedCommits{x.config.Engine, func(sync bool) { syncedAlways, recordSynced = x.Durability.syncsAlways(), sync }}
+	observed := &observedCommits{x.config.Engine, func(sync bool) { syncedAlways, recordSynced = x.Durability.syncsAlways(), sync }}
+	records, err := localspace.Open(observed, localspace.Start{OSBoot: "boot", Random: rand.Uint64})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer records.Close()
+	x.config.Local = records
 	for i, sync := range []metapb.WalSync{metapb.WalSync_WAL_SYNC_ALWAYS, metapb.WalSync_WAL_SYNC_NEVER} {
 		x.apply(putCall("k", "v"))
 		syncedAlways = false
@@ -52,7 +60,7 @@ func TestAStoreSyncsAlwaysForAsLongAsItsRecordMaySaySo(t *testing.T) {
 
 	x.Durability.Follow(planFor(1, metapb.WalSync_WAL_SYNC_ALWAYS)) // a late repetition
 	x.runUntilIdle()
-	local, err := OpenLocal(x.engine(), Start{OSBoot: "next", Random: rand.Uint64})
+	local, err := localspace.Open(x.engine(), localspace.Start{OSBoot: "next", Random: rand.Uint64})
 	if err != nil {
 		t.Fatal(err)
 	}

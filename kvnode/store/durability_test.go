@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -166,7 +167,7 @@ func TestFailedStartAfterCleanStopKeepsReplicaIDs(t *testing.T) {
 	c.write(5)
 	before := c.replicaIDs(1)
 	e := c.end(1, (*Store).Close).ProcessCrash()
-	local, err := OpenLocal(e, Start{OSBoot: "boot", Random: func() uint64 { return 1 }}) // and then the process dies
+	local, err := localspace.Open(e, localspace.Start{OSBoot: "boot", Random: func() uint64 { return 1 }}) // and then the process dies
 	c.must(err)
 	local.Close()
 	c.start(1, e.ProcessCrash())

@@ -1,12 +1,14 @@
 package store
 
 import (
+	"encoding/binary"
 	"reflect"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -63,11 +65,11 @@ func FuzzLocal(f *testing.F) {
 		}
 		return b
 	}
-	f.Add("identity", []byte{}, marshal(&localpb.Identity{Format: localFormat, Store: 3}))
-	f.Add("boot", []byte{}, marshal(&localpb.Boot{Format: localFormat, Boot: 1 << 40}))
-	f.Add(replicaPrefix, numberedKey("", 7), marshal(&localpb.Replica{Format: localFormat, Peer: 9, Shard: &metapb.Shard{Id: 7}}))
-	f.Add(replicaPrefix, make([]byte, 8), marshal(&localpb.Replica{Format: localFormat}))
-	f.Add(tailPrefix, numberedKey("", 7), marshal(&localpb.Tail{Format: localFormat, Peer: 9, Commit: 5, Entries: []*localpb.Entry{{Term: 3, Type: 99}}}))
+	f.Add("identity", []byte{}, marshal(&localpb.Identity{Format: localspace.Format, Store: 3}))
+	f.Add("boot", []byte{}, marshal(&localpb.Boot{Format: localspace.Format, Boot: 1 << 40}))
+	f.Add("replica/", binary.BigEndian.AppendUint64(nil, 7), marshal(&localpb.Replica{Format: localspace.Format, Peer: 9, Shard: &metapb.Shard{Id: 7}}))
+	f.Add("replica/", make([]byte, 8), marshal(&localpb.Replica{Format: localspace.Format}))
+	f.Add("tail/", binary.BigEndian.AppendUint64(nil, 7), marshal(&localpb.Tail{Format: localspace.Format, Peer: 9, Commit: 5, Entries: []*localpb.Entry{{Term: 3, Type: 99}}}))
 	f.Add("segments", []byte{}, []byte{1, 2, 3})
 	f.Fuzz(func(t *testing.T, prefix string, number, value []byte) {
 		e := mem.New(mem.Options{})
@@ -77,17 +79,17 @@ func FuzzLocal(f *testing.F) {
 			t.Fatal(err)
 		}
 		b.Release()
-		l, err := OpenLocal(e, Start{OSBoot: "boot", Random: func() uint64 { return 4 }})
+		l, err := localspace.Open(e, localspace.Start{OSBoot: "boot", Random: func() uint64 { return 4 }})
 		if err != nil {
 			return
 		}
 		defer l.Close()
-		_, _ = l.manifest()
-		rows, err := l.replicas()
+		_, _ = l.Manifest()
+		rows, err := l.Replicas()
 		if err != nil {
 			return
 		}
-		tails, err := l.tails()
+		tails, err := l.Tails()
 		if err != nil {
 			return
 		}

@@ -8,13 +8,11 @@ import (
 
 	"github.com/miruvor/miruvor/internal/coverage"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
-
-// keptPrefix precedes the number of a space in the key of its localpb.Kept.
-const keptPrefix = "kept/"
 
 // KeptCopies decides what becomes of the data that a replica gives up, and owns the copies that must
 // not be deleted (R63). It is safe for concurrent use.
@@ -32,7 +30,7 @@ type KeptCopies struct {
 // resume loads the records. It forgets those whose spaces are gone, because Discard was interrupted or
 // a release that knows no kept copies has run here.
 func (k *KeptCopies) resume() error {
-	records, err := k.store.config.Local.keptRecords()
+	records, err := k.store.config.Local.Kept()
 	if err != nil {
 		return fmt.Errorf("read the list of kept copies: %w", err)
 	}
@@ -69,14 +67,14 @@ func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Sp
 // Reads that have retained the former space finish on it.
 func (k *KeptCopies) release(b engine.Batch, id ident.ShardID, others coverage.Others) error {
 	e, local := k.store.config.Engine, k.store.config.Local
-	row := &localpb.Replica{}
-	if _, err := local.read(numberedKey(replicaPrefix, uint64(id)), row); err != nil {
+	row, err := local.Replica(id)
+	if err != nil {
 		return err
 	}
 	if row.Space == 0 {
 		return e.Commit(b, true)
 	}
-	former, err := local.describeCopy(row)
+	former, err := local.DescribeCopy(row)
 	if err != nil {
 		return err
 	}
@@ -89,12 +87,12 @@ func (k *KeptCopies) release(b engine.Batch, id ident.ShardID, others coverage.O
 	return e.DropSpace(former.Space)
 }
 
-func (k *KeptCopies) keep(b engine.Batch, c Copy, reason string) error {
+func (k *KeptCopies) keep(b engine.Batch, c localspace.Copy, reason string) error {
 	r := &localpb.Kept{
-		Format: localFormat, Space: uint32(c.Space), State: c.State, Reason: reason,
+		Space: uint32(c.Space), State: c.State, Reason: reason,
 		SinceMs: int64(k.store.config.Raft.Clock()), Bytes: c.Bytes,
 	}
-	put(b, numberedKey(keptPrefix, uint64(r.Space)), r)
+	localspace.PutKept(b, r)
 	if err := k.store.config.Engine.Commit(b, true); err != nil {
 		return err
 	}
@@ -177,15 +175,6 @@ func (k *KeptCopies) find(name string) *localpb.Kept {
 func (k *KeptCopies) deleteRecord(r *localpb.Kept) error {
 	b := k.store.config.Engine.NewBatch()
 	defer b.Release()
-	b.Delete(engine.Local, numberedKey(keptPrefix, uint64(r.Space)))
+	localspace.DropKept(b, engine.Space(r.Space))
 	return k.store.config.Engine.Commit(b, true)
-}
-
-func (l *Local) keptRecords() (all []*localpb.Kept, err error) {
-	err = l.each(keptPrefix, func(_ uint64, value []byte) error {
-		r := &localpb.Kept{}
-		all = append(all, r)
-		return parse(value, r)
-	})
-	return all, err
 }

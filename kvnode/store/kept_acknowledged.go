@@ -5,11 +5,10 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard/engine"
 )
-
-const acknowledgedPrefix = "acknowledged/"
 
 // workerAcknowledgements records how far the leaders of a worker's replicas have synced (R64).
 //
@@ -30,7 +29,7 @@ func (wa *workerAcknowledgements) note(h *replicaHandle) {
 	if wa.unrecorded == nil {
 		wa.unrecorded = map[ident.ShardID]*localpb.Acknowledged{}
 	}
-	wa.unrecorded[h.shard] = &localpb.Acknowledged{Format: localFormat, Generation: h.raft.Identity().Generation, Index: index}
+	wa.unrecorded[h.shard] = &localpb.Acknowledged{Generation: h.raft.Identity().Generation, Index: index}
 }
 
 // tick writes the new indexes in one batch. The next sync of the state makes them durable.
@@ -42,7 +41,7 @@ func (wa *workerAcknowledgements) tick() {
 	wa.unrecorded = nil
 	wa.store.recorder.records.post(record{write: func(_ *recorder, b engine.Batch) {
 		for _, id := range slices.Sorted(maps.Keys(due)) {
-			put(b, numberedKey(acknowledgedPrefix, uint64(id)), due[id])
+			localspace.PutAcknowledged(b, id, due[id])
 		}
 	}})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -22,7 +23,7 @@ import (
 
 func (c *cluster) copyOn(id ident.StoreID) *metapb.CopyState {
 	c.t.Helper()
-	copies, err := Inventory(c.parts[id].engine)
+	copies, err := localspace.Inventory(c.parts[id].engine)
 	c.must(err)
 	return copies[0].State
 }

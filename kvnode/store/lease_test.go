@@ -1,18 +1,13 @@
 package store
 
 import (
-	"errors"
-	"math/rand/v2"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard"
-	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
 // leased is a cluster whose leaders serve reads under leases. Once the countdown
@@ -75,47 +70,4 @@ func TestReadFallsBackToReadIndexWhenItsLeaseExpires(t *testing.T) {
 		c.got("k")
 		return c.counted("lapsed_reads_total") > 0
 	})
-}
-
-func TestLeaseSettingCannotChangeAfterAdmission(t *testing.T) {
-	local, err := OpenLocal(mem.New(mem.Options{}), Start{OSBoot: "boot", Random: rand.Uint64})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer local.Close()
-	if err := local.SetReads(&metapb.Reads{Lease: true}); err != nil {
-		t.Fatal(err)
-	}
-	if err := local.Admit(7, 1); err != nil || !local.Leases() {
-		t.Fatal(err, local.Leases())
-	}
-	if err := local.SetReads(&metapb.Reads{Lease: true}); err != nil {
-		t.Error(err)
-	}
-	if err := local.SetReads(nil); err == nil || !strings.Contains(err.Error(), "reads.lease") {
-		t.Errorf("another setting: %v", err)
-	}
-}
-
-// A store that comes back opens its log while the placement driver admits it.
-func TestSettingsCanBeReadDuringReadmission(t *testing.T) {
-	local, err := OpenLocal(mem.New(mem.Options{}), Start{OSBoot: "boot", Random: rand.Uint64})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer local.Close()
-	if err := errors.Join(local.SetReads(nil), local.Admit(1, 1)); err != nil {
-		t.Fatal(err)
-	}
-	confirmed := make(chan error)
-	go func() {
-		local.SetDurability(nil, nil)
-		confirmed <- local.SetReads(nil)
-	}()
-	if local.Leases() || local.DurabilityPlan().Assigned.RaftLog != metapb.RaftLog_RAFT_LOG_MEMORY {
-		t.Error("it was settled otherwise")
-	}
-	if err := <-confirmed; err != nil {
-		t.Error(err)
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard"
@@ -48,7 +49,7 @@ func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
 	s.become(l, phaseReserving)
 	s.recorder.records.post(record{
 		sync: true, worker: s.workerOf(l.shard), done: phaseReached{l.shard, phaseReserved, reported{reserved: row}},
-		write: func(_ *recorder, b engine.Batch) { putReplica(b, row) },
+		write: func(_ *recorder, b engine.Batch) { localspace.PutReplica(b, row) },
 	})
 }
 
@@ -229,12 +230,12 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 		}
 	}
 	if f.damage == nil {
-		dropDamage(b, f.identity().Shard)
+		localspace.DropDamage(b, f.identity().Shard)
 	}
 	f.catalogue.Space = uint32(space)
-	putReplica(b, f.catalogue)
+	localspace.PutReplica(b, f.catalogue)
 	if f.former != 0 {
-		dropSuspension(b, f.identity().Shard)
+		localspace.DropSuspension(b, f.identity().Shard)
 		return a.store.Kept.release(b, f.identity().Shard, coverage.Others{Shard: f.row, Index: max(f.state.Applied.Index, f.heldIndex)})
 	}
 	return a.store.config.Engine.Commit(b, true)

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -71,7 +72,7 @@ func (w *worker) clearDamage(h *replicaHandle) {
 	h.damage = nil
 	w.store.recorder.records.post(record{
 		worker: w, done: damageCleared{},
-		write: func(_ *recorder, b engine.Batch) { dropDamage(b, h.shard) },
+		write: func(_ *recorder, b engine.Batch) { localspace.DropDamage(b, h.shard) },
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/coverage"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -85,7 +86,7 @@ func (s *Store) removeReserved(l *lifecycle) {
 	l.reserved = nil
 	s.recorder.records.post(record{
 		sync: true, worker: s.workerOf(l.shard), done: phaseReached{shard: l.shard, phase: phaseAbsent},
-		write: func(_ *recorder, b engine.Batch) { dropReplica(b, l.shard) },
+		write: func(_ *recorder, b engine.Batch) { localspace.DropReplica(b, l.shard) },
 	})
 }
 
@@ -138,9 +139,9 @@ func (t dropRunning) execute(a *applier) bool {
 func (a *applier) deleteRow(id ident.ShardID, others coverage.Others) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
-	dropReplica(b, id)
-	dropDamage(b, id)
-	dropSuspension(b, id)
+	localspace.DropReplica(b, id)
+	localspace.DropDamage(b, id)
+	localspace.DropSuspension(b, id)
 	return a.store.Kept.release(b, id, others)
 }
 

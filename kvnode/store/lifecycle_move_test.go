@@ -287,7 +287,7 @@ func TestJoiningClearsTheDamageRecord(t *testing.T) {
 	c.osBoot = "another"
 	c.start(4, e)
 	damages := func() int {
-		found, err := c.parts[4].local.damages()
+		found, err := c.parts[4].local.Damages()
 		c.must(err)
 		return len(found)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/shard/engine/mem"
@@ -72,7 +73,7 @@ func TestDiscardedLogsAreQuarantined(t *testing.T) {
 		},
 		"of another data directory": func(c *cluster, _ *mem.Engine) *mem.Engine {
 			e := mem.New(mem.Options{})
-			local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: rand.Uint64}) // uses up the boot of the files
+			local, err := localspace.Open(e, localspace.Start{OSBoot: c.osBoot, Random: rand.Uint64}) // uses up the boot of the files
 			c.must(err)
 			local.Close()
 			return e
@@ -119,7 +120,7 @@ func (c *cluster) awaitSameApplied() {
 
 // resumeOnly is a boot that ends before its first message.
 func (c *cluster) resumeOnly(id ident.StoreID, e *mem.Engine, copies segment.CopyPolicy) error {
-	local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: rand.Uint64})
+	local, err := localspace.Open(e, localspace.Start{OSBoot: c.osBoot, Random: rand.Uint64})
 	c.must(err)
 	defer local.Close()
 	boot := ident.Boot(local.Boot.Boot)

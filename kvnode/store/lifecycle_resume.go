@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard"
@@ -22,11 +23,11 @@ import (
 // resume loads the catalogue, the applied state and the logs of the previous boot. It copies
 // all logs into new segments before it removes the old ones (R29a).
 func (s *Store) resume() error {
-	rows, err := s.config.Local.replicas()
+	rows, err := s.config.Local.Replicas()
 	if err != nil {
 		return fmt.Errorf("read the catalogue: %w", err)
 	}
-	former, err := s.config.Local.manifest()
+	former, err := s.config.Local.Manifest()
 	if err != nil {
 		return err
 	}
@@ -239,13 +240,13 @@ func (s *Store) recordResumed(rows []*localpb.Replica, k replicaRecords) error {
 	b := s.config.Engine.NewBatch()
 	defer b.Release()
 	for _, row := range rows {
-		putReplica(b, row)
+		localspace.PutReplica(b, row)
 	}
 	for _, id := range slices.Sorted(maps.Keys(k.votes)) {
-		putVote(b, id, k.votes[id])
+		localspace.PutVote(b, id, k.votes[id])
 	}
 	for _, id := range slices.Sorted(maps.Keys(k.damages)) {
-		putDamage(b, id, k.damages[id])
+		localspace.PutDamage(b, id, k.damages[id])
 	}
 	if err := s.config.Engine.Commit(b, true); err != nil {
 		return fmt.Errorf("record the new IDs of %d replicas: %w", len(rows), err)
@@ -267,9 +268,9 @@ func (s *Store) beginSegments() error {
 	}
 	b := s.config.Engine.NewBatch()
 	defer b.Release()
-	putManifest(b, manifest)
-	s.config.Local.putResumed(b, s.Durability.raftLog())
-	if err := s.config.Local.dropTails(b); err != nil {
+	localspace.PutManifest(b, manifest)
+	s.config.Local.PutResumed(b, s.Durability.raftLog())
+	if err := s.config.Local.DropTails(b); err != nil {
 		return fmt.Errorf("delete the saved log tails: %w", err)
 	}
 	if err := s.config.Engine.Commit(b, true); err != nil {

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
@@ -171,24 +171,6 @@ func TestOrphanedSpaceIsDropped(t *testing.T) {
 	}
 }
 
-func TestNewerFormatIsReportedAsNewer(t *testing.T) {
-	e := mem.New(mem.Options{})
-	b := e.NewBatch()
-	put(b, numberedKey(replicaPrefix, 1), &localpb.Replica{Format: localFormat + 1})
-	put(b, identityKey, &localpb.Identity{Format: localFormat})
-	if err := e.Commit(b, true); err != nil {
-		t.Fatal(err)
-	}
-	local, err := OpenLocal(e, Start{OSBoot: "boot", Random: func() uint64 { return 1 }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer local.Close()
-	if _, err := local.replicas(); !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), "start that version") {
-		t.Errorf("a catalogue of a later version: %v", err)
-	}
-}
-
 func TestGoroutinesDoNotGrowWithShards(t *testing.T) {
 	few := newCluster(t, 2)
 	before := stableGoroutines()
@@ -281,7 +263,7 @@ func TestPowerLossIsReportedAfterAFailedStart(t *testing.T) {
 // dieStarting runs a start that writes its files and fails to write the manifest.
 func (c *cluster) dieStarting(id ident.StoreID, e *mem.Engine, dir string) {
 	c.t.Helper()
-	local, err := OpenLocal(e, Start{OSBoot: c.osBoot, Random: func() uint64 { return 1 }})
+	local, err := localspace.Open(e, localspace.Start{OSBoot: c.osBoot, Random: func() uint64 { return 1 }})
 	c.must(err)
 	segments, err := segment.Open(segment.Options{
 		Path: dir, Boot: ident.Boot(local.Boot.Boot), Workers: 2, BudgetBytes: 32 << 20, FileBytes: c.fileBytes,

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -77,7 +78,7 @@ func (s *Store) recordSeal(l *lifecycle, d *sealedReplica) {
 	s.become(l, phaseSealing)
 	s.recorder.records.post(record{
 		sync: true, worker: s.workerOf(d.shard()), done: sealWritten{sealed: d},
-		write: func(_ *recorder, b engine.Batch) { putReplica(b, d.row) },
+		write: func(_ *recorder, b engine.Batch) { localspace.PutReplica(b, d.row) },
 	})
 }
 
@@ -145,7 +146,7 @@ func (e *writeSeal) execute(a *applier) bool {
 	h.release()
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
-	putReplica(b, d.row)
+	localspace.PutReplica(b, d.row)
 	if err := a.store.config.Engine.Commit(b, true); err != nil {
 		a.store.fault("seal a replica", err)
 		return false

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -248,7 +250,7 @@ func TestPublishedVoteIsRecordedAfterRestart(t *testing.T) {
 	e := c.stop(id)
 	b := e.NewBatch()
 	voted := c.vote(e)
-	putVote(b, 1, &localpb.Vote{Peer: voted.Peer, Term: 1, Vote: 9, MaxTerm: 1})
+	localspace.PutVote(b, 1, &localpb.Vote{Peer: voted.Peer, Term: 1, Vote: 9, MaxTerm: 1})
 	c.must(e.Commit(b, true))
 	b.Release()
 	c.start(id, e.ProcessCrash())
@@ -264,12 +266,12 @@ func (c *cluster) vote(e *mem.Engine) *localpb.Vote {
 	view, err := e.View(0)
 	c.must(err)
 	defer view.Release()
-	value, ok, err := view.Get(numberedKey(votePrefix, 1))
+	value, ok, err := view.Get(binary.BigEndian.AppendUint64([]byte("vote/"), 1))
 	c.must(err)
 	if !ok {
 		c.t.Fatal("no vote is recorded")
 	}
-	c.must(parse(value, v))
+	c.must(v.UnmarshalVT(value))
 	return v
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -105,7 +106,7 @@ func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
 			"shard", id.Shard, "replica", id.Peer, "bytes", bytes)
 		return 0
 	}
-	putTail(b, id.Shard, tail)
+	localspace.PutTail(b, id.Shard, tail)
 	return bytes
 }
 
@@ -145,7 +146,7 @@ func logFromTail(row *localpb.Replica, tail *localpb.Tail, state fsm.State) (raf
 
 // addTails uses the saved tails of the replicas whose segments are gone.
 func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) error {
-	tails, err := s.config.Local.tails()
+	tails, err := s.config.Local.Tails()
 	if err != nil {
 		return fmt.Errorf("read the saved log tails: %w", err)
 	}

@@ -45,7 +45,7 @@ func TestReportMatchesCatalogueAfterAnyInstructions(t *testing.T) {
 			}
 		}
 		a.runUntilIdle()
-		rows, err := a.config.Local.replicas()
+		rows, err := a.config.Local.Replicas()
 		reports := a.Report()
 		if err != nil || len(rows) != len(reports) ||
 			len(rows) == 1 && (rows[0].Peer != reports[0].Peer || (rows[0].Seal == nil) != (reports[0].Sealed == nil)) {

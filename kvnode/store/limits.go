@@ -75,20 +75,6 @@ const (
 	maxRequests     = 64 << 10
 )
 
-// For iowait.go.
-const (
-	// diskReads is the target number of concurrent disk reads.
-	diskReads = 16
-	// One of so many reads, and of so many syncs, is sampled.
-	sampleReadEvery, sampleSyncEvery = 128, 16
-	// slow is set above manyWaits per mille and cleared below fewWaits.
-	manyWaits, fewWaits = 200, 20
-	// These are the shortest waits that count. A fast disk needs less for a read and for a sync.
-	longReadWait, longSyncWait = 200 * time.Microsecond, time.Millisecond
-	// minSwitchInterval spaces changes of GOMAXPROCS, which stop the world.
-	minSwitchInterval = time.Second
-)
-
 // For lifecycle_adopt.go.
 const (
 	// requestEveryTicks is the interval between two requests for a snapshot.

@@ -32,5 +32,5 @@ func (s *Store) stopForLostEntries(lost error) {
 		return
 	}
 	cause := fmt.Errorf("%w; check its disk and start it again, and its replicas rejoin with new IDs", lost)
-	s.fault("trust its Raft log", errors.Join(cause, s.config.Local.recordSuspect(lost)))
+	s.fault("trust its Raft log", errors.Join(cause, s.config.Local.RecordSuspect(lost)))
 }

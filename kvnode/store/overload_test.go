@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store/waits"
 	"github.com/miruvor/miruvor/kvnode/transport"
@@ -42,7 +43,7 @@ type singleStore struct {
 
 func newSingleStore(t *testing.T, shards int, budget, retain int64, changes ...func(*Config)) *singleStore {
 	e := mem.New(mem.Options{})
-	local, err := OpenLocal(e, Start{OSBoot: "boot", Random: rand.Uint64})
+	local, err := localspace.Open(e, localspace.Start{OSBoot: "boot", Random: rand.Uint64})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func (a *singleStore) wantLogsInFiles(want int) {
 	a.driver.Crash()
 	a.closed = true
 	a.config.Segments.Close()
-	manifest, err := a.config.Local.manifest()
+	manifest, err := a.config.Local.Manifest()
 	if err != nil {
 		a.t.Fatal(err)
 	}

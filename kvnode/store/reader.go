@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/miruvor/miruvor/kvnode/iowait"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -16,7 +17,7 @@ import (
 // readers serve confirmed reads from the views that were retained for them.
 type readers struct {
 	jobs mailbox[*Request]
-	disk *ioWaitDetector
+	disk *iowait.Detector
 	// steps has an element for each reader.
 	steps []watchdog.Step
 }
@@ -36,7 +37,7 @@ func (p *readers) nextBatch(empty []*Request) []*Request {
 	taken, page := empty[:0], (*Request)(nil)
 	m := &p.jobs
 	m.mu.Lock()
-	rest, most := m.items[:0], p.disk.batchSize(len(m.items))
+	rest, most := m.items[:0], p.disk.BatchSize(len(m.items), maxReadBatch)
 	for _, r := range m.items {
 		switch {
 		case r.isPage() && page == nil:
@@ -74,23 +75,23 @@ func (p *readers) serve(batch []*Request, step *watchdog.Step) {
 			batch[0].refuse(refused(kvpb.Reason_REASON_DEADLINE, batch[0].shard(),
 				"the deadline passed while the request waited for a reader of store %v", batch[0].store.config.Store))
 		case !batch[0].isRead():
-			p.disk.measure(batch[0].measureWrite)
+			p.disk.Measure(batch[0].measureWrite)
 		case batch[0].pin != nil && batch[0].Call.GetPinGet() != nil:
-			p.disk.measure(batch[0].readPinGet)
+			p.disk.Measure(batch[0].readPinGet)
 		case batch[0].pin != nil:
-			p.disk.measure(batch[0].readPinPage)
+			p.disk.Measure(batch[0].readPinPage)
 		case batch[0].page != nil:
-			p.disk.measure(batch[0].readFeedPage)
+			p.disk.Measure(batch[0].readFeedPage)
 		case batch[0].merged != nil:
-			p.disk.measure(batch[0].serveMergedPage)
+			p.disk.Measure(batch[0].serveMergedPage)
 		case batch[0].txnRead != nil:
-			p.disk.measure(batch[0].serveTxnRead)
+			p.disk.Measure(batch[0].serveTxnRead)
 		case batch[0].readsCollection():
-			p.disk.measure(batch[0].serveCollection)
+			p.disk.Measure(batch[0].serveCollection)
 		case batch[0].Call.GetCounters() != nil:
-			p.disk.measure(batch[0].readCounters)
+			p.disk.Measure(batch[0].readCounters)
 		case batch[0].isPage():
-			p.disk.measure(batch[0].scanPage)
+			p.disk.Measure(batch[0].scanPage)
 		default:
 			for n < min(len(batch), together) && sameSpace(batch[0], batch[n]) {
 				n++
@@ -123,7 +124,7 @@ func (p *readers) getMany(batch []*Request) (bytes int) {
 		engineKeys[i] = named[begin:]
 	}
 	var err error
-	p.disk.measure(func() {
+	p.disk.Measure(func() {
 		err = view.GetMany(engineKeys, func(i int, value []byte, ok bool) {
 			bytes += len(value)
 			batch[i].found = batch[i].get(value, ok)

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/shard"
@@ -87,7 +88,7 @@ func (w *worker) recordVote(v shard.Vote) {
 		done:   voteRecorded{replica: v.Replica, hard: v.HardState},
 		isVote: true,
 		write: func(_ *recorder, b engine.Batch) {
-			putVote(b, id.Shard, vote)
+			localspace.PutVote(b, id.Shard, vote)
 		},
 	})
 }
@@ -115,7 +116,7 @@ func (w *worker) recordSpan(span segment.Span) {
 		sync:   w.logs.disk,
 		write: func(c *recorder, b engine.Batch) {
 			c.manifest.Sequences[w.index] = span
-			putManifest(b, c.manifest)
+			localspace.PutManifest(b, c.manifest)
 		},
 	})
 }
@@ -131,5 +132,3 @@ type spanRecorded struct{ span segment.Span }
 func (e spanRecorded) handle(w *worker) {
 	w.logs.errors.set(removeFiles, w.logs.writer.ConfirmSpan(e.span))
 }
-
-func putManifest(b engine.Batch, v segment.Manifest) { b.Put(engine.Local, segmentsKey, v.Append(nil)) }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/process/spare"
+	"github.com/miruvor/miruvor/kvnode/iowait"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -42,7 +43,7 @@ type responseSyncer struct {
 	// txnSyncOff is the setting txn.sync. A store that has not heard it syncs.
 	txnSyncOff atomic.Bool
 	syncing    inFlightTimer
-	disk       *ioWaitDetector
+	disk       *iowait.Detector
 
 	// awaitsTick is set while responses wait for a sync that has another cause.
 	awaitsTick atomic.Bool
@@ -195,7 +196,7 @@ func (t *responseSyncer) sync() bool {
 	covered := committedBatches(s.appliers)
 	var err error
 	t.syncing.begin()
-	t.disk.measure(func() { err = s.config.Engine.Commit(b, true) })
+	t.disk.Measure(func() { err = s.config.Engine.Commit(b, true) })
 	took := t.syncing.end()
 	if err != nil {
 		s.fault("sync the state before it responds", err)

@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/coverage"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
@@ -341,8 +342,8 @@ func checkStaged(h *replicaHandle, state fsm.State, conf fsm.Configuration, stag
 func (a *applier) commitSwitch(h *replicaHandle, r *incomingSnapshot) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
-	dropSuspension(b, h.shard)
-	putReplica(b, &localpb.Replica{
+	localspace.DropSuspension(b, h.shard)
+	localspace.PutReplica(b, &localpb.Replica{
 		Shard: h.row, Peer: uint64(r.header.To),
 		State: localpb.ReplicaState_REPLICA_STATE_RUNNING, Space: uint32(r.space),
 	})

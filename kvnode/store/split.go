@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -89,14 +90,7 @@ func parseSplit(value []byte) (*metapb.Shard, error) {
 	if err := proto.Unmarshal(value, parent); err != nil {
 		return nil, fmt.Errorf("the description of a split: %w", err)
 	}
-	return parent, checkSplit(parent)
-}
-
-func checkSplit(parent *metapb.Shard) error {
-	if n := len(parent.GetSplit().GetChildren()); n != fsm.Children {
-		return fmt.Errorf("a split of shard %d has %d children", parent.GetId(), n)
-	}
-	return nil
+	return parent, localspace.CheckSplit(parent)
 }
 
 // addSplit makes a split the applier's, and has it reported.
@@ -272,7 +266,7 @@ func (a *applier) finishSplit(x *split) error {
 	a.store.changed()
 	// If a power failure brings the record back, the next start finishes the split again.
 	return a.commit(false, func(b engine.Batch) error {
-		b.Delete(engine.Local, numberedKey(splitPrefix, x.parent.Id))
+		localspace.DropSplit(b, x.id())
 		return nil
 	})
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/kvnode/localspace"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -18,7 +20,7 @@ import (
 
 // propose has a leader propose the Mark or the EndShard of the split in its record.
 func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *metapb.Shard, confIndex uint64) error {
-	if err := checkSplit(record); err != nil {
+	if err := localspace.CheckSplit(record); err != nil {
 		return err
 	}
 	if kind == command.EndShard && !ws.store.hasCopy(h, record) {

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -103,7 +104,7 @@ func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 			j.copy.Complete(b, i, j.spaces[i])
 			record.Copies = append(record.Copies, &localpb.SplitCopy{Space: uint32(j.spaces[i]), Records: s.Records, Expiries: s.Expiries, Sum: s.Sum})
 		}
-		putSplit(b, record)
+		localspace.PutSplit(b, record)
 		return nil
 	})
 	if err != nil {

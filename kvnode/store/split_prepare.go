@@ -7,11 +7,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
-	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // prepareSplit gives the children of a split their replica IDs (S6).
@@ -19,7 +19,7 @@ type prepareSplit struct{ parent *metapb.Shard }
 
 // prepare handles the instruction. The children of an earlier attempt are discarded first.
 func (s *Store) prepare(l *lifecycle, parent *metapb.Shard) {
-	if checkSplit(parent) == nil && s.mayPrepare(l, parent) {
+	if localspace.CheckSplit(parent) == nil && s.mayPrepare(l, parent) {
 		s.workerOf(l.shard).applier.jobs.post(job{task: prepareSplit{proto.CloneOf(parent)}})
 	}
 }
@@ -66,9 +66,9 @@ func (a *applier) prepare(x *split) error {
 	}
 	x.record = &localpb.Split{Parent: x.parent, TrackSpace: uint32(x.trackSpace)}
 	err = a.commit(true, func(b engine.Batch) error {
-		putSplit(b, x.record)
+		localspace.PutSplit(b, x.record)
 		for _, row := range rows {
-			putReplica(b, row)
+			localspace.PutReplica(b, row)
 		}
 		return nil
 	})
@@ -117,28 +117,4 @@ func (s *Store) refuseSplit(x *split, reason string) {
 	s.refusedSplits[x.id()] = &pdpb.SplitReport{Child: uint64(x.childID(0)), Stage: pdpb.SplitStage_SPLIT_STAGE_FAILED, Reason: reason}
 	s.mu.Unlock()
 	s.changed()
-}
-
-const splitPrefix = "split/"
-
-func putSplit(b engine.Batch, record *localpb.Split) {
-	record.Format = localFormat
-	put(b, numberedKey(splitPrefix, record.Parent.Id), record)
-}
-
-// splits reads the records of the splits, in the order of their parents.
-func (l *Local) splits() ([]*localpb.Split, error) {
-	var all []*localpb.Split
-	err := l.each(splitPrefix, func(_ uint64, value []byte) error {
-		record := &localpb.Split{}
-		all = append(all, record)
-		if err := parse(value, record); err != nil {
-			return err
-		}
-		if n := len(record.Copies); n != 0 && n != fsm.Children {
-			return fmt.Errorf("it has %d copies", n)
-		}
-		return checkSplit(record.Parent)
-	})
-	return all, err
 }

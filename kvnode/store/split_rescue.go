@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -141,7 +142,7 @@ func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) erro
 	err = a.commit(true, func(b engine.Batch) (err error) {
 		j.copy.Complete(b, child, space)
 		next.state, next.conf, err = parent.Inherit(b, space, votersOf(t.child))
-		putReplica(b, next.row)
+		localspace.PutReplica(b, next.row)
 		return err
 	})
 	if err == nil {

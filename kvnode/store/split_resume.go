@@ -14,7 +14,7 @@ import (
 // resumeSplits loads the splits of the previous boot, and returns the spaces that they still need.
 // The first review begins the children of a parent that has ended.
 func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, err error) {
-	records, err := s.config.Local.splits()
+	records, err := s.config.Local.Splits()
 	if err != nil {
 		return nil, fmt.Errorf("read the splits: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/iowait"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 	"github.com/miruvor/miruvor/kvnode/transport"
@@ -182,8 +183,8 @@ func (s *Store) Start() {
 			loops = append(loops, s.workers[i].logSyncer.run)
 		}
 	}
-	s.readers.disk = newReadWaitDetector(s.config.Metrics, !s.config.NoReadBoost)
-	s.responseSyncer.disk = newSyncWaitDetector(!s.config.NoReadBoost)
+	s.readers.disk = iowait.ForReads(s.config.Metrics, !s.config.NoReadBoost)
+	s.responseSyncer.disk = iowait.ForSyncs(!s.config.NoReadBoost)
 	for i := range s.readers.steps {
 		loops = append(loops, func(ctx context.Context) { s.readers.run(ctx, &s.readers.steps[i]) })
 	}
@@ -318,8 +319,8 @@ func (s *Store) halt() {
 	}
 	s.stop()
 	s.loops.Wait()
-	s.readers.disk.close()
-	s.responseSyncer.disk.close()
+	s.readers.disk.Close()
+	s.responseSyncer.disk.Close()
 }
 
 // release frees the resources of the loops after they have ended.

@@ -17,11 +17,11 @@ type replicaRecords struct {
 }
 
 func (s *Store) readRecords() (k replicaRecords, err error) {
-	k.votes, err = s.config.Local.votes()
+	k.votes, err = s.config.Local.Votes()
 	if err != nil {
 		return k, fmt.Errorf("read the votes: %w", err)
 	}
-	k.damages, err = s.config.Local.damages()
+	k.damages, err = s.config.Local.Damages()
 	if err != nil {
 		return k, fmt.Errorf("read the damage records: %w", err)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/rocks"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
@@ -47,7 +48,7 @@ type rig struct {
 type node struct {
 	id        ident.StoreID
 	engine    *rocks.Engine
-	local     *store.Local
+	local     *localspace.Records
 	segments  *segment.Dir
 	transport *transport.Transport
 	snapshots *snapshot.Sender
@@ -89,7 +90,7 @@ func (r *rig) start(id ident.StoreID) {
 	var err error
 	n.engine, err = rocks.Open(rocks.Config{Dir: filepath.Join(dir, "db")})
 	r.must(err)
-	n.local, err = store.OpenLocal(n.engine, store.Start{OSBoot: "os", Random: rand.Uint64})
+	n.local, err = localspace.Open(n.engine, localspace.Start{OSBoot: "os", Random: rand.Uint64})
 	r.must(err)
 	r.must(n.local.Admit(testCluster, id))
 	boot := ident.Boot(n.local.Boot.Boot)

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/localpb"
@@ -67,7 +68,7 @@ type node struct {
 	incarnation int
 	store       *store.Store
 	stepper     store.StepDriver
-	local       *store.Local
+	local       *localspace.Records
 	files       *segment.Dir
 	loops       []*loop
 	localRead   *store.LocalRead // in progress; the store has one slot
@@ -154,7 +155,7 @@ func (n *node) open() error {
 	n.engine.Inject(n.inject)
 	e := tap{Engine: n.engine, node: n}
 	osBoot := fmt.Sprint("os-", n.osBoot)
-	local, err := store.OpenLocal(e, store.Start{OSBoot: osBoot, Random: w.rng.Uint64, RejoinOldCopy: n.rejoinOldCopy})
+	local, err := localspace.Open(e, localspace.Start{OSBoot: osBoot, Random: w.rng.Uint64, RejoinOldCopy: n.rejoinOldCopy})
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package store
+package localspace
 
 import (
 	"cmp"
@@ -36,7 +36,7 @@ type Start struct {
 const skippedBoots = 1000
 
 // begin syncs the record of this boot.
-func (l *Local) begin(start Start) error {
+func (l *Records) begin(start Start) error {
 	known, err := l.read(identityKey, l.Identity)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (l *Local) begin(start Start) error {
 		}
 	}
 	if !known {
-		l.Identity = &localpb.Identity{Format: localFormat, DirectoryId: fmt.Sprintf("%016x%016x", start.Random(), start.Random())}
+		l.Identity = &localpb.Identity{Format: Format, DirectoryId: fmt.Sprintf("%016x%016x", start.Random(), start.Random())}
 		put(b, identityKey, l.Identity)
 	}
 	if start.RestoreAs != 0 && l.Identity.Store != 0 && l.Identity.Cluster != uint64(start.RestoreAs) {
@@ -79,7 +79,7 @@ func (l *Local) begin(start Start) error {
 }
 
 // readFormer finds the last boot that resumed the logs, by default the previous one.
-func (l *Local) readFormer(b engine.Batch, previous *localpb.Boot) error {
+func (l *Records) readFormer(b engine.Batch, previous *localpb.Boot) error {
 	l.Former = &localpb.Boot{}
 	known, err := l.read(formerKey, l.Former)
 	if err == nil && !known {
@@ -94,11 +94,11 @@ func (l *Local) readFormer(b engine.Batch, previous *localpb.Boot) error {
 // The other stores may have been copied later, and know of votes, entries and boots that this directory
 // lacks. So no replica keeps its ID: the tails are dropped, and the log files name the former cluster. A
 // witness then has nothing to protect, and accepts the store because it lists no ancestors.
-func (l *Local) restoreAs(b engine.Batch, cluster ident.ClusterID, previous *localpb.Boot) (*localpb.Boot, error) {
+func (l *Records) restoreAs(b engine.Batch, cluster ident.ClusterID, previous *localpb.Boot) (*localpb.Boot, error) {
 	l.Identity.Cluster = uint64(cluster)
 	put(b, identityKey, l.Identity)
 	b.Delete(engine.Local, addressesKey)
-	if err := l.dropTails(b); err != nil {
+	if err := l.DropTails(b); err != nil {
 		return nil, fmt.Errorf("delete the saved log tails: %w", err)
 	}
 	last := cmp.Or(previous.Refusal.GetSeenBoot(), previous.Boot)
@@ -106,9 +106,9 @@ func (l *Local) restoreAs(b engine.Batch, cluster ident.ClusterID, previous *loc
 }
 
 // bootAfter returns the record of this boot. Previous is empty in a new directory.
-func (l *Local) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot, error) {
+func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot, error) {
 	next := &localpb.Boot{
-		Format: localFormat, Boot: previous.Boot + 1, Nonce: start.Random(), OsBootId: start.OSBoot,
+		Format: Format, Boot: previous.Boot + 1, Nonce: start.Random(), OsBootId: start.OSBoot,
 		Ancestors: previous.Ancestors, Suspect: previous.Suspect,
 		Unannounced: l.Identity.Store != 0, // a new store registers before it resumes
 	}
@@ -136,17 +136,17 @@ func (l *Local) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot, e
 	return next, nil
 }
 
-// Suspect returns why this boot must give up all replica IDs (Config.Suspect), or nil.
-func (l *Local) Suspect() error {
+// Suspect returns why this boot must give up all replica IDs (store.Config.Suspect), or nil.
+func (l *Records) Suspect() error {
 	if l.Boot.Suspect == "" {
 		return nil
 	}
 	return errors.New(l.Boot.Suspect)
 }
 
-// putResumed records that this boot has resumed the logs and noted their damage. The store may
+// PutResumed records that this boot has resumed the logs and noted their damage. The store may
 // announce itself once the batch is synced.
-func (l *Local) putResumed(b engine.Batch, log metapb.RaftLog) {
+func (l *Records) PutResumed(b engine.Batch, log metapb.RaftLog) {
 	resumed := proto.CloneOf(l.Boot)
 	resumed.RaftLog = log
 	resumed.Unannounced = false
@@ -155,9 +155,9 @@ func (l *Local) putResumed(b engine.Batch, log metapb.RaftLog) {
 	put(b, formerKey, resumed)
 }
 
-// recordSuspect persists that the running store has found a loss of synced data. The next boot
+// RecordSuspect persists that the running store has found a loss of synced data. The next boot
 // then gives up all replica IDs.
-func (l *Local) recordSuspect(why error) error {
+func (l *Records) RecordSuspect(why error) error {
 	l.bootRecord.Lock()
 	defer l.bootRecord.Unlock()
 	boot := &localpb.Boot{}
@@ -170,7 +170,7 @@ func (l *Local) recordSuspect(why error) error {
 
 // RecordRefusal persists that a witness has recognised this directory as an old copy. Later starts
 // then fail even if that witness is down (R1).
-func (l *Local) RecordRefusal(refusal *metapb.OldCopy) error {
+func (l *Records) RecordRefusal(refusal *metapb.OldCopy) error {
 	l.bootRecord.Lock()
 	defer l.bootRecord.Unlock()
 	refused := proto.CloneOf(l.Boot)

@@ -1,4 +1,4 @@
-package store
+package localspace
 
 import (
 	"errors"
@@ -12,10 +12,10 @@ import (
 )
 
 // failedStart begins a boot of store 1 that ends before it resumes.
-func failedStart(t *testing.T, e *mem.Engine, start Start) *Local {
+func failedStart(t *testing.T, e *mem.Engine, start Start) *Records {
 	t.Helper()
 	start.Random = rand.Uint64
-	l, err := OpenLocal(e, start)
+	l, err := Open(e, start)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,23 +26,23 @@ func failedStart(t *testing.T, e *mem.Engine, start Start) *Local {
 	return l
 }
 
-func completeStart(t *testing.T, e *mem.Engine, start Start) *Local {
+func completeStart(t *testing.T, e *mem.Engine, start Start) *Records {
 	t.Helper()
 	l := failedStart(t, e, start)
 	b := e.NewBatch()
 	defer b.Release()
-	l.putResumed(b, metapb.RaftLog_RAFT_LOG_MEMORY)
+	l.PutResumed(b, metapb.RaftLog_RAFT_LOG_MEMORY)
 	if err := e.Commit(b, true); err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-func witnessed(l *Local) *metapb.BootMark {
+func witnessed(l *Records) *metapb.BootMark {
 	return &metapb.BootMark{Boot: l.Boot.Boot, Nonce: l.Boot.Nonce, Sequence: l.engine.SyncedSequence()}
 }
 
-func claimOf(l *Local) lineage.Claim {
+func claimOf(l *Records) lineage.Claim {
 	return lineage.Claim{Boot: l.Boot.Boot, Nonce: l.Boot.Nonce, Ancestors: l.Boot.Ancestors}
 }
 
@@ -71,7 +71,7 @@ func TestARefusedCopyStartsOnlyWithNewReplicaIDs(t *testing.T) {
 	}
 	e = e.MachineCrash(0)
 	for range 2 {
-		if _, err := OpenLocal(e, Start{Random: rand.Uint64}); !errors.As(err, new(*lineage.OldCopyError)) {
+		if _, err := Open(e, Start{Random: rand.Uint64}); !errors.As(err, new(*lineage.OldCopyError)) {
 			t.Fatalf("got %v, want the recorded refusal", err)
 		}
 	}
@@ -107,11 +107,11 @@ func TestARestoredStoreJoinsItsNewClusterOnceAndWithoutItsTails(t *testing.T) {
 	e := mem.New(mem.Options{})
 	l := completeStart(t, e, Start{})
 	tail := numberedKey(tailPrefix, 1)
-	if err := errors.Join(l.save(tail, &localpb.Tail{Format: localFormat}, true), l.RecordRefusal(&metapb.OldCopy{SeenBoot: 3})); err != nil {
+	if err := errors.Join(l.save(tail, &localpb.Tail{Format: Format}, true), l.RecordRefusal(&metapb.OldCopy{SeenBoot: 3})); err != nil {
 		t.Fatal(err)
 	}
 	for start := range uint64(2) {
-		l, err := OpenLocal(e, Start{Random: rand.Uint64, RestoreAs: 9})
+		l, err := Open(e, Start{Random: rand.Uint64, RestoreAs: 9})
 		if err != nil {
 			t.Fatal(err)
 		}

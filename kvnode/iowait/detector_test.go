@@ -1,4 +1,4 @@
-package store
+package iowait
 
 import (
 	"runtime"
@@ -16,11 +16,12 @@ func TestDiskBoundReadsRunInParallel(t *testing.T) {
 	if stat.read() == (threadTimes{}) {
 		t.Skip("this kernel does not count the times of threads")
 	}
-	d, before := newReadWaitDetector(nil, true), runtime.GOMAXPROCS(0)
+	const limit = 128
+	d, before := ForReads(nil, true), runtime.GOMAXPROCS(0)
 	watch := func(calls int, nanoseconds int64) {
 		for range calls {
 			d.calls.Store(sampleReadEvery - 1) // this one is looked at
-			d.measure(func() {
+			d.Measure(func() {
 				if nanoseconds > 0 {
 					_ = unix.Nanosleep(&unix.Timespec{Nsec: nanoseconds}, nil) // as a disk has a thread wait
 				}
@@ -28,26 +29,26 @@ func TestDiskBoundReadsRunInParallel(t *testing.T) {
 		}
 	}
 	watch(8, 2*longReadWait.Nanoseconds())
-	if got := runtime.GOMAXPROCS(0); got != before+diskReads || d.batchSize(3*diskReads) != 3 {
-		t.Errorf("reads wait: %d processors instead of %d, a reader takes %d", got, before+diskReads, d.batchSize(3*diskReads))
+	if got := runtime.GOMAXPROCS(0); got != before+DiskReads || d.BatchSize(3*DiskReads, limit) != 3 {
+		t.Errorf("reads wait: %d processors instead of %d, a reader takes %d", got, before+DiskReads, d.BatchSize(3*DiskReads, limit))
 	}
-	if watch(100, 0); time.Since(d.changed) < minSwitchInterval && d.batchSize(1) != 1 {
+	if watch(100, 0); time.Since(d.changed) < minSwitchInterval && d.BatchSize(1, limit) != 1 {
 		t.Error("it changed its mind at once")
 	}
 	d.changed = time.Time{} // long ago
-	if watch(100, 0); runtime.GOMAXPROCS(0) != before || d.batchSize(1) != maxReadBatch {
+	if watch(100, 0); runtime.GOMAXPROCS(0) != before || d.BatchSize(1, limit) != limit {
 		t.Errorf("nothing waits: %d processors instead of %d", runtime.GOMAXPROCS(0), before)
 	}
 	d.changed = time.Time{}
 	watch(8, 2*longReadWait.Nanoseconds())
-	if d.close(); runtime.GOMAXPROCS(0) != before {
+	if d.Close(); runtime.GOMAXPROCS(0) != before {
 		t.Errorf("it kept processors: %d instead of %d", runtime.GOMAXPROCS(0), before)
 	}
 }
 
 func TestWithoutReadBoostWaitsAreOnlyMeasured(t *testing.T) {
-	d, before := newReadWaitDetector(nil, false), runtime.GOMAXPROCS(0)
-	defer d.close()
+	d, before := ForReads(nil, false), runtime.GOMAXPROCS(0)
+	defer d.Close()
 	for range 8 {
 		d.observe(true)
 	}

@@ -1,4 +1,4 @@
-package store
+package localspace
 
 import (
 	"cmp"
@@ -33,9 +33,9 @@ func Inventory(e engine.Engine) ([]Copy, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the local space: %w", err)
 	}
-	l := &Local{engine: e, view: view}
+	l := &Records{engine: e, view: view}
 	defer l.Close()
-	rows, err := l.replicas()
+	rows, err := l.Replicas()
 	if err != nil {
 		return nil, fmt.Errorf("read the catalogue: %w", err)
 	}
@@ -44,13 +44,13 @@ func Inventory(e engine.Engine) ([]Copy, error) {
 		if row.Space == 0 {
 			continue
 		}
-		c, err := l.describeCopy(row)
+		c, err := l.DescribeCopy(row)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, c)
 	}
-	kept, err := l.keptRecords()
+	kept, err := l.Kept()
 	for _, r := range kept {
 		if space := engine.Space(r.Space); slices.Contains(e.Spaces(), space) {
 			all = append(all, Copy{State: r.State, Space: space, Bytes: r.Bytes, Kept: true})
@@ -59,8 +59,8 @@ func Inventory(e engine.Engine) ([]Copy, error) {
 	return all, err
 }
 
-// describeCopy reads where a replica's data stands in the history of its shard.
-func (l *Local) describeCopy(row *localpb.Replica) (Copy, error) {
+// DescribeCopy reads where a replica's data stands in the history of its shard.
+func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 	view, err := l.engine.View(engine.Space(row.Space))
 	if err != nil {
 		return Copy{}, fmt.Errorf("open the space of shard %d: %w", row.Shard.Id, err)
@@ -89,7 +89,7 @@ func (l *Local) describeCopy(row *localpb.Replica) (Copy, error) {
 
 // acknowledgedIndex returns how far clients may have been answered (R64). That is all that the replica has
 // applied, unless it followed a leader that reports its syncs.
-func (l *Local) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
+func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
 	followed := state.LastLeader.Term == state.Applied.Term && state.LastLeader.Leader.Store() != ident.PeerID(row.Peer).Store()
 	if !followed || state.Level < level.Repair {
 		return state.Applied.Index, nil
@@ -99,4 +99,25 @@ func (l *Local) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint6
 		return 0, err
 	}
 	return record.Index, nil
+}
+
+// PutKept records that a space belongs to no replica, but must stay until an administrator discards it (R63).
+func PutKept(b engine.Batch, r *localpb.Kept) {
+	r.Format = Format
+	put(b, numberedKey(keptPrefix, uint64(r.Space)), r)
+}
+
+// DropKept deletes the record of a kept copy.
+func DropKept(b engine.Batch, space engine.Space) {
+	b.Delete(engine.Local, numberedKey(keptPrefix, uint64(space)))
+}
+
+// Kept reads the records of the kept copies, in the order of their spaces.
+func (l *Records) Kept() (all []*localpb.Kept, err error) {
+	err = l.each(keptPrefix, func(_ uint64, value []byte) error {
+		r := &localpb.Kept{}
+		all = append(all, r)
+		return parse(value, r)
+	})
+	return all, err
 }

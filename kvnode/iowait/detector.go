@@ -1,4 +1,4 @@
-package store
+package iowait
 
 import (
 	"fmt"
@@ -14,19 +14,10 @@ import (
 	"github.com/miruvor/miruvor/internal/process/sched"
 )
 
-// ioWaitDetector raises GOMAXPROCS while calls of the engine wait for the disk, because such a call
-// holds a Go processor. Without waits, more processors would cost up to a quarter more CPU.
-//
-// For reads, one processor allows one disk read per core, but disks need deep queues. So each reader
-// then also takes a small batch. On a slow disk that doubles the gets per second
-// (scripts/bench-runtime read-boost).
-//
-// A sync would keep a store with one core from applying and reading. With syncs of 2 ms, one more processor
-// halves the latency of a get beside writers of other keys (miruload durability --only zones).
-//
-// It is nil under a StepDriver.
-type ioWaitDetector struct {
-	ioBoost
+// Detector samples one kind of engine call, and adds processors while many of the calls wait. It is safe for
+// concurrent use. A nil Detector, which a store has in the simulator, only runs the calls.
+type Detector struct {
+	callKind
 	boost bool // false: only measure
 	calls atomic.Uint32
 	waits atomic.Int64 // per mille of recent calls that waited
@@ -36,8 +27,8 @@ type ioWaitDetector struct {
 	changed time.Time // last change of slow, under mu
 }
 
-// ioBoost describes one kind of call.
-type ioBoost struct {
+// callKind describes one kind of call.
+type callKind struct {
 	// procs are added while many calls wait for longWait or more.
 	procs    int
 	longWait time.Duration
@@ -47,12 +38,14 @@ type ioBoost struct {
 	sampleEvery uint32
 }
 
-func newSyncWaitDetector(boost bool) *ioWaitDetector {
-	return &ioWaitDetector{ioBoost: ioBoost{procs: 1, longWait: longSyncWait, sumsWaits: true, sampleEvery: sampleSyncEvery}, boost: boost}
+// ForSyncs returns a detector for synced commits. Unless boost is set, it adds no processor.
+func ForSyncs(boost bool) *Detector {
+	return &Detector{callKind: callKind{procs: 1, longWait: longSyncWait, sumsWaits: true, sampleEvery: sampleSyncEvery}, boost: boost}
 }
 
-func newReadWaitDetector(r prometheus.Registerer, boost bool) *ioWaitDetector {
-	d := &ioWaitDetector{ioBoost: ioBoost{procs: diskReads, longWait: longReadWait, sampleEvery: sampleReadEvery}, boost: boost}
+// ForReads returns a detector for reads, and registers its metric. Unless boost is set, it only measures.
+func ForReads(r prometheus.Registerer, boost bool) *Detector {
+	d := &Detector{callKind: callKind{procs: DiskReads, longWait: longReadWait, sampleEvery: sampleReadEvery}, boost: boost}
 	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "miruvor", Subsystem: "store", Name: "reads_waiting_ratio",
 		Help: "Share of recent engine reads that waited for the disk. Above 0.2, read concurrency is raised.",
@@ -60,23 +53,23 @@ func newReadWaitDetector(r prometheus.Registerer, boost bool) *ioWaitDetector {
 	return d
 }
 
-// close gives the processors back. It must come after the last call.
-func (d *ioWaitDetector) close() {
+// Close gives the processors back. It must come after the last call.
+func (d *Detector) Close() {
 	if d != nil {
 		d.setSlow(false, 0)
 	}
 }
 
-// batchSize is how many of n reads one reader takes.
-func (d *ioWaitDetector) batchSize(n int) int {
+// BatchSize returns how many of n queued reads one reader should take, at most limit.
+func (d *Detector) BatchSize(n, limit int) int {
 	if d == nil || !d.slow.Load() {
-		return maxReadBatch
+		return limit
 	}
-	return min(maxReadBatch, (n+diskReads-1)/diskReads)
+	return min(limit, (n+DiskReads-1)/DiskReads)
 }
 
-// measure runs an engine call and samples whether it waited.
-func (d *ioWaitDetector) measure(call func()) {
+// Measure runs an engine call and samples whether it waited.
+func (d *Detector) Measure(call func()) {
 	if d == nil || d.calls.Add(1)%d.sampleEvery != 0 {
 		call()
 		return
@@ -96,7 +89,7 @@ func (d *ioWaitDetector) measure(call func()) {
 }
 
 // observe averages about sixteen samples. Concurrent calls may lose one, harmlessly.
-func (d *ioWaitDetector) observe(waited bool) {
+func (d *Detector) observe(waited bool) {
 	mean := d.waits.Load() * 15 / 16
 	if waited {
 		mean += 1000 / 16
@@ -108,7 +101,7 @@ func (d *ioWaitDetector) observe(waited bool) {
 }
 
 // setSlow switches the mode, unless the last switch was less than minAge ago.
-func (d *ioWaitDetector) setSlow(slow bool, minAge time.Duration) {
+func (d *Detector) setSlow(slow bool, minAge time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.boost || d.slow.Load() == slow || time.Since(d.changed) < minAge {
