@@ -17,14 +17,22 @@
 //	state syncer  store.go      fsync of the engine            a timer, syncNow
 //	response syncer  response_sync.go  fsync before responses  responses that depend on unsynced state
 //	ticker        ticks.go      Raft's time                    a timer
-//	watchdog      watchdog.go   the verdict on the disk        a timer
+//	watchdog      host_watchdog.go  the verdict on the disk        a timer
 //
 // A shard belongs to worker (shard ID mod workers) and to that worker's applier and log
 // syncer. In a turn the worker drains its inbox, collects its replicas' output, publishes
 // their log frames with one write, and only then sends messages (R29).
 //
-// A feature that runs on a worker has a type of its own, such as workerCuts, workerFeed or
-// workerTxns. The worker holds it, and calls it from handleRequests, tick and close.
+// These features are packages below this one, which cannot import it. The files host*.go connect them to the loops.
+//
+//	upkeep    when leaders remove expired keys, reclaim garbage, count keys and raise the feature level
+//	feed      pages of changes for watches; when the history of changes is recorded and trimmed
+//	waits     requests that wait for a key to change, for blocking commands
+//	cuts      pauses and snapshots for backups
+//	watchdog  whether the disk is slow or hangs
+//
+// A feature that changes how requests or entries pass through a worker stays in this package, as a type such as
+// workerTxns or workerSplits. The worker holds it, and calls it from handleRequests, tick and close.
 //
 // The lifecycle of replicas reaches the loops as events and tasks. lifecycle.go has its
 // phases, and each lifecycle_*.go one procedure. The catalogue is the stored list of
@@ -46,13 +54,11 @@
 //	the number of readers                           config.go, kvnode/iowait
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	reads on a router's goroutine; their leases     read_local.go; read_local_leaders.go
-//	when keys are reaped; how many per entry        expiry.go; shard/fsm/limits.go (MaxReap)
+//	how reads treat expired keys; stale reads       expiry.go
 //	a step of eviction; what counts as a use        eviction.go; eviction_recency.go
 //	which routers may evict                         eviction_fence.go
-//	ops that read; waiting for a key                collection_read.go; collection_wait.go
+//	ops that read a collection                      collection_read.go
 //	the memory of replies; who waits for it         replies.go
-//	when the nodes of deleted collections go        collection_reclaim.go
-//	pages of changes; when they are trimmed         feed.go; feed_trim.go
 //	when writes are applied; what they do           applyqueue.go; shard/effect
 //	an instruction of the driver; the report        instructions.go; report.go
 //	when the Raft log is truncated, and how far     logs.go; shard/retention.go only says what is safe
@@ -64,11 +70,10 @@
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
 //	how clock skew is detected                      clocks.go
-//	when a disk is slow or hung; who may lead       watchdog_evidence.go; eligibility.go
+//	which replicas may lead                         eligibility.go
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
 //	transactions over shards; waiting for a lock    txn.go; txn_locks.go
-//	pauses and snapshots for backups                pin_cut.go; pin.go
 //	how long a cut pauses writes, or stays unused   config.go (CutPause, PinLifetime)
 //	a long op's pauses; the cost that is reported   applier_pause.go; cost.go
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/kvnode/localspace"
-	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/engine"

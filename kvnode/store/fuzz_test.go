@@ -69,7 +69,8 @@ func FuzzLocal(f *testing.F) {
 	f.Add("boot", []byte{}, marshal(&localpb.Boot{Format: localspace.Format, Boot: 1 << 40}))
 	f.Add("replica/", binary.BigEndian.AppendUint64(nil, 7), marshal(&localpb.Replica{Format: localspace.Format, Peer: 9, Shard: &metapb.Shard{Id: 7}}))
 	f.Add("replica/", make([]byte, 8), marshal(&localpb.Replica{Format: localspace.Format}))
-	f.Add("tail/", binary.BigEndian.AppendUint64(nil, 7), marshal(&localpb.Tail{Format: localspace.Format, Peer: 9, Commit: 5, Entries: []*localpb.Entry{{Term: 3, Type: 99}}}))
+	f.Add("tail/", binary.BigEndian.AppendUint64(nil, 7),
+		marshal(&localpb.Tail{Format: localspace.Format, Peer: 9, Commit: 5, Entries: []*localpb.Entry{{Term: 3, Type: 99}}}))
 	f.Add("segments", []byte{}, []byte{1, 2, 3})
 	f.Fuzz(func(t *testing.T, prefix string, number, value []byte) {
 		e := mem.New(mem.Options{})

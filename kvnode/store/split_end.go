@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/kvnode/localspace"
-	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"

@@ -1,6 +1,10 @@
 // Package fsm is the state machine of a shard. It applies committed entries to the replica's
 // space: records, expiries, sessions and the group's configuration.
 //
+// A space is the replica's part of the storage engine. A run is a series of entries that are applied together. A
+// part is what a transaction over several shards does in one of them, and the home is the shard that decides
+// whether it commits. Package collection explains heads, nodes and ops.
+//
 // What it stores depends on the entries alone (R38), never on a clock, a flag, the binary or
 // where batches end. It is part of the pure core (see package shard), and does not know the
 // Raft replica. A Machine belongs to one applier; only its Txns are shared.
@@ -17,7 +21,7 @@
 //	retries of a write; how long they are known   sessions.go; limits.go
 //	how far a session's clock may be off          kvnode/store/sessions.go
 //	the index of expiries; keys reaped per entry  expiry.go (MaxReap)
-//	when expired keys are reaped                  kvnode/store/expiry.go
+//	when expired keys are reaped                  kvnode/store/upkeep/expiry.go
 //	the history of changes; its pages             feed.go, feed_format.go; feed_page.go, feed_recent.go
 //	valid membership changes                      plan.go, configuration.go
 //	a split: its end; what a child inherits       split_end.go; split_inherit.go

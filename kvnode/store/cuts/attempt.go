@@ -39,8 +39,8 @@ type Replica struct {
 	host    Host
 
 	attempt *attempt // nil unless it takes part in a cut
-	// restMs is the time, by Config.Elapsed, before which no further attempt may begin.
-	restMs uint64
+	// notBeforeMs is the time, by Config.Elapsed, before which no further attempt may begin.
+	notBeforeMs uint64
 }
 
 // NewReplica returns the state for a replica that begins to run. row is the placement driver's record of the shard.
@@ -120,9 +120,9 @@ func (r *Replica) admit(ask *kvpb.CutStepRequest, now uint64) *kvpb.ErrorDetail 
 		return s.Lost(r.shard, "store %v holds %d cuts already: wait for other backups to end", s.config.Store, held)
 	case s.config.DiskLow():
 		return s.Lost(r.shard, "the disk of store %v is almost full, and a cut keeps old values on it", s.config.Store)
-	case now < r.restMs:
+	case now < r.notBeforeMs:
 		d := s.Lost(r.shard, "shard %v has just paused its writes for a cut", r.shard)
-		d.RetryAfterMs = uint32(r.restMs - now)
+		d.RetryAfterMs = uint32(r.notBeforeMs - now)
 		return d
 	}
 	return nil
@@ -245,6 +245,6 @@ func (a *attempt) endPause() {
 	now := s.config.Elapsed()
 	s.metrics.pauses.Observe(float64(now-a.pausedMs) / 1000)
 	// A pause exceeds MaxPause only if the process has stalled, which must not delay the next cut for minutes.
-	r.restMs = now + pauseRestFactor*min(now-a.pausedMs, uint64(s.config.MaxPause.Milliseconds()))
+	r.notBeforeMs = now + cooldownFactor*min(now-a.pausedMs, uint64(s.config.MaxPause.Milliseconds()))
 	r.host.ResumeWrites()
 }

@@ -16,9 +16,9 @@ const (
 	// maxPinsPerShard bounds the old versions that a store keeps (B5). It allows two backups at once,
 	// beside the pins of two that were killed.
 	maxPinsPerShard = 4
-	// pauseRestFactor is how much longer a shard takes writes than it has paused them: after the longest
+	// cooldownFactor is how much longer a shard takes writes than it has paused them: after the longest
 	// pause, 250 ms, the next may begin 5 s later (B5).
-	pauseRestFactor = 19
+	cooldownFactor = 19
 )
 
 // Config describes the store.

@@ -53,7 +53,7 @@ func (x *rig) ask(after *kvpb.FeedPosition) *call {
 	return c
 }
 
-func at(generation, version uint64) *kvpb.FeedPosition {
+func at(generation uint32, version uint64) *kvpb.FeedPosition {
 	return &kvpb.FeedPosition{Generation: generation, Version: version}
 }
 
