@@ -21,14 +21,15 @@ type applier struct {
 	store  *Store
 	worker *worker
 	jobs   mailbox[job]
-	// queued are the bytes of the runs in jobs and in the current turn.
+	// queued counts the bytes of the runs in jobs and in the current turn.
 	queued atomic.Int64
 	// batchBytes bounds the runs of a batch, unless there is only one.
 	batchBytes int
 	committing inFlightTimer
-	// step is a task, a batch, or the work between two pauses.
+	// step shows the applier's progress to the watchdog. One step is a task, a batch, or the work between two
+	// pauses.
 	step watchdog.Step
-	// splitCount is the length of splits, for the worker.
+	// splitCount is the length of splits. The worker reads it.
 	splitCount atomic.Int32
 	// cacheBytes is the size of cache, for the metrics.
 	cacheBytes atomic.Int64
@@ -41,7 +42,7 @@ type applier struct {
 	spare  []job
 	splits []*split // of its shards
 	pauses pauses
-	// progress has an element for each run that is paused, and one for the jobs that pass them.
+	// progress has an element for each paused run, and one for the jobs that overtake those runs (see pauses).
 	progress [maxPaused + 1]progress
 }
 
@@ -105,10 +106,10 @@ func (a *applier) runOnce() {
 
 // progress is how far one call of execute has got.
 type progress struct {
-	// jobs are those that remain. The first open of them are the runs of the batch.
+	// jobs are the jobs that remain. jobs[:open] are the runs in the open batch.
 	jobs []job
 	open int
-	// states has the state after each of those runs that is applied.
+	// states has the machine's state after each run of the open batch that has been applied so far.
 	states []fsm.State
 }
 
@@ -166,7 +167,7 @@ func (a *applier) batchLength(jobs []job) int {
 			return n
 		}
 		if jobs[n].run.Boundary() {
-			return n + 1 // L5
+			return n + 1 // the state right after a boundary entry must be stored, so that entry ends the batch (L5)
 		}
 	}
 	return len(jobs)
@@ -202,7 +203,7 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		return false
 	}
 	a.store.commits.observe(a.committing.end())
-	defer a.store.runs.Add(1) // when applied indices are published
+	defer a.store.runs.Add(1) // deferred, so that the state syncer sees the new count only after the applied indexes
 	events, bytes, counted := make([]event, len(runs)), int64(0), int64(0)
 	for i := range runs {
 		size := int64(runs[i].run.Bytes())
@@ -231,8 +232,9 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	return true
 }
 
-// fillBatch writes the effects of the open runs into the batch, grouped by shard, which RocksDB inserts
-// faster. A pause may take runs from both ends of the batch.
+// fillBatch writes the effects of the open runs into the batch, grouped by shard, which RocksDB inserts faster.
+// If a run pauses, the runs of other shards before it are committed and those after it are postponed, so p may
+// change during the loop.
 func (a *applier) fillBatch(p *progress) error {
 	slices.SortStableFunc(p.jobs[:p.open], func(x, y job) int { return cmp.Compare(x.replica.shard, y.replica.shard) })
 	p.states = make([]fsm.State, 0, p.open)
@@ -281,7 +283,7 @@ func (a *applier) FlushEarly(m *fsm.Machine) error {
 	return nil
 }
 
-// committed follows each commit with writes of the replica.
+// committed must be called after each commit that contains writes of the replica.
 func (a *applier) committed(h *replicaHandle) {
 	a.reportWrites(h)
 	h.machine.Committed()
@@ -326,7 +328,7 @@ type applied struct {
 	run     shard.Apply
 	state   fsm.State
 	history *fsm.History // nil if it has not changed
-	garbage bool         // the run may have left some
+	garbage bool         // the run may have left garbage records of collections
 	counted bool         // the counters are complete
 }
 
@@ -341,7 +343,7 @@ func (e *applied) handle(w *worker) {
 		e.replica.raft.SyncLag().Answered(e.state.Applied.Index)
 	}
 	if e.run.Reconfigured() {
-		// Whether a store may leave the shard depends on when this is synced.
+		// The placement driver lets a store leave the shard only once this change of members is synced.
 		w.store.syncNow.notify()
 	}
 	if e.history != nil {

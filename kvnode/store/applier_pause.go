@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// pauses lets other shards pass a long run.
+// pauses lets the jobs of other shards overtake, or pass, a run that takes long to apply.
 //
 // One op may take seconds (C11), and a store may have a single applier for all its shards. So a machine
 // calls Pause every few milliseconds, even in the middle of an op, and the applier then
@@ -66,7 +66,7 @@ func (a *applier) Pause() error {
 // path of a write that yields in turn would wait for the next pause.
 func (p *pauses) shareCore() {
 	if p.inRealTime && runtime.GOMAXPROCS(0) == 1 {
-		time.Sleep(time.Millisecond) // the shortest that an idle process can
+		time.Sleep(time.Millisecond) // an idle Go process cannot sleep for less
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 type applyQueue struct {
 	backlog       []*replicaHandle // replicas whose jobs wait for room
 	deferred      []*replicaHandle // replicas with one run, which no client waits for
-	bytes         int              // at least those of the deferred runs
+	bytes         int              // an upper bound of the bytes of the deferred runs
 	leaderWasLast bool             // the last job came from a leader
 }
 
@@ -58,8 +58,8 @@ func (h *replicaHandle) runIsOverdue() bool {
 	return h.raft.AgeTicks(h.unapplied[0].run.Entries[0].Index) >= maxDeferredTicks
 }
 
-// mayDefer reports whether a job is a follower's run that no client waits for. They do wait for
-// the end of a shard, with which its children begin (S15).
+// mayDefer reports whether a job is a follower's run that no client waits for. A run with a boundary entry is
+// never deferred: it may end the shard in a split, and clients then wait for the children to start (S15).
 func (h *replicaHandle) mayDefer(j *job) bool {
 	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary()
 }
@@ -77,7 +77,7 @@ func (w *worker) submit(h *replicaHandle) {
 	w.submitBacklog()
 }
 
-// flushDeferred moves the deferred runs to the backlog, but for those that stay.
+// flushDeferred moves the deferred runs to the backlog, except those for which stays returns true.
 func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
 	f := &w.applyQueue
 	f.bytes = 0

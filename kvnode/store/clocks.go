@@ -88,7 +88,8 @@ func (w *worker) updateClockStatus() {
 	}
 }
 
-// maxShardTime is the latest time that a leader here may set.
+// maxShardTime is the latest time that a leader on this store may give its shard. The bound keeps a clock that
+// runs ahead from expiring records early.
 func (s *Store) maxShardTime() uint64 {
 	t := s.clocks.Load()
 	if t == nil {

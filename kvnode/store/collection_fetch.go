@@ -17,7 +17,7 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		if !k.exists {
 			return nil
 		}
-		r.reservation.used = 0 // a write may have overtaken an earlier call
+		r.reservation.used = 0 // readKey calls this function again after a concurrent write
 		if !r.fill(&k.record, fetched.Head, &kvpb.GetRequest{WithHead: true}) {
 			return errReplyBudgetFull
 		}
@@ -43,9 +43,9 @@ func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
 	return bytes
 }
 
-// nodeCollector keeps the nodes that an op reads, from the wanted one on: the router has those before
-// it. If the op does not read that node, because the router's job has changed the collection, it
-// keeps the first ones.
+// nodeCollector collects the nodes that an op reads, starting at the node that the router has asked for. The
+// router already has the nodes before it. The op may never read the wanted node, if the router has changed its
+// own copy of the collection. The collector then keeps the first nodes that the op reads.
 type nodeCollector struct {
 	from   *keyReader
 	wanted uint64 // zero for none
@@ -98,8 +98,9 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
-// addWanted reads a node that the op has not read. The router may know it from an older head, so it
-// may be missing. It is left out only if the head shows that no write has overtaken this read.
+// addWanted reads the wanted node although the op did not need it. The router may know its number from an older
+// version of the collection, so the node may be gone. That is no error, unless the collection has changed during
+// this read, which must then start over.
 func (c *nodeCollector) addWanted(at readTime) error {
 	data, err := c.from.Node(c.wanted)
 	if err == nil {

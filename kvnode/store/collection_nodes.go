@@ -13,11 +13,11 @@ import (
 
 // keyReader reads one key and the nodes of its collection, as they were at one moment (C7).
 //
-// A view is no snapshot: the applier may commit between two of its gets. An iterator is one, but
-// costs many gets, because it has the memtable sorted and passes the value cache by. So a reader
-// tries the view first. A write gives its version to the head and to each node that it changes, and
-// no number is used twice. A node that is not newer than the head thus belongs to it. At any other,
-// or at a missing one, the read starts over.
+// A view is not a snapshot: the applier may commit between two of its gets. An iterator is a snapshot, but costs
+// as much as many gets, because it makes the engine sort the memtable and bypasses the value cache. So a reader
+// tries the view first. A write gives its version to the collection's head and to each node that it changes, and
+// node numbers are never reused. A node that is not newer than the head thus belongs to that head. If a node is
+// newer or missing, a write has overtaken the read, and the read starts over.
 type keyReader struct {
 	get   lookup
 	key   []byte
@@ -50,7 +50,7 @@ func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 			return err
 		}
 		r.store.metrics.collections.rereads.Inc()
-		if k.nodes > shortReadNodes { // it would be overtaken again
+		if k.nodes > shortReadNodes { // a read this long would probably be overtaken again
 			break
 		}
 	}
@@ -104,7 +104,7 @@ func (k *keyReader) readHead(at readTime) error {
 	return nil
 }
 
-// run runs an op without an effect. The op reads through nodes, which is k or wraps it.
+// run runs an op and stores none of its changes. The op reads through nodes, which is k or wraps k.
 func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
 	if !k.exists {
 		return collection.Run(op, collection.Stored{Now: nowMs})

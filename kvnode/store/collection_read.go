@@ -37,7 +37,7 @@ func (h *replicaHandle) checkOp(encoded []byte, mayWrite bool) *kvpb.ErrorDetail
 	return nil
 }
 
-// checkCollectionRead is checkRead for a request that readsCollection.
+// checkCollectionRead refuses a read of a collection whose op is not allowed, or whose key is not in the shard.
 func (h *replicaHandle) checkCollectionRead(r *Request) *kvpb.ErrorDetail {
 	key, op := r.Call.GetGet().GetKey(), r.Call.GetGet().GetOp()
 	fetch := r.Call.GetFetchNodes()
@@ -50,7 +50,7 @@ func (h *replicaHandle) checkCollectionRead(r *Request) *kvpb.ErrorDetail {
 	return h.checkHash(key)
 }
 
-// serveCollection runs on a reader.
+// serveCollection answers a FetchNodes, or a Get with an op. It runs on a reader.
 func (r *Request) serveCollection() {
 	var err error
 	if fetch := r.Call.GetFetchNodes(); fetch != nil {
@@ -61,12 +61,13 @@ func (r *Request) serveCollection() {
 	r.finishRead(err)
 }
 
-// finishRead responds with r.found or the error, or has the read start over as a long one.
+// finishRead responds with r.found or the error. If the read has turned out to be long, it is queued again
+// instead, so that it does not delay the gets of its batch.
 func (r *Request) finishRead(err error) {
 	if errors.Is(err, errLong) {
 		r.found, r.long = nil, true
 		r.releaseReservation()
-		r.store.readers.jobs.post(r) // with its view
+		r.store.readers.jobs.post(r) // the request keeps its retained view
 		return
 	}
 	defer r.read.View.Release()
@@ -111,7 +112,7 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	return result.Work, nil
 }
 
-// readPinGet runs on a reader. Like a page of the pin, it expires records by the pin's time.
+// readPinGet runs an op on a backup's snapshot, on a reader. It judges expiry by the time of that snapshot.
 func (r *Request) readPinGet() {
 	get, got := r.Call.GetPinGet().Get, &kvpb.GetResponse{}
 	r.at = readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()}

@@ -38,7 +38,8 @@ type Network interface {
 	AwaitSenders()
 }
 
-// Config holds a store's identity, dependencies and limits. Fields up to Fault are required.
+// Config holds a store's identity, dependencies and limits. Fields up to Fault are required. A value after a
+// colon at the end of a sentence is the field's default.
 type Config struct {
 	Cluster ident.ClusterID
 	Store   ident.StoreID
@@ -57,19 +58,19 @@ type Config struct {
 	// Fault is called once, on an error that stops the store. It must end the process.
 	Fault func(error)
 
-	// PeerLevel returns the newest feature level that another store has reported
-	// to this process, zero if none. Nil: shards keep their levels.
+	// PeerLevel returns the newest feature level that another store has reported to this process, or zero. If
+	// PeerLevel is nil, the store raises no shard's level.
 	PeerLevel func(ident.StoreID) level.Level
-	// Announce sends a list of abandoned transactions to one router (X9). It must not block. Nil:
-	// only requests that meet their locks get them resolved.
+	// Announce sends a list of abandoned transactions to one router, which resolves them (X9). It must not block. If
+	// it is nil, such a transaction is resolved only when a request meets one of its locks.
 	Announce func(*kvpb.Response)
 	// RetryRequests makes the routers send all unanswered requests again, because the disk hangs (R50).
 	// It must not block. Nil: they wait for their deadlines.
 	RetryRequests func()
-	// Workers drive replicas: default half the cores, at least 1.
+	// Workers is the number of loops that drive replicas. The default is half the cores, and at least 1.
 	Workers int
-	// Readers serve reads: default the number of cores, at least 16, for they may
-	// all wait for the disk.
+	// Readers is the number of goroutines that serve reads. The default is the number of cores, but at least 16,
+	// because they may all wait for the disk.
 	Readers int
 	// NoReadBoost leaves GOMAXPROCS unchanged while reads or syncs wait for the disk.
 	NoReadBoost bool
@@ -113,18 +114,18 @@ type Config struct {
 	RecencyBytes int
 	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
 	MaxReplicas int
-	// CopyBytesPerSecond bounds the rate at which splits read their parents, and that at which spilled
-	// entries are sent. CopyStepBytes is how much splits read at a time: the default rate of snapshots, and 1 MiB.
+	// CopyBytesPerSecond bounds how fast splits read their parents, and how fast spilled entries are sent. Its
+	// default is the default rate of snapshots. CopyStepBytes is how much a split reads at a time: 1 MiB.
 	CopyBytesPerSecond int64
 	CopyStepBytes      int
-	// CountStepBytes is how much a worker's shards count of their older data in each tick (R55): 2 MiB, or
-	// 1,024 small records.
+	// CountStepBytes is how much data a worker scans in each tick, to count the keys that were written before their
+	// shard had counters (R55): 2 MiB, or 1,024 small records.
 	CountStepBytes int
-	// CopyHold is how long a parent may apply nothing before its children give up their copies and
-	// ask for snapshots (S17): 10 s.
+	// CopyHold is how long the children of a split wait for a parent replica that makes no progress. They then give
+	// up their local copies and ask for snapshots (S17): 10 s.
 	CopyHold time.Duration
-	// Sync says when the applied state is synced: by default every SyncEvery, 200 ms. Both must be those
-	// of Local's plan (SyncOf), and hold until Durability follows another.
+	// Sync says when the applied state is synced. By default that is every SyncEvery: 200 ms. Both fields must match
+	// the durability plan in Local (see SyncOf), and apply until the placement driver sends another plan.
 	Sync      SyncPolicy
 	SyncEvery time.Duration
 	// MaxSyncLag is how long a write that SyncAlways has acknowledged may be synced on only a minority of
@@ -136,8 +137,8 @@ type Config struct {
 	// ReplyBytes bounds the replies that are being built or await sending. The daemon derives it from
 	// --memory; zero means 256 MiB.
 	ReplyBytes int64
-	// FeedRetain is how long a leader keeps changes for watches, and how long it goes on recording
-	// after the last: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
+	// FeedRetain is how long a leader keeps changes for watches, and how long it goes on recording after the last
+	// watch has ended: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
 	FeedRetain     time.Duration
 	FeedShardBytes int64
 	// FeedHold is how long a shard records, and keeps changes, after a cut of a continuous backup: 6 h.
@@ -145,13 +146,13 @@ type Config struct {
 	// LockWait is how long requests wait for one lock before they are answered with its details
 	// (X7): 500 ms.
 	LockWait time.Duration
-	// AbandonedAfter is the age from which leaders list a transaction for routers (X9), AnnounceEvery
-	// the interval of the lists: 3 s and 1 s.
+	// AbandonedAfter is the age from which a leader asks routers to resolve an open transaction (X9): 3 s.
+	// AnnounceEvery is how often it asks: 1 s.
 	AbandonedAfter, AnnounceEvery time.Duration
-	// MaxDrain bounds how long a shard refuses new parts for a split or a backup (X11): 1 s.
+	// MaxDrain bounds how long a shard refuses to prepare transactions before a split or a backup (X11): 1 s.
 	MaxDrain time.Duration
-	// CutWait bounds the time from a cut's drain to its pin, CutPause that for which it then holds
-	// writes back, PinLifetime that for which an unused pin is kept (B5): 2 s, 250 ms and 2 min.
+	// These bound a backup's cut (B5). CutWait is the time from its first step until writes pause: 2 s. CutPause is
+	// how long writes may pause: 250 ms. PinLifetime is how long an unused snapshot is kept: 2 min.
 	CutWait, CutPause, PinLifetime time.Duration
 	// Stalled says whether the engine holds writes back. Nil: it never does.
 	Stalled func() bool
@@ -169,11 +170,11 @@ type Config struct {
 type SyncPolicy int
 
 const (
-	// SyncInterval is every SyncEvery.
+	// SyncInterval syncs every SyncEvery.
 	SyncInterval SyncPolicy = iota
-	// SyncAlways is before a response acknowledges or shows a write, and also every SyncEvery.
+	// SyncAlways syncs before a response acknowledges or shows a write, and also every SyncEvery.
 	SyncAlways
-	// SyncNever is only when logs would otherwise outgrow their bounds.
+	// SyncNever has no periodic sync. The store syncs when it must, for example to compact its logs.
 	SyncNever
 )
 

@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// reportCost tells the router what a request has taken beyond its own size, for quotas and turns.
+// reportCost tells the router how much work a request has caused beyond its own size. The router charges that to
+// quotas, and uses it to share the stores fairly.
 func (r *Request) reportCost(response *kvpb.Response) {
 	work := r.work
 	if p := r.proposal; p != nil {

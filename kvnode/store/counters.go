@@ -25,7 +25,7 @@ func (h *replicaHandle) checkCounters(ask *kvpb.CountersRequest) *kvpb.ErrorDeta
 	return nil
 }
 
-// readCounters runs on a reader.
+// readCounters answers a request for the key and byte counts of namespaces. It runs on a reader.
 func (r *Request) readCounters() {
 	counters, err := fsm.ReadCounters(r.read.View, r.Call.GetCounters())
 	if err == nil && !r.reserveReply(counters.SizeVT()) {

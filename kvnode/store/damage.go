@@ -28,11 +28,12 @@ type suspension struct {
 // workerRepairs suspends and rebuilds the replicas of one worker.
 type workerRepairs struct {
 	feature
-	// byShard outlasts the handles, which a restart or a seal replaces.
+	// byShard has the repairs in progress. A repair outlasts its replica's handle, which a restart or a seal
+	// replaces.
 	byShard map[ident.ShardID]*repair
 }
 
-// suspended may be called only by the replica's worker.
+// suspended reports whether the replica's data is not trusted. Only the replica's worker may call it.
 func (h *replicaHandle) suspended() bool { return h.repair != nil }
 
 // noteDamagedSpace suspends the replica that uses a space, if one still does and err says that the data is damaged.
@@ -94,7 +95,7 @@ func (wr *workerRepairs) attach(h *replicaHandle) {
 	case r.space == h.view.Space():
 		r.attempt = nil
 		h.repair = r
-	case h.appliedIndex.Load() == 0: // the copy has made room, and its snapshot is yet to come (R74)
+	case h.appliedIndex.Load() == 0: // the old copy was dropped to make room for a snapshot that has not arrived yet (R74)
 		*r = repair{suspension: suspension{space: h.view.Space(), reason: r.reason, rebuild: true}}
 		h.repair = r
 	default:
@@ -113,7 +114,7 @@ func (h *replicaHandle) checkSuspended() *kvpb.ErrorDetail {
 	return h.ifLeading(h.suspendedRefusal(h.repair.reason))
 }
 
-// suspendedRefusal may be called by any goroutine.
+// suspendedRefusal makes the router try another replica. Any goroutine may call it.
 func (h *replicaHandle) suspendedRefusal(reason string) *kvpb.ErrorDetail {
 	store := h.status.Load().Peer.Store()
 	d := refused(kvpb.Reason_REASON_NOT_LEADER, h.shard,

@@ -1,7 +1,7 @@
 package store
 
-// checkEngine suspends the replicas whose damage no request has met: the engine has found it in
-// its upkeep, or in a compaction before this start (R47).
+// checkEngine suspends the replicas whose damage no request has met yet. The engine has found such damage in its
+// background work, or in a compaction before this start (R47).
 func (wr *workerRepairs) checkEngine() {
 	e, ok := wr.store.config.Engine.(tableFiles)
 	if !ok || wr.worker.ticks%checkTicks != 1 {

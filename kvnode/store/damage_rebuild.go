@@ -35,13 +35,14 @@ type repair struct {
 }
 
 type rebuildAttempt struct {
-	// ticks counts those without an incoming snapshot.
+	// ticks counts the ticks of this attempt during which no snapshot was arriving.
 	ticks int
 	// forced says that the old copy cannot apply the next entry, so that waiting gains nothing.
 	forced bool
-	// ending is set from step 3 on. The replica then accepts no further snapshot.
+	// ending is set once the applier has been told to end the attempt (step 3 at repair). The replica then accepts
+	// no further snapshot.
 	ending bool
-	// settled is the result of step 3, while the restart waits.
+	// settled holds the applier's result while Raft is not yet ready for the restart.
 	settled *copySettled
 }
 
@@ -67,8 +68,9 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 	}
 }
 
-// mayRequestCopy is false for a replica whose applied index was unreadable: only the snapshot that its leader
-// sends after it has rejoined is sure to hold all that it had.
+// mayRequestCopy reports whether the replica may ask any member for a snapshot. A replica whose applied index
+// was unreadable may not, because it cannot check that the snapshot is new enough. It rejoins instead, and gets
+// a snapshot from its leader.
 func (h *replicaHandle) mayRequestCopy() bool {
 	return h.repair.rebuild && h.appliedIndex.Load() > 0 && len(h.joinTargets()) > 0
 }
@@ -135,10 +137,12 @@ func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
 	})
 }
 
-// requestCanWait marks a request for a snapshot, in a field that earlier releases ignore.
+// requestCanWait marks a request for a snapshot as not urgent. It is sent in the message's Vote field, which
+// earlier releases ignore.
 const requestCanWait = 1
 
-// postpones reports whether a request must wait for its turn. Two replicas can freeze before either hears of the other.
+// postpones reports whether a request for a snapshot must wait, because this replica is already helping another
+// member to catch up. That happens if two replicas freeze before either hears of the other.
 func (h *replicaHandle) postpones(request *transport.Envelope) bool {
 	return request.Message.Vote == requestCanWait && h.raft.CatchUps().FeedsOtherThan(request.From)
 }
@@ -176,7 +180,8 @@ func (t settleCopy) execute(a *applier) bool {
 	return true
 }
 
-// replace returns false after a fault.
+// replace switches the replica to the snapshot, or drops a snapshot that is not usable. It returns false after a
+// fault.
 func (t settleCopy) replace(a *applier) bool {
 	h, in := t.replica, t.incoming
 	machine, err := t.openSnapshot(a.store.config.Engine)
@@ -227,7 +232,8 @@ type copySettled struct {
 	conf    fsm.Configuration
 }
 
-// handle replaces the handle too, because its features wait for runs that were dropped.
+// handle restarts the replica with a new replicaHandle. The old one cannot be used again, because its features
+// wait for runs that were dropped.
 func (e *copySettled) handle(w *worker) {
 	old := e.replica
 	if w.replicas[old.shard] != old {
@@ -270,7 +276,7 @@ func (e *copySettled) successor() *replicaHandle {
 	return h
 }
 
-// replaceRunning returns false if a seal of the former handle is on its way to the worker.
+// replaceRunning makes h the shard's running replica. It returns false if the replica is already being sealed.
 func (wr *workerRepairs) replaceRunning(h *replicaHandle) (replaced bool) {
 	wr.store.update(h.shard, func(l *lifecycle) {
 		replaced = l.phase == phaseRunning

@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// recordSuspension runs on the applier, so that it is ordered with the replacement of the copy.
-// Only the suspension of a copy that differs is recorded. Damage shows again at the next read.
+// recordSuspension stores the suspension of a copy that differs from the other replicas. A damaged copy needs no
+// record, because the next read finds the damage again. The task runs on the applier, so that it is ordered with
+// the replacement of the copy.
 type recordSuspension struct {
 	replica *replicaHandle
 	suspension
@@ -32,7 +33,7 @@ func (t recordSuspension) execute(a *applier) bool {
 	return err == nil
 }
 
-// resumeSuspensions must precede the start of the replicas.
+// resumeSuspensions loads the stored suspensions. It must run before the replicas start.
 func (s *Store) resumeSuspensions() error {
 	records, err := s.config.Local.Suspensions()
 	if err != nil {

@@ -1,23 +1,24 @@
 // Package store hosts the replicas of one node. It starts no server and does not
-// call the placement driver: package kvnode connects it to both.
+// call the placement driver: package kvnode connects it to both. The rules of Raft for one
+// replica are in package shard, and what its entries do to the data is in shard/fsm.
 //
 // Each piece of state belongs to one loop. A turn is one iteration of a loop;
 // the simulator runs single turns through StepDriver.
 //
-//	loop          file          owns                           input
-//	worker        worker.go     Raft state, logs, segments     events, messages, requests (inbox.go)
-//	applier       applier.go    state machines, shard data     runs and tasks (applyqueue.go)
-//	log syncer    logsyncer.go  fsync of a log on disk         one sync at a time
-//	recorder      recorder.go   votes, the segments' manifest  records
-//	readers       reader.go     nothing                        confirmed reads
-//	copier        split_copier.go  copies for splits           exports of parents
-//	verifier      verify.go        digests, checks of files    the export of one replica
-//	spiller       spiller.go    entries on the data disk       appends, trims and reads (spill.go)
-//	journal reader  journal_send.go  nothing                   other stores' requests for entries
-//	state syncer  store.go      fsync of the engine            a timer, syncNow
-//	response syncer  response_sync.go  fsync before responses  responses that depend on unsynced state
-//	ticker        ticks.go      Raft's time                    a timer
-//	watchdog      host_watchdog.go  the verdict on the disk        a timer
+//	loop             file              owns                           input
+//	worker           worker.go         Raft state, logs, segments     events, messages, requests (inbox.go)
+//	applier          applier.go        state machines, shard data     runs and tasks (applyqueue.go)
+//	log syncer       logsyncer.go      fsync of a log on disk         one sync at a time
+//	recorder         recorder.go       votes, the segments' manifest  records
+//	readers          reader.go         nothing                        confirmed reads
+//	copier           split_copier.go   copies for splits              exports of parents
+//	verifier         verify.go         digests, checks of files       the export of one replica
+//	spiller          spiller.go        entries on the data disk       appends, trims and reads (spill.go)
+//	journal reader   journal_send.go   nothing                        other stores' requests for entries
+//	state syncer     store.go          fsync of the engine            a timer, syncNow
+//	response syncer  response_sync.go  fsync before responses         responses that depend on unsynced state
+//	ticker           ticks.go          Raft's time                    a timer
+//	watchdog         host_watchdog.go  the verdict on the disk        a timer
 //
 // A shard belongs to worker (shard ID mod workers) and to that worker's applier and log
 // syncer. In a turn the worker drains its inbox, collects its replicas' output, publishes
@@ -35,8 +36,17 @@
 // workerTxns or workerSplits. The worker holds it, and calls it from handleRequests, tick and close.
 //
 // The lifecycle of replicas reaches the loops as events and tasks. lifecycle.go has its
-// phases, and each lifecycle_*.go one procedure. The catalogue is the stored list of
-// replicas; a space holds the keys of one.
+// phases, and each lifecycle_*.go one procedure.
+//
+// The comments use these words, and those of docs/internals/architecture.md:
+//
+//	catalogue  the stored list of the store's replicas; a row is its record of one
+//	space      the keys of one replica in the engine; a view reads a space
+//	run        consecutive committed entries of one replica, which are applied together
+//	touch      to make the worker collect a replica's Raft output in this turn
+//	part       the share of a transaction that one shard prepares and locks
+//	cut, pin   a consistent snapshot of all shards for a backup; one shard's snapshot in it
+//	Elapsed    the store's monotonic clock in milliseconds (Config.Raft.Elapsed)
 //
 //	to change                                       edit
 //	a fixed limit, timeout or interval              limits.go

@@ -76,7 +76,8 @@ func (d *Durability) Follow(plan *metapb.DurabilityPlan) {
 	}
 }
 
-// applyPending runs on the recorder.
+// applyPending switches to the newest plan, in the three steps that Durability describes. It runs on the
+// recorder.
 func (d *Durability) applyPending() error {
 	plan := d.pending.Load()
 	if plan == d.confirmed.Load() || d.store.faulted.Load() {
@@ -107,10 +108,11 @@ func (d *Durability) leaseStage(plan *metapb.DurabilityPlan) metapb.LeaseStage {
 	return plan.LeaseStage(d.store.config.Leases)
 }
 
-// rulesOf derives the rules of a plan. Until the first change, all stores have the settings of this one.
+// rulesOf derives the rules of a plan. At revision zero the durability has never been changed, so all stores
+// have the same settings as this one.
 //
-// A leader may count on its followers' syncs only while always is certain. It can be the last store to
-// hear that this has ended, so all stores go on syncing often until the change is over.
+// A leader may rely on its followers' syncs only while every store is known to use wal.sync=always. The leader
+// can be the last store to hear of a change, so all stores go on syncing often until the change is complete.
 func (d *Durability) rulesOf(plan *metapb.DurabilityPlan, sync SyncPolicy, every time.Duration) *syncRules {
 	unchanged := plan.Revision == 0
 	r := &syncRules{sync: sync, every: every}

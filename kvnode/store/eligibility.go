@@ -25,15 +25,15 @@ type workerEligibility struct {
 	feature
 	// disk is the watchdog's verdict at the last tick.
 	disk peerpb.DiskState
-	// better lists the live stores whose disks were better then.
+	// better lists the live stores whose disks were better than this store's at the last tick.
 	better []ident.StoreID
 }
 
 // replicaEligibility is the state of workerEligibility for a leader.
 type replicaEligibility struct {
-	// hungTicks counts how long it has led although others could replace its hung disk.
+	// hungTicks counts how long the replica has led on a hung disk, although a majority of voters has better disks.
 	hungTicks int
-	// syncLagWaived is set from the first write beyond the bound of R52 until no frozen voter is needed.
+	// syncLagWaived is set while the leader accepts writes beyond MaxSyncLag; see waivesSyncLag.
 	syncLagWaived bool
 }
 
@@ -81,8 +81,9 @@ func (e *workerEligibility) tickReplica(h *replicaHandle) {
 // update passes a replica its conditions. A change that must not wait for the next tick calls it too.
 func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of(h)) }
 
-// waivesSyncLag reports whether a leader accepts a write beyond the bound of R52, which only the end of
-// a rebuild could restore. Its log and its reports then say so (R73).
+// waivesSyncLag reports whether a leader accepts a write although its followers' syncs lag by more than
+// MaxSyncLag (R52). It does so if its majority includes a frozen replica, which syncs nothing until it is
+// rebuilt. The store then logs a warning and tells the placement driver (R73).
 func (e *workerEligibility) waivesSyncLag(h *replicaHandle) bool {
 	if !h.eligibility.syncLagWaived && h.raft.Fitness().NeedsFrozenVoter() {
 		h.eligibility.syncLagWaived = true
@@ -135,7 +136,8 @@ func (e *workerEligibility) hasWithdrawn(h *replicaHandle) bool {
 	return e.disk == watchdog.Hung && e.hasBetterMajority(h)
 }
 
-// suppresses reports whether a message would keep followers loyal to a leader that could not transfer.
+// suppresses reports whether to drop a heartbeat or an append. A leader with a hung disk that could not transfer
+// its leadership in time sends neither, so that its followers elect another.
 func (e *workerEligibility) suppresses(m *shard.Message) bool {
 	if e.disk != watchdog.Hung || m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return false

@@ -29,20 +29,21 @@ type workerEviction struct{ feature }
 // replicaEviction is a leader's state for the namespaces of its shard, by prefix. The worker owns it.
 type replicaEviction struct {
 	sweeps map[string]*cacheSweep
-	// removals counts what this replica has proposed in term.
+	// removals counts the keys that this replica has evicted or expired as the leader of term.
 	removals map[string]removals
 	term     uint64
 }
 
 type removals struct{ evicted, expired uint64 }
 
-// cacheSweep lends its Sweep to a step while it is busy.
+// cacheSweep is the search for a cache's least recently used keys. While busy is set, one evictionStep owns the
+// Sweep.
 type cacheSweep struct {
 	lru.Sweep
 	busy bool
 	// cold is the result of the last step that has ended.
 	cold lru.ColdKeys
-	// Routers have named the cache to this leader from firstMs to usedMs.
+	// firstMs and usedMs are the times of the first and the last Evict request for the cache at this leader.
 	firstMs, usedMs uint64
 }
 
@@ -50,7 +51,7 @@ type cacheSweep struct {
 type evictionStep struct {
 	request *Request
 	replica *replicaHandle
-	sweep   *cacheSweep // nil if it only reports
+	sweep   *cacheSweep // nil if the step only reports sizes, and evicts nothing
 	table   *lru.Table
 	nowMs   uint64
 
@@ -125,7 +126,7 @@ func (s *evictionStep) execute(a *applier) bool {
 	return err == nil || a.failReplica(h, "choose the keys to evict", err)
 }
 
-// choose sets the response as it is before the victims are deleted.
+// choose selects the keys to evict, and fills the response with the sizes before their deletion.
 func (s *evictionStep) choose(m *fsm.Machine) error {
 	if err := m.Load(); err != nil {
 		return err
@@ -154,7 +155,7 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 
 func excess(size, limit uint64) uint64 { return size - min(size, limit) }
 
-// handle runs after the applier, and again after the proposal.
+// handle proposes the deletion of the chosen keys. It runs again when the proposal has ended, and then responds.
 func (s *evictionStep) handle(w *worker) {
 	h := s.replica
 	admitted := w.store.EvictionFence.admits(s.request.Call.GetEvict().PolicyRevision) // the policy may have changed meanwhile
@@ -201,7 +202,8 @@ func (s *evictionStep) propose(w *worker) {
 	w.touch(s.replica)
 }
 
-// respond subtracts the victims that were deleted. A batch that has met a lock or a mode has deleted none.
+// respond reports the sizes without the keys that were deleted. No key was deleted if the batch has met a lock,
+// or the shard's mode allows no writes.
 func (s *evictionStep) respond() {
 	got, prefix := s.response, s.request.Call.GetEvict().Prefix
 	if s.proposal != nil {

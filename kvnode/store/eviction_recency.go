@@ -46,7 +46,8 @@ func (r *recency) track(prefix []byte, nowMs uint64, tableBytes int) *lru.Table 
 	return current.table
 }
 
-// dropLapsed forgets the caches that no router names any more, and frees the table with the last.
+// dropLapsed forgets the caches that no Evict request has named for cacheLeaseMs. If none is left, it frees the
+// table.
 func (r *recency) dropLapsed(nowMs uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,7 +60,7 @@ func (r *recency) dropLapsed(nowMs uint64) {
 	}
 }
 
-// noteUses takes an admitted request. Scans and the reads of a cut use no key.
+// noteUses marks the keys of an admitted request as recently used. Scans and backups do not count as uses.
 func (r *recency) noteUses(request *Request, nowMs uint64) {
 	caches := r.current.Load()
 	if caches == nil {

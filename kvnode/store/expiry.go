@@ -41,8 +41,9 @@ func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 // expiryPending is the placeholder result of a read that met an undecided record.
 var expiryPending = &kvpb.Response{}
 
-// noteExpiry follows the read of a record. If that is a hash with expired fields, the read's result is
-// dropped, and it starts over once they are reaped (C29). A pin shows them with their times instead.
+// noteExpiry must be called for each record that a read meets. If the record is a hash with expired fields, the
+// read's result is dropped, and the read starts over once those fields are removed (C29). A read of a backup's
+// snapshot returns such fields with their expiry times instead.
 func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 	r.sawExpired = r.sawExpired || record.Expired(at.shard)
 	if !record.HasExpiredFields(at.leader) || r.pin != nil {
@@ -143,7 +144,7 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 	}
 }
 
-// age is how old a state with a shard's time is, in ms.
+// age returns the milliseconds by which a shard's time is behind this store's clock.
 func (w *worker) age(at uint64) uint64 {
 	now := w.store.config.Raft.Clock()
 	return now - min(now, at)

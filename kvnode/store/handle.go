@@ -25,7 +25,7 @@ type replicaHandle struct {
 	shard   ident.ShardID
 	row     *metapb.Shard // the placement driver's record when the replica was created
 	view    engine.View   // set by the worker under the store's mutex
-	locks   *fsm.Txns     // those of view, and set with it
+	locks   *fsm.Txns     // the transaction locks that belong to view, and are set with it
 	machine *fsm.Machine  // owned by the applier
 	// sending holds the outgoing snapshots by receiver. Store.mu guards it.
 	sending map[ident.PeerID]*snapshot.Job
@@ -66,7 +66,7 @@ type replicaHandle struct {
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
 	version      atomic.Uint64 // of the newest write
-	nextDue      atomic.Uint64 // no record expires before
+	nextDue      atomic.Uint64 // no record expires before this time
 	level        risingLevel
 	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
@@ -75,9 +75,9 @@ type replicaHandle struct {
 	reportedBytes atomic.Uint64
 	// served counts the admitted requests.
 	served served
-	// Published by the worker, loaded by anyone.
+	// The worker writes these, and any goroutine may read them.
 	status atomic.Pointer[replicaStatus]
-	term   atomic.Uint64 // no applied entry is of a later one
+	term   atomic.Uint64 // no applied entry has a later term
 }
 
 // replicaStatus is a copy of a replica's state for reports.

@@ -25,8 +25,8 @@ func (s *Store) AcceptsTerm(term uint64) bool {
 	return true
 }
 
-// Execute carries out an instruction of the placement driver. Completed and outdated instructions
-// have no effect. Nor have those for a busy replica (S2), which the driver repeats.
+// Execute carries out an instruction of the placement driver. It ignores completed and outdated instructions. It
+// also ignores those for a replica whose last change is still being written, and the driver repeats them (S2).
 func (s *Store) Execute(instr *pdpb.Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -33,15 +33,15 @@ type workerJournal struct {
 	queuedBytes int // of the excerpts that the applier has
 }
 
-// wantsEntries reports whether entries could bring the replica to the base. A disk that has lost synced
-// data may not hold a prefix.
+// wantsEntries reports whether log entries could bring the replica to the position at which its next generation
+// starts. They cannot if its disk has lost synced data, because its state may then match no prefix of the log.
 func (x *snapshotRequest) wantsEntries() bool {
 	d := x.sealed
 	return !x.entriesFailed && d.damage.GetSuspect() == "" &&
 		0 < d.state.Applied.Index && d.state.Applied.Index < x.promised.Formation.BaseIndex
 }
 
-// endsParent reports whether the replica is the parent of the promised shard, whose base is its end.
+// endsParent reports whether the replica is the parent of a split, and fetches the entries up to that split.
 func (x *snapshotRequest) endsParent() bool { return x.promised.Id != x.sealed.row.Shard.Id }
 
 // addRequest asks for entries in place of a snapshot. An earlier release ignores that, and sends the snapshot.
@@ -51,8 +51,9 @@ func (x *snapshotRequest) addRequest(m *transport.Envelope) {
 	m.Journal = &peerpb.Journal{GoalIndex: f.BaseIndex, GoalTerm: f.BaseTerm, OrSnapshot: x.ticks > journalOnlyTicks}
 }
 
-// fetchEnd lets a parent that cannot get the end of its split through Raft fetch it, so that its children
-// begin on their copies (S17). The caller holds s.mu.
+// fetchEnd helps the parent replica of a split that can no longer get its last entries through Raft. The replica
+// is sealed and fetches them from another store's journal, so that its children can start on their local copies
+// (S17). The caller holds s.mu.
 func (s *Store) fetchEnd(parent *lifecycle, child *metapb.Shard) {
 	switch h, d := parent.running, parent.sealed; {
 	case parent.busy():
@@ -79,7 +80,8 @@ func (wj *workerJournal) tick() {
 	}
 }
 
-// receive handles a request or a response. One that is dropped is repeated.
+// receive handles a request for entries, or the response to one. It may drop either, because the request is
+// repeated.
 func (wj *workerJournal) receive(m *transport.Envelope) {
 	s := wj.store
 	if m.Want {
@@ -105,14 +107,14 @@ func (wj *workerJournal) receive(m *transport.Envelope) {
 	wj.worker.applier.jobs.post(job{task: t})
 }
 
-// excerptApply passes from the worker to the applier and back.
+// excerptApply applies fetched entries to a sealed replica. It passes from the worker to the applier and back.
 type excerptApply struct {
 	request *snapshotRequest
 	source  ident.PeerID
 	excerpt fsm.Excerpt
 	bytes   int
 
-	// next describes what the space holds. Refusal says why that is not the whole excerpt.
+	// next is the replica's state after the entries that were applied. refusal says why the others were not.
 	next    sealedReplica
 	refusal error
 }
@@ -132,7 +134,7 @@ func (t *excerptApply) execute(a *applier) bool {
 	return true
 }
 
-// apply returns only faults of the store.
+// apply returns an error only if the store must stop. If the entries are merely unusable, it sets t.refusal.
 func (t *excerptApply) apply(a *applier) error {
 	d, space := &t.next, engine.Space(t.next.row.Space)
 	state, conf, refusal := t.excerpt.Join(d.state, d.conf, basePosition(t.request.promised.Formation))
@@ -163,7 +165,7 @@ func (t *excerptApply) apply(a *applier) error {
 		if t.refusal != nil {
 			return nil
 		}
-		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(&entries[i+1]) { // L5
+		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(&entries[i+1]) { // a boundary entry needs its own commit (L5)
 			continue
 		}
 		if err := t.commit(a, m); err != nil {

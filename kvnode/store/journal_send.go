@@ -16,8 +16,8 @@ import (
 
 // journalReader is the loop that answers other stores' requests for entries (R61).
 //
-// The journal holds only committed entries, and the receiver checks that they fit. So the reader asks
-// no replica: its store's may be sealed, running in a later generation, damaged or gone.
+// The journal holds only committed entries, and the receiver checks that they fit its state. So the reader does
+// not involve this store's replica of the shard, which may be sealed, in a later generation, damaged or gone.
 type journalReader struct {
 	store    *Store
 	requests mailbox[transport.Envelope]
@@ -37,7 +37,8 @@ func newJournalReader(s *Store) *journalReader {
 	}
 }
 
-// enqueue keeps the newest request of each replica. Those that find no room are repeated.
+// enqueue keeps the newest request of each replica. If the queue is full it drops the request, which the sender
+// repeats.
 func (r *journalReader) enqueue(m *transport.Envelope) {
 	q := &r.requests
 	q.mu.Lock()

@@ -48,8 +48,8 @@ func (k *KeptCopies) resume() error {
 	return nil
 }
 
-// dropLeftovers drops the spaces that no record names at a start. They were being staged, or release had
-// found them covered.
+// dropLeftovers runs at a start, and drops the spaces that no record names. Such a space was still being filled,
+// or release had already found that other replicas hold all its writes.
 func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Space) error {
 	for _, space := range k.store.config.Engine.Spaces() {
 		if space == engine.Local || inCatalogue(rows, space) || slices.Contains(ofSplits, space) || k.holds(space) {
@@ -104,7 +104,7 @@ func (k *KeptCopies) keep(b engine.Batch, c localspace.Copy, reason string) erro
 	return nil
 }
 
-// keptName is never used twice on a store, because the numbers of spaces are not.
+// keptName names a kept copy. The name is unique on its store, because the numbers of spaces are never reused.
 func keptName(r *localpb.Kept) string { return fmt.Sprintf("shard-%d.%d", r.State.GetShard(), r.Space) }
 
 // holds reports whether a space is kept.

@@ -20,7 +20,8 @@ type workerAcknowledgements struct {
 	unrecorded map[ident.ShardID]*localpb.Acknowledged
 }
 
-// note follows each message that a replica has accepted.
+// note remembers the synced index that a leader has announced. The worker calls it after each message that a
+// replica has accepted.
 func (wa *workerAcknowledgements) note(h *replicaHandle) {
 	index, risen := h.raft.SyncLag().TakeLeaderSynced()
 	if !risen {

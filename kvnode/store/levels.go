@@ -45,13 +45,15 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	return nil
 }
 
-// expiresFields is no part of Command.Level, because an older leader proposes such an op in its own format.
+// expiresFields reports whether a command sets the expiry of hash fields. Command.Level does not check that,
+// because a leader of an older release proposes such an op in its own format.
 func expiresFields(c command.Command) bool {
 	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.ExpiresFields(c.Value)
 }
 
-// ifLeading returns a refusal that only the leader may give, and NOT_LEADER on other replicas. A
-// follower may be behind the shard's level, and a router that believed it would give up atomicity.
+// ifLeading returns d on the leader, and NOT_LEADER on other replicas. A follower may not have applied the
+// shard's newest feature level. If it refused for that reason, the router would fall back to a method that is
+// not atomic.
 func (h *replicaHandle) ifLeading(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	return cmp.Or(h.raft.CheckLeading(), d)
 }

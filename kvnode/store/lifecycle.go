@@ -47,14 +47,14 @@ type lifecycle struct {
 	// incoming is the snapshot being received. It may outlast the replica.
 	incoming *incomingSnapshot
 	shortage shortage
-	// hold is used while a child is building. Rescuing is set while it is copied from its parent.
+	// These apply to the child of a split. hold times its wait for the parent to end, and rescuing is set while a
+	// rescue copies it from the parent.
 	hold     copyHold
 	rescuing bool
 }
 
-// reported is what the store reports of a replica; at most one field is set. A
-// busy replica keeps that of its previous phase or has none, because a new
-// phase is reported only once it is durable (S3).
+// reported is what the store reports of a replica; at most one field is set. A new phase is reported only once
+// it is durable (S3), so a busy replica keeps the value of its previous phase, or has none.
 type reported struct {
 	reserved *localpb.Replica // also of a building child
 	running  *replicaHandle
@@ -66,7 +66,7 @@ func (l *lifecycle) busy() bool {
 	return l.phase == phaseReserving || l.phase == phaseForming || l.phase == phaseSealing || l.phase == phaseDropping
 }
 
-// lifecycleOf returns the record of a shard. That of an absent replica enters
+// lifecycleOf returns the record of a shard. For an absent replica it returns a new record, which enters
 // Store.replicas with its first transition. The caller holds s.mu.
 func (s *Store) lifecycleOf(id ident.ShardID) *lifecycle {
 	if l := s.replicas[id]; l != nil {

@@ -92,9 +92,9 @@ func emptyState(promised *metapb.Shard) fsm.State {
 	return state
 }
 
-// firstBase is the position of a new shard: after a virtual entry for its formation. No entry
-// lists the first members, so an empty replica must get a snapshot. Starting at index 1
-// ensures that no log can serve it instead.
+// firstBase is the log position at which a new shard starts. No entry lists the first members, so a replica that
+// is added later must learn them from a snapshot. Starting after an entry 1 that never existed forces Raft to
+// send one.
 func firstBase(generation uint32) raftlog.Position {
 	return raftlog.Position{Index: 1, Term: ident.FirstTerm(generation)}
 }
@@ -124,7 +124,7 @@ type creation struct {
 	// state and conf are written into it.
 	space, former engine.Space
 	writeState    bool
-	heldIndex     uint64            // how far others hold the shard, if former gives way to an empty space (R74)
+	heldIndex     uint64            // if an empty space replaces former: the index up to which other stores have the data (R74)
 	incoming      *incomingSnapshot // the snapshot that supplied the space, if any
 	origin        *splitChild       // the split that supplied it, if any
 	rejoinReason  string            // see replicaHandle

@@ -60,7 +60,7 @@ func (s *Store) discard(l *lifecycle, instr *pdpb.Order, peer ident.PeerID) {
 		return
 	}
 	others := coverage.Others{Shard: proto.CloneOf(instr.Shard), Index: instr.GetDiscard().GetHeldIndex()}
-	if instr.GetDiscard().HeldIndex == nil { // an earlier release vouches for the whole generation (R23)
+	if instr.GetDiscard().HeldIndex == nil { // an older driver sends no index, and implies that others hold the whole generation (R23)
 		others.Index = math.MaxUint64
 	}
 	switch {

@@ -18,7 +18,8 @@ var ErrCopiedLog = errors.New("the Raft log is a copy")
 // checkCopiedLogs stops a start that would discard entries which only copied files hold (R31a).
 // A replica that has taken a new ID can never use them, so the administrator decides first.
 func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Replica) error {
-	// A suspect state fits no log (R39), and one that is always synced has all that was acknowledged.
+	// The entries are of no use if the database has lost synced data (R39). They are not needed under SyncAlways,
+	// where every acknowledged write was synced to a database.
 	if s.config.Suspect != nil || s.config.Sync == SyncAlways {
 		return nil
 	}

@@ -34,7 +34,8 @@ type sealedReplica struct {
 	state  fsm.State // zero if it has no data
 	conf   fsm.Configuration
 	damage *localpb.Damage
-	// caughtUp says that it has fetched entries to reach the base, so the source has started before it.
+	// caughtUp says that the replica had to fetch entries before it could start the next generation. It has then
+	// probably missed that generation's first election.
 	caughtUp bool
 }
 
@@ -95,7 +96,7 @@ func (e *sealRequest) handle(w *worker) {
 	if w.replicas[h.shard] != h { // it is being discarded
 		return
 	}
-	w.submitCommitted(h) // the more it has applied, the better
+	w.submitCommitted(h) // a recovery keeps only what some replica has applied
 	e.damage = h.damage
 	e.row.Seal.MaxTerm = max(h.maxVote, h.raft.Term())
 	w.retire(h, refused(kvpb.Reason_REASON_NO_SHARD, h.shard, "shard %v is being recovered", h.shard))
@@ -109,7 +110,7 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	h.raft.Spilling().Clear()
 	w.byShard = without(w.byShard, h)
 	w.store.update(h.shard, func(l *lifecycle) {
-		if l.running == h { // or else its successor runs
+		if l.running == h { // otherwise a new handle has replaced h already
 			l.running = nil
 		}
 	})
@@ -188,7 +189,8 @@ func (s *Store) unseal(l *lifecycle, attempt uint64) {
 	}
 	row := proto.CloneOf(d.row)
 	if generation := row.Seal.Generation; generation > 1 && d.state.Generation < generation {
-		// It never started that generation. It still may, but earlier ones stay sealed.
+		// The replica never started the generation whose seal is lifted. It may now start it, but earlier generations
+		// stay sealed.
 		row.Seal.Generation--
 		next := *d
 		next.row = row

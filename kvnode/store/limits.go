@@ -15,8 +15,8 @@ const (
 
 // For applier_pause.go.
 const (
-	// pauseBatches times the bytes of a batch are the nodes that a run reads between two pauses. That
-	// takes about 5 ms, beside which a further commit costs little.
+	// A run pauses each time that it has read pauseBatches times TurnBytes of collection nodes. That takes about 5
+	// ms, beside which the extra commit costs little.
 	pauseBatches = 2
 	// maxPaused bounds the memory of unfinished ops. A further long run does not pause.
 	maxPaused = 2
@@ -26,18 +26,20 @@ const (
 const (
 	maxDeferredEntries = 64      // per replica
 	maxDeferredBytes   = 1 << 20 // per worker
-	// maxDeferredTicks bounds the age of stale reads, and what only the leader has applied. A commit
-	// index may take as long to arrive, and its entries are then applied at once.
+	// maxDeferredTicks bounds how long an entry waits in a follower's log before it is applied. That limits the age
+	// of stale reads, and the writes that only the leader has applied. If the commit index arrives that late, the
+	// entries are applied at once.
 	maxDeferredTicks = shard.MaxAgeTicks
-	// A larger run gains little by waiting, and would then delay the leaders' runs.
+	// Only runs below these sizes are deferred beyond the next tick. A larger run gains little by waiting, and would
+	// then delay the leaders' runs.
 	smallRunEntries, smallRunBytes = 16, 8 << 10
 
-	maxUrgentBytes = 256 << 10 // of a run that may pass others
+	maxUrgentBytes = 256 << 10 // the largest run of a leader that may overtake the runs of followers
 )
 
 // For clocks.go.
 const (
-	// minClocks are needed to identify a wrong one. With fewer, the last result stays.
+	// minClocks is the number of clocks that it takes to tell which one is wrong. With fewer, the last result stays.
 	minClocks = 3
 )
 
@@ -49,15 +51,16 @@ const (
 
 // For collection_nodes.go.
 const (
-	// shortReadNodes are a few paths of a large collection. Only running an op shows what it needs, so
-	// each read begins among gets. Beyond these it starts over as a long one, which is served like a page
-	// of a scan, after the gets of its batch.
+	// shortReadNodes is the most nodes that a read may take while it shares a batch with gets. It allows a few paths
+	// from root to leaf in a large collection. A read that needs more starts over as a long one, which is served
+	// like a page of a scan, after the gets of its batch.
 	shortReadNodes = 32
 )
 
 // For cost.go.
 const (
-	// leastReportedWork keeps the responses of small ops as short as they can be. Routers charge nothing for less.
+	// leastReportedWork is the least work, in bytes, that a response reports. Routers charge nothing for less, and
+	// leaving it out keeps small responses short.
 	leastReportedWork = 64 << 10
 )
 
@@ -110,7 +113,8 @@ const (
 const (
 	// maxQueuedWrites bounds the writes that wait for an entry of one shard.
 	maxQueuedWrites = 16 << 10
-	// maxReservedBytes bounds the unanswered requests that have passed a bound: thousands of steps.
+	// maxReservedBytes bounds the requests that are admitted despite a full queue because they end a transaction
+	// (see useReserve). It is enough for thousands of them.
 	maxReservedBytes = 2 << 20
 )
 
@@ -133,8 +137,7 @@ const (
 
 // For quiesce.go.
 const (
-	// Units are ticks.
-	// quiesceAfter is how long a leader is idle before its group quiesces.
+	// quiesceAfter is for how many ticks a leader is idle before its group quiesces.
 	quiesceAfter   = 20
 	heartbeatEvery = 2
 	// statusTicks is the interval at which a replica publishes its progress, for reports that are
@@ -191,8 +194,9 @@ const (
 
 // For sessions.go.
 const (
-	// maxAhead bounds how far first_sent may be ahead of the leader's time, in ms. An early
-	// eviction from the session table affects writes up to that far in the future.
+	// maxAhead bounds how far a write's first_sent may be ahead of the leader's time, in ms. When a full session
+	// table evicts a write, it stops applying unknown writes that were first sent no later than that one. A time
+	// far in the future would thus block new writes for long.
 	maxAhead = 1000
 )
 
@@ -204,13 +208,15 @@ const (
 
 // For split_follow.go.
 const (
-	// maxReplayBytes bounds the writes that one batch replays, but for its last record.
+	// maxReplayBytes bounds the writes that one batch replays into the children. Its last record may exceed the
+	// bound.
 	maxReplayBytes = 1 << 20
 )
 
 // For txn_drain.go.
 const (
-	// restFactor is how much longer a shard takes parts than it has refused them: 1 s in 5 at most.
+	// After a drain, a shard accepts transactions for restFactor times as long as it has refused them. So drains
+	// take at most one second in five.
 	restFactor = 4
 )
 
@@ -222,7 +228,8 @@ const (
 	// maxBackgroundWaitMs bounds how long a TxnFinish waits for a sync that has another cause. It is above
 	// defaultSyncEvery, and far below the age at which a transaction counts as abandoned (X9).
 	maxBackgroundWaitMs = 250
-	// maxGather bounds the wait of a sync for the writes that are in a log already. It is about two syncs of a fast disk.
+	// maxGather bounds how long a sync is put off so that it also covers the writes that are already proposed. It is
+	// about two syncs of a fast disk.
 	maxGather = 2 * time.Millisecond
 )
 
@@ -239,7 +246,8 @@ const (
 
 // For room_rebuild.go.
 const (
-	// shortageReportedMs is well above the pause between two offers of a snapshot.
+	// shortageReportedMs is how long a lack of disk space is reported after the last offer of a snapshot. It is well
+	// above the pause between two offers.
 	shortageReportedMs = 60_000
 	// shortageRetryMs is when a snapshot is tried again, in case that it is smaller than estimated.
 	shortageRetryMs = 600_000
@@ -251,7 +259,8 @@ const (
 const (
 	// roomReviewTicks is how long a follower with scarce space may lag before it is offered a snapshot.
 	roomReviewTicks = 100
-	// maxScarceSnapshotBytes is about what fits into the reserve of a large disk.
+	// maxScarceSnapshotBytes is the largest shard whose snapshot is offered to a follower with scarce space. It is
+	// about what fits into the reserve of a large disk.
 	maxScarceSnapshotBytes = 512 << 20
 )
 
@@ -268,7 +277,7 @@ const (
 	minSpillLimitBytes     = 64 << 20
 )
 
-// Repairs.
+// For damage_rebuild.go and snapshots.go.
 const (
 	// rebuildRequestTicks is how long a frozen replica asks for a snapshot before it goes on with its old copy.
 	rebuildRequestTicks = 40
@@ -280,11 +289,12 @@ const (
 	maxSnapshotPauseTicks = 100
 )
 
-// Caches.
+// For eviction.go and eviction_recency.go.
 const (
-	// cacheLeaseMs is how long a store keeps what it knows of a cache that no router names. Routers do so every few seconds.
+	// cacheLeaseMs is how long a store keeps the state of a cache after the last Evict request for it. Routers send
+	// one every few seconds.
 	cacheLeaseMs = 60_000
-	// evictionTicks is the interval at which that is checked.
+	// evictionTicks is the interval at which a worker drops the state that has outlived cacheLeaseMs.
 	evictionTicks = 200
 	// maxTrackedNamespaces bounds the caches of a store, and the namespaces for which a leader counts removals.
 	// It is above the number of namespaces that a cluster can have.

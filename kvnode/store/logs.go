@@ -56,7 +56,8 @@ func (l *logs) admit(bytes int) bool {
 	return true
 }
 
-// admitReserved is admit for a request that may use half of minRoomBytes (X8).
+// admitReserved is admit for a request that ends a transaction. Such a request may use half of minRoomBytes, so
+// that a full log cannot keep locks from being released (X8).
 func (l *logs) admitReserved(bytes int) bool {
 	if l.writer.Room()-l.admitted-int64(bytes) < minRoomBytes/2 {
 		return false
@@ -203,7 +204,8 @@ func tombstone(id shard.Identity) raftlog.Frame {
 	return raftlog.Frame{Kind: raftlog.Forget, Shard: id.Shard, Generation: id.Generation, Peer: id.Peer}
 }
 
-// freeOldest moves a few of the replicas that hold the oldest file out of it.
+// freeOldest writes the logs of a few replicas again that still have entries in the oldest segment file, so that
+// the file can be removed.
 func (w *worker) freeOldest() {
 	moved := 0
 	for _, holder := range w.logs.writer.Holders() {
@@ -261,7 +263,7 @@ func (s *Store) syncState() {
 		return
 	}
 	markSynced(s.appliers, covered)
-	if runs != s.syncedRuns && s.Durability.syncsAlways() { // or a store that leads nothing would look fast
+	if runs != s.syncedRuns && s.Durability.syncsAlways() { // otherwise a store without leaders would report no sync latency
 		s.syncs.observe(time.Since(began))
 	}
 	s.syncedRuns = runs

@@ -27,7 +27,8 @@ func (r *Request) scanPage() {
 	finishReads([]*Request{r})
 }
 
-// readPage reads one page at one point in time: the iterator's. A view can stand for the snapshot.
+// readPage reads one page with one iterator, and so at one point in time. For that reason from may also be a
+// live view.
 func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
 	it, err := from.Iterate(keys.DataBounds(ask.Start, ask.End))
 	if err != nil {

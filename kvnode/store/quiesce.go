@@ -35,7 +35,7 @@ type peerStore struct {
 	life   transport.Life
 	silent int // ticks since its last heartbeat
 	clock  clockSamples
-	disk   peerpb.DiskState // its warning
+	disk   peerpb.DiskState // the warning of its watchdog, from its last heartbeat
 	// checksTerms is set if its release answers term checks.
 	checksTerms bool
 	room        peerpb.DiskRoom
@@ -45,7 +45,7 @@ type peerStore struct {
 type liveness struct {
 	// ticking lists the awake replicas, and some that have just quiesced.
 	ticking []*replicaHandle
-	// due is at most the first tick at which an expiry wakes a replica.
+	// due is a lower bound of the first tick at which an expiry wakes a replica.
 	due   uint64
 	peers []*peerStore // in the order of their first heartbeats
 	// stale is set when worker.peerStores may be incomplete.
@@ -141,7 +141,7 @@ func (w *worker) tickReplicas() {
 	w.flushMessages()
 }
 
-// tickOne reports whether the replica is still awake.
+// tickOne passes a tick to one replica, and reports whether the replica is still awake.
 func (w *worker) tickOne(h *replicaHandle) bool {
 	if !h.permitted && !w.checkPermit(h) {
 		return true
@@ -167,7 +167,7 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		h.publishStatus()
 	}
 	if h.status.Load().Conf.Index != h.peersConf {
-		w.liveness.stale = true // a new member takes missing heartbeats for a broken link
+		w.liveness.stale = true // the new member's store needs heartbeats, or it would report a broken link
 	}
 	return true
 }
@@ -295,7 +295,8 @@ func (w *worker) publishPeerStores() {
 	w.peerStores.Store(&met)
 }
 
-// sendHeartbeats sends none while the log is stuck or a worker is blocked, so that the groups elect other leaders.
+// sendHeartbeats sends one heartbeat to each peer store. It sends none while the log is stuck or a worker is
+// blocked, so that the groups elect other leaders.
 func (s *Store) sendHeartbeats() {
 	if s.logStuck() || s.watchdog.WorkerIsBlocked() {
 		return

@@ -93,7 +93,7 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 	if l == nil {
 		return nil
 	}
-	if !leader.tryRetain() { // with the slot, so that close waits for the release
+	if !leader.tryRetain() { // only while holding the slot, so that close waits until the view is released
 		l.inUse.Unlock()
 		return nil
 	}
@@ -131,13 +131,13 @@ func (l *LocalRead) admit() bool {
 	case r.prepare() != nil, r.isPage():
 		return false
 	case (r.txnRead != nil || r.readsCollection()) && h.level.load() < level.Collections:
-		return false // checkRead would ask Raft how to refuse it
+		return false // to refuse it, checkRead would use Raft state that only the worker may read
 	}
 	return h.checkRead(r) == nil
 }
 
-// confirm fixes the moment of the read, in the order of worker.confirm. A lock on any key declines it: to
-// search the locks, it would have to hold their mutex.
+// confirm notes the shard's time and version, and then checks the locks, in the same order as worker.confirm. It
+// declines if any key of the shard is locked, because a search of the locks would need their mutex.
 func (l *LocalRead) confirm() bool {
 	r := &l.request
 	r.read.Term, r.read.View = l.leader.term, &l.leader.view
@@ -148,7 +148,8 @@ func (l *LocalRead) confirm() bool {
 	return !l.leader.locks.Locked()
 }
 
-// Run reads the engine. It leaves an error to the reader of the submitted request, which reports damage.
+// Run reads the engine. After an error the read declines. The router then submits the request, and a reader
+// reports any damage.
 func (l *LocalRead) Run() {
 	var err error
 	switch r := &l.request; {
@@ -185,7 +186,7 @@ func (l *LocalRead) Finish() *kvpb.Response {
 	return r.found
 }
 
-// account counts the read wherever a submitted one counts.
+// account updates the same metrics, costs and statistics as a submitted read does.
 func (l *LocalRead) account() {
 	r, s := &l.request, l.reads.store
 	if !l.leader.used.Load() {
@@ -207,7 +208,7 @@ func (l *LocalRead) release() {
 	l.inUse.Unlock()
 }
 
-// close follows the end of the workers. It waits for the reads in progress, and later ones decline.
+// close waits for the reads in progress, and makes later ones decline. The workers must have ended.
 func (p *LocalReads) close() {
 	p.leaders.close()
 	for i := range p.slots {

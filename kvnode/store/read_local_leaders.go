@@ -44,7 +44,7 @@ func (r *leaderRecord) release() {
 	}
 }
 
-// cachedView keeps the code of the readers away from the disk.
+// cachedView is a view that fails instead of reading from the disk.
 type cachedView struct{ engine.View }
 
 // GetMany implements engine.View.
@@ -70,8 +70,8 @@ func (t *leaderRecords) find(id ident.ShardID) *leaderRecord {
 	return record
 }
 
-// publish runs on the worker, which must touch the replica afterwards. The record of an earlier lease
-// stays until the next tick.
+// publish makes a leader with a lease available to local reads. It runs on the worker, which must touch the
+// replica afterwards. If the record of an earlier lease still exists, it stays until the next tick.
 func (t *leaderRecords) publish(w *worker, h *replicaHandle) {
 	if h.leader != nil {
 		return

@@ -11,7 +11,8 @@ import (
 // the leader, these can be writes that the new leader has not applied. A recovery without this store
 // would lose them (R22), so the read must not show them (R12b).
 
-// publishTerm must precede the application of entries, and of a snapshot.
+// publishTerm shows the replica's term to readers. The worker must call it before it passes entries or a
+// snapshot to the applier.
 func (h *replicaHandle) publishTerm() { h.term.Store(h.raft.Term()) }
 
 // endReads fails the reads of a retired replica, because its successor may write to the same space.
@@ -27,7 +28,7 @@ func (r *Request) outlastedItsTerm() bool {
 	if r.merged != nil {
 		return slices.ContainsFunc(r.merged.shards, func(p pageShard) bool { return p.term != 0 && p.replica.term.Load() > p.term })
 	}
-	if r.replica == nil { // a cut, whose snapshot precedes its round
+	if r.replica == nil { // a step of a cut, which shows only a snapshot that was taken before its ReadIndex round
 		return false
 	}
 	return r.read.Term != 0 && r.replica.term.Load() > r.read.Term

@@ -175,7 +175,8 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	return &a.response
 }
 
-// addShardState tells a router that runs ops itself what it cannot know.
+// addShardState adds the leader's time and the shard's feature level, which a router needs to run ops on
+// collections itself.
 func (r *Request) addShardState(response *kvpb.GetResponse) {
 	response.NowMs, response.Level = r.at.leader, uint32(r.replica.level.load())
 }
@@ -199,7 +200,7 @@ func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvp
 	return true
 }
 
-// describe sets all but the value and its length.
+// describe copies a record's version, type and expiry into the response.
 func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 	response.Found = true
 	response.Version = record.Version

@@ -28,8 +28,8 @@ type record struct {
 	write func(*recorder, engine.Batch)
 	// sync makes the write durable before done is posted.
 	sync bool
-	// isVote stands for sync while the policy is SyncAlways. The recorder decides that when it writes,
-	// because the policy may change after the record is posted.
+	// isVote makes the write durable only if the policy is SyncAlways. The recorder checks the policy when it
+	// writes, because the policy may change after the record is posted.
 	isVote bool
 	worker *worker
 	done   event

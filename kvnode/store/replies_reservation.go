@@ -25,7 +25,8 @@ type replyReservation struct {
 	untilMs uint64
 	// measured says that a write has reserved all the memory that it needs, and may be proposed.
 	measured bool
-	// local marks a local read, which gets only a small reply, and nothing for which it needs a lock.
+	// local marks a read on a router's goroutine (see LocalReads). It may reserve only a little, and only from the
+	// small pool, which needs no lock.
 	local bool
 }
 

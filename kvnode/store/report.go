@@ -146,7 +146,7 @@ func peers(c *fsm.Configuration) []*metapb.Peer {
 func (s *Store) Rejoining() []string {
 	var texts []string
 	for _, r := range s.Report() {
-		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING && r.End.GetParent() != r.Shard { // an ended shard admits none
+		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING && r.End.GetParent() != r.Shard { // a shard that has split admits no members
 			texts = append(texts, fmt.Sprintf("shard %d, replica %v: %s", r.Shard, ident.PeerID(r.Peer), r.Reason))
 		}
 	}

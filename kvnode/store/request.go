@@ -21,7 +21,7 @@ type Request struct {
 	Call *kvpb.Request
 	// Respond is called once with the response. It must not block.
 	Respond func(*Request, *kvpb.Response)
-	// Context is the submitter's own.
+	// Context holds any state of the submitter. If it implements Origin, a Wait ends when the submitter is gone.
 	Context any
 	// AwaitsSent keeps the response in the store's budget of replies until the submitter calls Sent.
 	AwaitsSent bool
@@ -31,7 +31,7 @@ type Request struct {
 	work     int64  // of the ops that a reader has run
 	deadline uint64 // in ms of the store's Elapsed; 0: none
 	store    *Store
-	proposal *fsm.Proposal // apart, because it is larger than all that a read needs
+	proposal *fsm.Proposal // a pointer, so that reads do not pay for its size
 	read     shard.Read
 	// found is the result of a read, held until its lease is checked.
 	found   *kvpb.Response
@@ -41,10 +41,11 @@ type Request struct {
 	txnRead *txnRead
 	reaps   *command.Command // see noteExpiry
 	wait    *lockWait        // nil until it has met a lock
-	pin     *cuts.Pin        // that a page is read from, instead of read.View
+	pin     *cuts.Pin        // the backup's snapshot that is read instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
-	// expected is set while the response syncer expects the write. A step is expected without it.
+	// expected is set while the response syncer counts the write as coming. The steps of transactions are always
+	// counted, and do not use this flag.
 	expected bool
 	// long is set once a read has proved to take many nodes of a collection.
 	long bool
@@ -53,14 +54,15 @@ type Request struct {
 	sawExpired bool
 	// reservation is the request's share of the store's memory for replies.
 	reservation replyReservation
-	// reader is the step of the reader that serves it. A long read shows its progress there.
+	// reader is the watchdog step of the goroutine that serves the read. A long read advances it, so that it is not
+	// taken for a hung disk.
 	reader *watchdog.Step
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }
 
-// respond is for a response that may depend on the applied state. With SyncAlways it waits until
-// that state is synced (R14).
+// respond sends a response that may depend on the applied state. With SyncAlways the response is held until that
+// state is synced (R14).
 func (r *Request) respond(response *kvpb.Response) {
 	if showsState(response) && r.outlastedItsTerm() {
 		r.refuse(r.deposed())
@@ -91,7 +93,7 @@ func (r *Request) send(response *kvpb.Response) {
 	} else {
 		r.releaseReservation()
 	}
-	if r.proposal != nil { // it stays reachable as long as the other requests of its message
+	if r.proposal != nil { // free the outcome now: the request stays reachable as long as the others of its message
 		r.proposal.Outcome = effect.Outcome{}
 	}
 	r.Respond(r, response)
@@ -130,7 +132,7 @@ func (r *Request) isPage() bool {
 	return request.KindOf(r.Call) == request.ScanPage || len(r.Call.GetCounters().GetNamespaces()) > maxReadBatch
 }
 
-// prepare turns the call into what the replica takes.
+// prepare validates the call, and turns it into a read or a proposal for the replica.
 func (r *Request) prepare() *kvpb.ErrorDetail {
 	if r.isRead() {
 		r.read = shard.Read{Done: readFailed, Owner: r}
@@ -149,13 +151,13 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 	if !ok {
 		return refused(kvpb.Reason_REASON_UNIMPLEMENTED, r.shard(), "this store does not know the call; upgrade it to the router's version")
 	}
-	if request.Writes(r.Call) { // T4
+	if request.Writes(r.Call) { // a transaction that only reads needs no session (T4)
 		c.Session = sessionOf(r.Call.Session)
 	}
 	if err := c.Validate(); err != nil {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "%v", err)
 	}
-	if s := &c.Session; s.AnsweredBelow > s.Sequence { // not in Validate: former entries are held to that, too
+	if s := &c.Session; s.AnsweredBelow > s.Sequence { // not in Validate, which old log entries must pass too
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(),
 			"write %d of the session says that those below %d are answered, itself included", s.Sequence, s.AnsweredBelow)
 	}

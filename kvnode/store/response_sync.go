@@ -57,7 +57,8 @@ type heldResponse struct {
 	request  *Request
 	response *kvpb.Response
 	needs    syncPoint
-	// dueMs is the store's Elapsed time from which it causes a sync. It is zero if a client waits.
+	// dueMs is the time, by the store's Elapsed, from which the response causes a sync of its own. It is zero if a
+	// client waits.
 	dueMs uint64
 }
 
@@ -71,7 +72,7 @@ func (s *Store) SetTxnSync(on bool) { s.responseSyncer.txnSyncOff.Store(!on) }
 // expect announces a write that is about to be proposed.
 func (t *responseSyncer) expect() { t.coming.Add(1) }
 
-// arrive follows the end of an expected write, once its response is sent or queued.
+// arrive undoes expect. It must be called once the write's response is sent or queued.
 func (t *responseSyncer) arrive() {
 	if t.coming.Add(-1) == 0 {
 		t.noneComing.notify()
@@ -90,7 +91,8 @@ func (t *responseSyncer) respondToStep(r *Request, response *kvpb.Response) {
 // sendWhenSynced sends a response at once, unless it may depend on a write that is not synced.
 func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
 	needs := r.syncPoint()
-	// A home lists a decision as abandoned if a power failure brings it back (X9).
+	// TxnForget needs no sync. If a power failure brings the decision back, its shard lists it as abandoned, and a
+	// router forgets it again (X9).
 	if needs.reached() || response.GetTxnForget() != nil {
 		r.send(response)
 		return
@@ -122,8 +124,8 @@ func (t *responseSyncer) run(ctx context.Context) {
 	}
 }
 
-// gatherLimit follows the disk if all writes wait. Under a steady load some are always coming, and a
-// fixed limit would multiply their latency on a fast disk.
+// gatherLimit is how long a sync waits for coming writes. Under SyncAlways it is at most two average syncs: with
+// a steady load some writes are always coming, and a fixed limit would multiply their latency on a fast disk.
 func (t *responseSyncer) gatherLimit() time.Duration {
 	if !t.store.Durability.syncsAlways() {
 		return maxGather
@@ -148,7 +150,7 @@ func (t *responseSyncer) runOnce() { t.respondBy(t.store.config.Raft.Elapsed()) 
 // flush answers all that waits, after the loop has ended.
 func (t *responseSyncer) flush() { t.respondBy(math.MaxUint64) }
 
-// respondBy syncs if any response is due at a time, and sends all that are then durable.
+// respondBy syncs if any response is due at nowMs, and sends all responses that are then durable.
 func (t *responseSyncer) respondBy(nowMs uint64) {
 	t.spare = t.held.drain(t.spare)
 	t.waiting = sendSynced(append(t.waiting, t.spare...))
@@ -185,7 +187,8 @@ func sendSynced(held []heldResponse) []heldResponse {
 	return waiting
 }
 
-// sync commits an empty batch. Engine.Sync would also write the mark of R39, a second fsync.
+// sync makes all committed batches durable, by committing an empty batch with a sync. Engine.Sync would cost a
+// second fsync, for the mark by which a start detects lost data (R39).
 func (t *responseSyncer) sync() bool {
 	s := t.store
 	if s.faulted.Load() {

@@ -50,7 +50,8 @@ type trackedBatch struct {
 	engine.Batch
 	writes *unsyncedWrites
 	number uint64
-	// lastSpace is that of the previous write. A machine never writes to engine.Local, its zero value.
+	// lastSpace is the space of the previous write. Its zero value is engine.Local, to which no state machine
+	// writes.
 	lastSpace engine.Space
 }
 
@@ -76,8 +77,8 @@ func (b *trackedBatch) note(space engine.Space, key []byte) {
 	}
 }
 
-// syncPoint is a batch of an applier. The zero syncPoint stands for all that is committed, and is
-// reached only by the next sync.
+// syncPoint names the batch of an applier that must be durable before a response is sent. The zero syncPoint
+// stands for all committed batches, so its response always waits for the next sync.
 type syncPoint struct {
 	of    *unsyncedWrites
 	batch uint64
@@ -129,7 +130,8 @@ func committedBatches(appliers []*applier) []uint64 {
 	return covered
 }
 
-// markSynced follows that sync. Concurrent syncs end in any order.
+// markSynced records that a sync has covered the batches from committedBatches. It never lowers a number,
+// because concurrent syncs end in any order.
 func markSynced(appliers []*applier, covered []uint64) {
 	for i, a := range appliers {
 		for synced := a.unsynced.synced.Load(); synced < covered[i]; synced = a.unsynced.synced.Load() {

@@ -34,7 +34,8 @@ type workerRoom struct {
 
 // replicaRoom is the state of workerRoom for one replica.
 type replicaRoom struct {
-	// keepsUp is set by an append with an uncommitted entry, and cleared when one is dropped.
+	// keepsUp says that the follower receives new entries, and not a backlog. An append with an uncommitted entry
+	// sets it, and a dropped append clears it.
 	keepsUp bool
 	// skipTo is the index that the leader had applied at the last review, if a voter's space was scarce.
 	skipTo uint64
@@ -154,7 +155,8 @@ func (wr *workerRoom) review() {
 	}
 }
 
-// checkRoom ends a snapshot that would leave a store with scarce space even less.
+// checkRoom aborts a snapshot at a store with scarce space, once the snapshot is as large as the copy that it
+// would replace.
 func (r *incomingSnapshot) checkRoom() error {
 	if r.replica == nil || !r.beganScarce || r.bytes.Load() < r.replica.reportedBytes.Load() {
 		return nil

@@ -42,7 +42,8 @@ func (l *lifecycle) copySpace() engine.Space {
 	return 0
 }
 
-// roomNeeded returns the bytes of a shortage for as long as snapshots are offered. The caller holds Store.mu.
+// roomNeeded returns how many bytes the disk lacks for the replica's snapshot. It returns zero once snapshots
+// are no longer offered. The caller holds Store.mu.
 func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
 	if l.shortage.space != l.copySpace() || l.incoming == nil && nowMs > l.shortage.offeredMs+shortageReportedMs {
 		return 0

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// serveMergedPage runs on a reader.
+// serveMergedPage reads and answers a page of a scan over several shards. It runs on a reader.
 func (r *Request) serveMergedPage() {
 	ask := r.Call.GetScanPage()
 	page := r.merged.read(r.newPageBuilder(ask), r.store.config.CacheFull)
@@ -38,8 +38,8 @@ func (r *Request) serveMergedPage() {
 // All iterators are open at once, and each holds a block, which may have a large value. So the
 // remaining shards are left out too when the engine's cache is full of such blocks.
 //
-// A shard may have waited long for the others. Its iterator shows the writes of that time, so the locks
-// and expiries of that time count too: a write may have followed a transaction or an expiry.
+// A shard may have been confirmed long before the others. Its iterator also shows the writes since then, and
+// such a write may have followed a transaction or an expiry. So locks and the shard's time are read again here.
 func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageResponse {
 	ask := b.ask
 	h := &shardHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.shards))}

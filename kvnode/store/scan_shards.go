@@ -105,7 +105,8 @@ func (m *mergedPage) shardsOf(w *worker) iter.Seq[*pageShard] {
 	}
 }
 
-// admitShards retains the views of the shards that may be stale, and queues the page if others need a round.
+// admitShards handles this worker's shards of the page. It retains the view of each shard that can serve a stale
+// read at once. If other shards must first confirm their leadership, it queues the page for termChecks.
 func (ws *workerScans) admitShards(r *Request) {
 	ask, needsRound := r.Call.GetScanPage(), false
 	for one := range r.merged.shardsOf(ws.worker) {
@@ -145,8 +146,9 @@ func (ws *workerScans) confirmShards(r *Request) {
 	r.workerDone()
 }
 
-// retainView is worker.confirm for a shard: the shard must not have ended (S13), and must have no lock in
-// the range (X6). The caller has read the time before.
+// retainView does for one shard of the page what worker.confirm does for a read. It leaves the shard out if that
+// has split (S13) or has a lock in the range (X6). The caller must read the shard's time before this checks the
+// locks.
 func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	h := p.replica
 	p.locks, p.at = h.locks, at
@@ -162,7 +164,7 @@ func (p *pageShard) isLocked(ask *kvpb.ScanPageRequest) bool {
 	return p.locks.Locked() && len(p.locks.BlockingRange(ask.Start, ask.End, p.at.shard, nil)) > 0
 }
 
-// workerDone ends one worker's share of a merged page. It must not touch the page afterwards.
+// workerDone ends one worker's share of a merged page. That worker must not use the page afterwards.
 func (r *Request) workerDone() {
 	if r.merged.workers.Add(-1) == 0 {
 		r.store.readers.jobs.post(r)

@@ -30,7 +30,7 @@ type termChecks struct {
 	feature
 	queued   []*Request
 	inFlight []*Request
-	round    uint64           // the number of the newest
+	round    uint64           // the number of the newest round
 	open     []*replicaHandle // their read points are undecided
 	endTick  uint64           // at which the round times out
 }
@@ -39,8 +39,8 @@ type termChecks struct {
 type confirmation struct {
 	shard.ReadPoint
 	round   uint64
-	awaited []ident.StoreID // were asked, and have not answered
-	missing int             // confirmations, for a majority
+	awaited []ident.StoreID // the stores that were asked and have not answered
+	missing int             // the confirmations that a majority still needs
 	holds   bool
 	at      readTime // when it began to hold
 }
@@ -111,7 +111,8 @@ func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []t
 	return questions
 }
 
-// answers reports whether a store is likely to answer. Releases 0.1 and 0.2 drop the question.
+// answers reports whether a store is likely to answer: it is live, and its heartbeats say that it knows term
+// checks.
 func (tc *termChecks) answers(store ident.StoreID) bool {
 	return tc.worker.isLive(store) && tc.worker.liveness.of(store).checksTerms
 }

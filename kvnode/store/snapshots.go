@@ -28,7 +28,7 @@ import (
 
 // Carrier sends snapshots to other stores.
 type Carrier interface {
-	// Carry accepts a job and eventually ends it. If it returns false, the caller must.
+	// Carry takes a job and eventually calls its End. If Carry returns false, the caller must call End.
 	Carry(j *snapshot.Job) bool
 }
 
@@ -102,7 +102,8 @@ func (e *snapshotSent) handle(w *worker) {
 	e.backOff(w.ticks)
 }
 
-// backOff delays the next snapshot to a store after a failed one. One that had to wait for its turn has cost nothing.
+// backOff delays the next snapshot to a store after a failed one. A snapshot that was refused because too many
+// are being sent has cost nothing, and causes no delay.
 func (e *snapshotSent) backOff(now uint64) {
 	h, to := e.replica, e.job.To.Store()
 	if e.err == nil {
@@ -191,7 +192,7 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 			h.To, h.Generation, s.config.Store, id.Peer, id.Generation, h.Shard)
 	}
 	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at < own || at == own && !rebuilds {
-		if !rebuilds { // Raft would take the sender for its leader
+		if !rebuilds { // for a rebuild any member may be the sender, and Raft would take it for the leader
 			s.workerOf(h.Shard).inbox.post(snapshotObsolete{running, *h})
 		}
 		return fmt.Errorf("the snapshot ends at %d, and store %v has applied %d of shard %v", at, s.config.Store, own, h.Shard)

@@ -98,7 +98,7 @@ func (r *spillRead) handle(w *worker) {
 	}
 }
 
-// tick is called by the ticker.
+// tick raises the allowance by one tick's share of the rate, if it is used up. The store's ticker calls it.
 func (p *spiller) tick() {
 	if !p.awaitsTick.Swap(false) {
 		return
@@ -107,7 +107,7 @@ func (p *spiller) tick() {
 	p.jobs.post(func() { p.allowanceBytes += int64(float64(c.CopyBytesPerSecond) * c.TickEvery.Seconds()) })
 }
 
-// removeFiles must not run beside the loop.
+// removeFiles deletes all spilled entries. It must not be called while the spiller's loop runs.
 func (p *spiller) removeFiles() {
 	if p.store.config.SpillDir == "" {
 		return

@@ -19,7 +19,8 @@ import (
 
 // split is this store's part in one attempt to split a shard (docs/internals/split.md).
 //
-// Each store of the parent builds the children from its own replica, while the parent serves:
+// Each store of the parent builds the children from its own replica, while the parent serves. The writes that
+// the parent applies during the copy are collected in a space of their own, called the track:
 //
 //	prepare  the children get replica IDs, and the track a space       split_prepare.go
 //	mark     at the Mark entry the parent is exported, and tracked     split_follow.go
@@ -93,7 +94,7 @@ func parseSplit(value []byte) (*metapb.Shard, error) {
 	return parent, localspace.CheckSplit(parent)
 }
 
-// addSplit makes a split the applier's, and has it reported.
+// addSplit hands a split to this applier, and includes it in the store's reports.
 func (a *applier) addSplit(x *split) {
 	a.splits = append(a.splits, x)
 	a.store.mu.Lock()
@@ -168,7 +169,7 @@ func (a *applier) review(x *split) error {
 	}
 	view, err := a.store.config.Engine.View(x.parentSpace)
 	if errors.Is(err, engine.ErrNoSpace) {
-		return a.failSplit(x, "a snapshot replaced its replica") // before the mark too, which it may have skipped
+		return a.failSplit(x, "a snapshot replaced its replica") // also before the Mark entry, which the snapshot may have skipped
 	}
 	if err != nil {
 		return err
@@ -271,7 +272,7 @@ func (a *applier) finishSplit(x *split) error {
 	})
 }
 
-// commit writes one batch of its own.
+// commit fills and commits a new batch, apart from the batch in which the applier applies entries.
 func (a *applier) commit(sync bool, fill func(engine.Batch) error) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()

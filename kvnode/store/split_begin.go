@@ -82,7 +82,7 @@ func (ws *workerSplits) childBegun(h *replicaHandle) {
 	}
 }
 
-// copyHold is how long the parent of a building child has applied nothing. Store.mu guards it.
+// copyHold measures how long the parent replica of a building child has made no progress. Store.mu guards it.
 type copyHold struct {
 	applied uint64
 	sinceMs uint64

@@ -21,7 +21,7 @@ type copier struct {
 type copyJob struct {
 	applier *applier
 	copy    fsm.Copy
-	// Of the parent, for the progress.
+	// size and expiries describe the parent. They serve to estimate the progress.
 	size     engine.Size
 	expiries uint64
 	// done runs on the applier. The spaces that it does not take are dropped.
@@ -142,8 +142,9 @@ func (c *copier) close() {
 	c.queue = nil
 }
 
-// copiedBytes estimates the progress by records, because the size of a space is that on the disk. The
-// bytes read bound the estimate: a collection is one key, however many nodes follow.
+// copiedBytes estimates the progress from the share of records that were read, because the parent's size is
+// known only as compressed on the disk. The bytes read bound the estimate, since a collection counts as one key
+// however many nodes it has.
 func (j *copyJob) copiedBytes() uint64 {
 	part := float64(j.recordsRead.Load()) / float64(max(1, j.size.Keys+j.expiries))
 	return min(uint64(min(1, part)*float64(j.size.Bytes)), j.bytesRead.Load())

@@ -45,8 +45,8 @@ func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *met
 	return h.raft.ProposeSplit(kind, plan, value)
 }
 
-// endWhenDrained proposes EndShard once the shard has no prepared part, at which the machine would
-// reject it (X11). If that fails, the placement driver repeats the instruction.
+// endWhenDrained proposes EndShard once the shard has no prepared transaction. Until then the state machine
+// would reject the command (X11). If the drain fails, the placement driver repeats the instruction.
 func (ws *workerSplits) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []byte) {
 	if h.txns.ending {
 		return
@@ -126,7 +126,8 @@ func (s *Store) splitOrNoReplica(id ident.ShardID, routed *metapb.Epoch) *kvpb.E
 	return hasSplit(id, children)
 }
 
-// runningChildren lists the children of a shard of which the store has nothing left, by ID.
+// runningChildren lists a shard's children that run here, by ID. It returns none while the store still has a
+// replica of the parent.
 func (s *Store) runningChildren(parent ident.ShardID) (children []*kvpb.Successor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -58,8 +58,8 @@ func (a *applier) advance(x *split, runs []job) error {
 	case m.Configuration().End != nil:
 		return a.beginChildren(x, m)
 	case backlog > uint64(a.batchBytes):
-		// Twice what was added, so that it catches up under any load (S10). A smaller backlog
-		// waits for the next tick, which saves a commit.
+		// Replay twice as much as this batch has added, so that the children catch up under any load (S10). A smaller
+		// backlog waits for the next tick, which saves a commit.
 		return a.follow(x, max(2*(backlog-before), uint64(a.batchBytes)))
 	}
 	return nil

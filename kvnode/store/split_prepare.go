@@ -17,14 +17,16 @@ import (
 // prepareSplit gives the children of a split their replica IDs (S6).
 type prepareSplit struct{ parent *metapb.Shard }
 
-// prepare handles the instruction. The children of an earlier attempt are discarded first.
+// prepare handles the instruction PrepareSplit. It does nothing until the children of an earlier attempt have
+// been discarded.
 func (s *Store) prepare(l *lifecycle, parent *metapb.Shard) {
 	if localspace.CheckSplit(parent) == nil && s.mayPrepare(l, parent) {
 		s.workerOf(l.shard).applier.jobs.post(job{task: prepareSplit{proto.CloneOf(parent)}})
 	}
 }
 
-// mayPrepare needs s.mu.
+// mayPrepare reports whether the parent runs in the right generation, and is in no other split. The caller holds
+// s.mu.
 func (s *Store) mayPrepare(l *lifecycle, parent *metapb.Shard) bool {
 	h := l.running
 	return !s.stopping && l.phase == phaseRunning && h.row.Generation == parent.Generation && h.end.Load() == nil && s.splits[l.shard] == nil
@@ -86,7 +88,8 @@ func (a *applier) prepare(x *split) error {
 	return nil
 }
 
-// checkRoom checks the limit of replicas, from which the engine exempts imported spaces.
+// checkRoom fails if the spaces of a split would exceed MaxReplicas. The engine does not check that limit for
+// imported spaces.
 func (s *Store) checkRoom() error {
 	if most := s.config.MaxReplicas; most > 0 && len(s.config.Engine.Spaces())-1+splitSpaces > most {
 		return engine.ErrSpaceLimit

@@ -17,8 +17,8 @@ import (
 // S18). The child is sealed and has no data. It stays sealed and gets the copy as its data, so it
 // starts, or is recovered, like any sealed replica.
 //
-// A parent that has ended gives exactly the child's base. One that has not gives an older state, and
-// is copied only for the attempt of a forced recovery, which ends the child's generation.
+// A parent replica that has applied the split has exactly the state at which the child begins. One that has not
+// applied it has an older state, so it is copied only in a forced recovery, which ends the child's generation.
 type rescue struct {
 	child  *metapb.Shard // the record in the instruction
 	sealed *sealedReplica
@@ -27,7 +27,7 @@ type rescue struct {
 	parentFirst uint32
 }
 
-// copyParent handles the instruction.
+// copyParent handles the instruction CopyParent, which starts a rescue.
 func (s *Store) copyParent(l *lifecycle, child *metapb.Shard) {
 	parent := s.lifecycleOf(ident.ShardID(child.Parent))
 	if l.phase != phaseSealed || l.sealed.row.Space != 0 || l.rescuing || parent.busy() {

@@ -28,7 +28,7 @@ func (h StepDriver) HangSync() (resume func()) {
 	return h.s.stateSync.End
 }
 
-// HangWorker does the same for a turn of worker i.
+// HangWorker shows the watchdog a turn of worker i that lasts until resume is called, or the worker is stepped.
 func (h StepDriver) HangWorker(i int) (resume func()) {
 	h.s.workers[i].turn.Begin()
 	return h.s.workers[i].turn.End
@@ -97,7 +97,8 @@ func (h StepDriver) SyncResponses() bool {
 	return runIfSignaled(h.s.responseSyncer.held.signal, h.s.responseSyncer.runOnce)
 }
 
-// ReliesOnLogsOnDisk reports whether the store answers the steps of transactions without a sync for that reason.
+// ReliesOnLogsOnDisk reports whether the store answers the steps of transactions without a sync, because all
+// stores keep their Raft logs on disk.
 func (h StepDriver) ReliesOnLogsOnDisk() bool { return h.s.Durability.rules.Load().allLogsOnDisk }
 
 // SyncLog steps log syncer i.

@@ -56,7 +56,7 @@ import (
 //   - After a fault, such as a failed commit, nothing more is applied: the engine's state is
 //     unknown, and only a restart can read it again.
 type Store struct {
-	// Verifier has the results for the placement driver.
+	// Verifier hashes replicas, and holds the results that the placement driver compares.
 	Verifier *Verifier
 	// Durability follows the placement driver's changes of wal.sync and raft.log.
 	Durability *Durability
@@ -83,11 +83,11 @@ type Store struct {
 
 	responseSyncer *responseSyncer
 	partBytes      atomic.Int64 // of the prepared parts of all replicas
-	reserved       atomic.Int64 // bytes of the requests that have passed a bound, see useReserve
+	reserved       atomic.Int64 // bytes of the requests that were admitted despite a full queue; see useReserve
 
 	inFlight      atomic.Int64   // bytes of requests not answered
-	commits       latencyAverage // of the engine
-	syncs         latencyAverage // of logs on a disk, and of the state with SyncAlways
+	commits       latencyAverage // the latency of commits to the engine
+	syncs         latencyAverage // the latency of syncs: of logs on a disk, and of the state with SyncAlways
 	faulted       atomic.Bool
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
@@ -113,7 +113,7 @@ type Store struct {
 	replicas      map[ident.ShardID]*lifecycle
 	requestCount  int    // records with a snapshot request, so that a tick need not search
 	incomingCount int    // records with an incoming snapshot
-	driverTerm    uint64 // the highest seen of a placement driver
+	driverTerm    uint64 // the highest term of a placement driver that this boot has seen
 	stopping      bool
 	// splits are by parent. RefusedSplits holds the report of an attempt that was not prepared.
 	splits        map[ident.ShardID]*split

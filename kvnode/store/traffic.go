@@ -10,7 +10,7 @@ import (
 // served counts a replica's admitted requests, by which the placement driver balances load.
 type served struct{ reads, writes atomic.Uint64 }
 
-// count takes each key of a fetch for a read, because a router may send many gets as one fetch.
+// count counts each key of a Fetch as one read, because a router may send many gets as one Fetch.
 func (s *served) count(r *Request) {
 	if r.isRead() {
 		s.reads.Add(uint64(max(1, len(r.Call.GetFetch().GetKeys()))))

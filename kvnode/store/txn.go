@@ -11,15 +11,16 @@ import (
 
 // replicaTxns is a replica's part in transactions over shards (docs/internals/transactions.md).
 //
-// The machine stores parts, locks and decisions, and publishes them as fsm.Txns. The store adds
-// what depends on a clock, on memory or on leadership, and so cannot be in the log:
+// A part is the share of a transaction that one shard prepares. The state machine stores parts, locks and
+// decisions, and publishes them as fsm.Txns. The store adds what depends on a clock, on memory or on leadership,
+// and so cannot be in the log:
 //
-//	txn.go         which steps are admitted
-//	txn_sync.go    their responses wait until they are durable
-//	txn_locks.go   other requests wait for locks
-//	txn_drain.go   a shard stops taking parts, for a split or a backup
-//	txn_reads.go   reads of many keys that need no lock; the list of open transactions
-//	txn_report.go  abandoned transactions go to routers, figures to the driver and the metrics
+//	txn.go            which steps are admitted
+//	response_sync.go  their responses wait until they are durable
+//	txn_locks.go      other requests wait for locks
+//	txn_drain.go      a shard stops taking parts, for a split or a backup
+//	txn_reads.go      reads of many keys that need no lock; the list of open transactions
+//	txn_report.go     abandoned transactions go to routers, figures to the driver and the metrics
 //
 // None of it is needed after a restart or on another replica. Only a leader has waiting requests
 // or a drain. The worker reviews both after each Ready of the replica, which follows every applied
@@ -63,7 +64,7 @@ func (wt *workerTxns) refuseWaiting(h *replicaHandle, why *kvpb.ErrorDetail) {
 	wt.worker.drains.fail(h, why)
 }
 
-// closeReplica is for a replica that leaves its worker.
+// closeReplica refuses the waiting requests of a replica that leaves its worker, and stops counting its memory.
 func (wt *workerTxns) closeReplica(h *replicaHandle, why *kvpb.ErrorDetail) {
 	wt.refuseWaiting(h, why)
 	wt.setPartBytes(h, 0)
@@ -81,7 +82,8 @@ func (wt *workerTxns) setPartBytes(h *replicaHandle, bytes int64) {
 	h.txns.partBytes = bytes
 }
 
-// isStep reports whether a request with a proposal is one of the five steps of X2.
+// isStep reports whether a write is a step of a transaction over shards: prepare, decide, finish, abort or
+// forget (X2). The request must have a proposal.
 func (r *Request) isStep() bool { return r.proposal.Command.Step != nil }
 
 // admitStep is the last check of a step. The caller must propose a step that passes.
@@ -109,8 +111,8 @@ func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail 
 	return nil
 }
 
-// checkTimeLimit refuses an attempt whose limit has passed, or is so far ahead that the home would
-// keep its abort for long (X1).
+// checkTimeLimit refuses a transaction whose time limit has passed or is far ahead. The shard that decides a
+// transaction must remember an abort until that limit (X1).
 func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.ErrorDetail {
 	now := h.raft.Now()
 	if now < limitMs && limitMs <= now+command.MaxTxnAhead {
@@ -122,17 +124,17 @@ func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.Err
 	return d
 }
 
-// checkNewPart refuses a TxnPrepare that must give way.
+// checkNewPart refuses a TxnPrepare while other work has priority, or memory is short.
 func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
 	s := wt.store
 	switch limit := s.config.MaxInFlightBytes / 4; {
-	case s.partBytes.Load() > limit: // X3
+	case s.partBytes.Load() > limit: // prepared parts stay in memory until they are finished (X3)
 		s.metrics.txns.refusedForMemory.Inc()
 		return busy(h.shard, 50, "open transactions take more than %d MiB on store %v, its maximum", limit>>20, s.config.Store)
-	case wt.worker.drains.draining(h): // X11
+	case wt.worker.drains.draining(h): // a split or a backup waits for a moment without parts (X11)
 		s.metrics.txns.refusedForDrain.Inc()
 		return busy(h.shard, 10, "shard %v takes no new transactions for a moment, because of a split or a backup", h.shard)
-	case h.txns.holdsKeyOf(c): // X6
+	case h.txns.holdsKeyOf(c): // new locks must not starve a write that already waits (X6)
 		s.metrics.txns.refusedForWrite.Inc()
 		return busy(h.shard, 1, "an earlier write waits for a key of the transaction in shard %v", h.shard)
 	}

@@ -9,22 +9,24 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// drain makes a leader refuse new parts, so that the shard comes to have none (X11). A split needs
-// that to end the shard, and a backup to pin it. Under load there is otherwise no such moment.
+// drain makes a leader refuse to prepare new parts of transactions, so that soon none is prepared (X11).
+// A split needs such a moment to end the shard, and a backup to take its snapshot. Under load there would
+// otherwise be none.
 //
-// Safety does not rest on it. A part from an earlier leader may still be in the log, so each user
-// checks the applied state again.
+// Safety does not depend on the drain. A part from an earlier leader may still be in the log, so splits and
+// backups check the applied state again.
 type drain struct {
 	replica *replicaHandle
 	done    func(*kvpb.ErrorDetail) // nil once it is called
 }
 
-// drains are those of one replica. If they overlap, they share one MaxDrain.
+// drains holds the drains of one replica. Drains that overlap end together, MaxDrain after the first began.
 type drains struct {
 	open []*drain
-	// In the store's Elapsed: when the open ones began, and before when no further one may.
+	// beganMs is when the open drains began, and restMs the earliest time for the next one, both by the store's
+	// Elapsed.
 	beganMs, restMs uint64
-	// active says that open is not empty, for the applier.
+	// active says that open is not empty. The applier reads it.
 	active atomic.Bool
 }
 
@@ -56,7 +58,7 @@ func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
 	}
-	// The home of an old part is probably down.
+	// An old part will not finish soon, because the shard that decides its transaction is probably down.
 	if oldest := h.oldestPart(); oldest != nil && oldest.PreparedMs+uint64(wd.store.config.AbandonedAfter.Milliseconds()) <= h.raft.Now() {
 		return h.lockedBy(oldest)
 	}
@@ -94,8 +96,8 @@ func (wd *workerDrains) draining(h *replicaHandle) bool {
 	return len(h.txns.drains.open) > 0 && wd.store.config.Raft.Elapsed() < wd.deadline(h)
 }
 
-// drained reports whether the shard has no part, and this leader none on its way. The order matters:
-// a part is published before it stops counting as preparing.
+// drained reports whether the shard has no prepared part, and this leader has proposed none. The order of the
+// two checks matters: the applier publishes a part's locks before the part stops counting as preparing.
 func (h *replicaHandle) drained() bool { return h.txns.preparing.Load() == 0 && !h.locks.Locked() }
 
 // review completes the open drains, or ends them at their deadline.
@@ -143,7 +145,8 @@ func (s *Store) prepareEnded(h *replicaHandle) {
 	}
 }
 
-// preparesEnded has the drains reviewed. The worker may have seen the run before the count fell.
+// preparesEnded makes the worker review the drains again. It may have reviewed them for the applied entry while
+// the TxnPrepare still counted as preparing.
 type preparesEnded struct{ replica *replicaHandle }
 
 func (e preparesEnded) handle(w *worker) {

@@ -13,8 +13,8 @@ import (
 
 // lockQueue holds the requests that wait for one prepared part (X6).
 //
-// The part's transaction may have committed at its home, so the value of a locked key is not known
-// here. A read learns of the lock in worker.confirm. A write learns of it from its outcome, and is
+// The part's transaction may already have committed at the shard that decides it, so the value of a locked key
+// is not known here. A read learns of the lock in worker.confirm. A write learns of it from its outcome, and is
 // proposed again. A wait ends in one of three ways:
 //
 //	the part is released        the request goes on, or waits for its next part
@@ -34,7 +34,7 @@ type lockQueue struct {
 
 // lockWait is the state of a request that has met a lock.
 type lockWait struct {
-	blockers []fsm.Blocker // it is in the queue of the first
+	blockers []fsm.Blocker // the request is in the queue of the first blocker
 	sinceMs  uint64
 	held     []string // the keys of a write
 }
@@ -144,8 +144,9 @@ func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
 	return keys
 }
 
-// heldWriteDone is the Done of a write that was proposed again. Its keys stay held until its answer:
-// a TxnPrepare that was admitted before they were may have taken the lock meanwhile.
+// heldWriteDone is the Done of a write that was proposed again after it met a lock. Its keys stay held until it
+// is answered, because it can meet a further lock: that of a TxnPrepare which was admitted before the keys were
+// held.
 func heldWriteDone(p *fsm.Proposal) {
 	if r := p.Owner.(*Request); p.Outcome.Refusal != effect.Locked {
 		r.store.workerOf(r.shard()).inbox.post(heldWriteEnded{r.replica, r.wait.held})

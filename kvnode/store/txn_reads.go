@@ -55,7 +55,7 @@ func (h *replicaHandle) checkFetch(r *Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// serveTxnRead runs on a reader.
+// serveTxnRead answers a Fetch or an OpenTxns. It runs on a reader.
 func (r *Request) serveTxnRead() {
 	var err error
 	if list := r.Call.GetOpenTxns(); list != nil {
@@ -70,8 +70,9 @@ func listResponse(list *kvpb.OpenTxnsResponse) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}}
 }
 
-// fetch reads keys with their stamps (X12). The keys are not read at one moment: the stamps
-// tell the router whether any has changed since the version.
+// fetch reads keys with their stamps, which are the versions of their last writes or removals (X12). The keys
+// are not read at one moment, but the stamps tell the router whether any has changed since the shard's version
+// in the response.
 func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	// One allocation for the response and its parts.
 	var a struct {
@@ -101,7 +102,7 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	response.Stamps, response.Version = f.stamps, r.txnRead.version
 	for i := range f.records {
 		response.Records[i] = &f.records[i]
-		if f.stamps[i] == 0 { // after the record: a removal is noted before it can be seen
+		if f.stamps[i] == 0 { // looked up after the record, because the applier notes a removal before reads can see it
 			response.Stamps[i] = r.txnRead.locks.LastRemoval(ask.Keys[i])
 		}
 	}

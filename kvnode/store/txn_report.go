@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// announceAbandoned lists the old transactions of each shard that the worker leads, so that a router
-// completes them although no request meets their locks (X9). Each list continues the last, because
-// the oldest may be those whose home is down.
+// announceAbandoned lists the old transactions of each shard that the worker leads, so that a router completes
+// them although no request meets their locks (X9). Each list continues where the last one ended, because the
+// oldest transactions may be stuck on a shard that is down.
 func (wt *workerTxns) announceAbandoned() {
 	if c := &wt.store.config; wt.worker.ticks%uint64(max(1, c.AnnounceEvery/c.TickEvery)) != 0 {
 		return
@@ -48,7 +48,7 @@ func (h *replicaHandle) txnCounts() fsm.TxnCounts {
 	return h.locks.Counts()
 }
 
-// oldestPart returns nil if there is no part.
+// oldestPart returns the oldest prepared part of a transaction, or nil.
 func (h *replicaHandle) oldestPart() *fsm.Part {
 	if parts := h.locks.Parts(); len(parts) > 0 {
 		return parts[0]
@@ -56,7 +56,8 @@ func (h *replicaHandle) oldestPart() *fsm.Part {
 	return nil
 }
 
-// reportTxns returns nil for a leader without any figure. The caller holds Store.mu.
+// reportTxns describes a leader's transactions for the placement driver. It returns nil if all figures are zero.
+// The caller holds Store.mu.
 func (h *replicaHandle) reportTxns(nowMs uint64) *pdpb.TxnReport {
 	counts := h.txnCounts()
 	r := &pdpb.TxnReport{

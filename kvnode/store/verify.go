@@ -25,7 +25,7 @@ import (
 type Verifier struct {
 	store  *Store
 	signal signal
-	// waiting belongs to the goroutine that swaps it out.
+	// waiting is the job that has not begun yet. The goroutine that swaps it out must run or release it.
 	waiting atomic.Pointer[verifyJob]
 	report  atomic.Pointer[pdpb.VerifyReport]
 
@@ -140,8 +140,8 @@ func (v *Verifier) runOnce() {
 	v.store.changed()
 }
 
-// read fills in the digest, and closes the export. That may read blocks from the cache, and skips
-// those of old values, so the files are checked too.
+// read computes the digest, and closes the export. It then checks the table files, because the export may have
+// read blocks from the cache, and skips the blocks of overwritten values.
 func (j *verifyJob) read(report *pdpb.VerifyReport) error {
 	digest, err := fsm.ReadDigest(j.export, j.request.Start, int(j.request.Parts), int(j.request.PartBytes))
 	j.export.Close()

@@ -65,7 +65,7 @@ type worker struct {
 	journal    workerJournal
 	acks       workerAcknowledgements
 
-	// leaderships counts those that remain to be transferred.
+	// leaderships counts the leaders that a departing worker has yet to transfer.
 	leaderships atomic.Int64
 	// peerStores are the stores that its replicas share groups with.
 	peerStores atomic.Pointer[[]ident.StoreID]
@@ -101,7 +101,7 @@ func newWorker(s *Store, index int) *worker {
 	return w
 }
 
-// raftConfig is that of the worker's replicas.
+// raftConfig returns the configuration for the worker's replicas.
 func (w *worker) raftConfig() shard.Config {
 	c := w.store.config.Raft
 	c.Quickest = &w.quickest
@@ -177,7 +177,7 @@ func (w *worker) tick() {
 	w.store.responseSyncer.tick()
 }
 
-// checkPermit lets a replica act once no other process can be using its ID (R1).
+// checkPermit lets a replica take part in Raft, once no other process can be using its ID (R1).
 func (w *worker) checkPermit(h *replicaHandle) bool {
 	h.permitted = w.store.config.Permit(h.otherVoterStores())
 	return h.permitted
@@ -359,8 +359,8 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 	return o
 }
 
-// confirm fixes the moment of a read: first the shard's time and version, then the locks that it
-// must wait for (X6).
+// confirm continues a read that its replica may serve. It first notes the shard's time and version, and then
+// checks for locks that the read must wait for (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
 	if r.isOfCut() { // the round was all that cutStep.RespondIfLeader needed
