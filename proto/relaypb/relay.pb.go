@@ -101,6 +101,7 @@ const (
 	Verb_VERB_END_FLUSH   Verb = 10
 	// Delays writes to hash for duration_us, and to the further hashes in payload, of 4 bytes each in
 	// little-endian order. name identifies the claim; a duration of zero ends it.
+	// Before those hashes, the payload has as many fingerprints of keys as cursor says, of 8 bytes each.
 	Verb_VERB_CLAIM_TURN Verb = 11
 	// Offers the sender's copy of notify-keyspace-events in payload, and returns the receiver's in
 	// names. Both keep the newer one. It has no kind.
