@@ -39,7 +39,7 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 	}
 	return p.extract(args[1], func(value []byte, exists bool) collection.Value {
 		if !exists {
-			return intValue(-bit) // all bits are clear
+			return intValue(-bit) // a missing key counts as all zeros
 		}
 		r, errText := parseBitRange(args[3:])
 		if errText != "" {
@@ -48,7 +48,7 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 		span := r.in(value)
 		position := span.find(bit == 1)
 		if position < 0 && bit == 0 && !r.hasEnd && span.from < span.to {
-			position = span.to // an open range goes on with clear bits
+			position = span.to // without an end offset, the value counts as padded with zeros
 		}
 		return intValue(position)
 	})
@@ -93,7 +93,7 @@ func (r bitRange) in(value []byte) bitSpan {
 	return bitSpan{value, start * r.unitBits, (end + 1) * r.unitBits}
 }
 
-// bitSpan is the bits of a value from one offset up to, but without, another.
+// bitSpan is a range of the bits of a value. It includes the offset from, and excludes the offset to.
 type bitSpan struct {
 	value    []byte
 	from, to int64
@@ -108,7 +108,8 @@ func (s bitSpan) count() (n int64) {
 	return n
 }
 
-// find returns the offset of the first bit that is set, or clear, or -1.
+// find returns the offset of the span's first 1 bit if set is true, and otherwise of its first 0 bit. It returns
+// -1 if there is none.
 func (s bitSpan) find(set bool) int64 {
 	for at := s.from; at < s.to; {
 		word, width := s.next(at)
@@ -123,7 +124,8 @@ func (s bitSpan) find(set bool) int64 {
 	return -1
 }
 
-// next returns one bit or 64, at the high end of a word.
+// next returns the bits that begin at an offset, aligned to the high end of a word, and their number. It reads
+// 64 bits if the offset is at a byte boundary and that many remain, and otherwise one.
 func (s bitSpan) next(at int64) (word uint64, width int64) {
 	if at%8 == 0 && s.to-at >= 64 {
 		return binary.BigEndian.Uint64(s.value[at/8:]), 64

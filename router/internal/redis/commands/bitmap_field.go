@@ -62,7 +62,8 @@ func writeBitFields(k *composer, key []byte, fields []bitField) (reply collectio
 	return reply, nil
 }
 
-// applyBitFields returns the reply of BITFIELD, and the writes without a key that have its effect. It does not modify value.
+// applyBitFields returns the reply of BITFIELD, and SETRANGE writes that have the command's effect. The caller
+// must set the key of those writes. value is not modified.
 func applyBitFields(value []byte, fields []bitField) (reply collection.Value, edits []write.Write) {
 	replies := make([]collection.Value, len(fields))
 	edited := map[int64]byte{}
@@ -185,7 +186,8 @@ func (f bitField) apply(value []byte) (n int64, ok bool) {
 	return old, true
 }
 
-// add returns base plus the operand, as the field can hold it.
+// add returns base plus the operand. A sum that does not fit the field wraps, saturates or fails, as the
+// OVERFLOW option says.
 func (f bitField) add(base int64) (sum int64, ok bool) {
 	low, high := int64(0), int64(math.MaxInt64>>(64-f.width))
 	if f.signed {
@@ -206,7 +208,7 @@ func (f bitField) add(base int64) (sum int64, ok bool) {
 	return low, true
 }
 
-// truncate returns the number in the lowest bits of a word.
+// truncate cuts a word to the field's width, and extends the sign if the field is signed.
 func (f bitField) truncate(word uint64) int64 {
 	unused := 64 - f.width
 	if f.signed {

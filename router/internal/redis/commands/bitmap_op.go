@@ -36,7 +36,8 @@ func planBitOp(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// combineBits changes result. A shorter value continues with zeros.
+// combineBits applies an operator of BITOP to result and value, and stores the outcome in result. A shorter
+// value counts as padded with zeros.
 func combineBits(operator string, result, value []byte) {
 	switch operator {
 	case "and":

@@ -15,23 +15,26 @@ const (
 	errTimeoutRange    = "ERR timeout is out of range"
 )
 
-// Blocking says what one call of a blocking command waits for. The blocks function of its row returns
-// nil instead if the call does not block, or if its arguments are invalid; the plan then reports that.
+// Blocking says what one call of a blocking command waits for. Row.Blocks returns it, or nil if the call does
+// not block or has invalid arguments. In the latter case the row's plan reports the error.
 //
-// The plan of the row is the form that does not block. Its whole reply is null if it finds nothing.
+// The row's plan is the non-blocking form of the command, and replies with null if it finds nothing. The
+// connection runs that plan again whenever a key has changed. Each such run is called a try.
 type Blocking struct {
 	Keys    [][]byte
 	Queue   QueueID
-	Timeout time.Duration // 0: none
-	// FirstAlone, if set, is the command with only its first key, which needs no job.
+	Timeout time.Duration // zero means no timeout
+	// FirstAlone, if set, is the same command with only its first key. It is cheaper to try, because a command on
+	// one key needs no optimistic transaction.
 	FirstAlone [][]byte
-	// Plan, if set, replaces that of the row, and may remember what a try has seen.
+	// Plan, if set, is used in place of Row.Plan. It may keep state from one try to the next.
 	Plan func(p *Planner, args [][]byte) Reply
 	// NeedsKey ends the command if a key gets another type. Other commands go on waiting.
 	NeedsKey bool
 }
 
-// blockOnKeys serves CMD key [key ...] timeout. TypeName is what TYPE replies.
+// blockOnKeys returns Row.Blocks for a command of the form CMD key [key ...] timeout. typeName is the type that
+// the command waits for, as TYPE names it.
 func blockOnKeys(typeName string) func([][]byte) *Blocking {
 	return func(args [][]byte) *Blocking {
 		last := len(args) - 1
@@ -39,12 +42,12 @@ func blockOnKeys(typeName string) func([][]byte) *Blocking {
 	}
 }
 
-// blockOnSource serves CMD source destination ... timeout.
+// blockOnSource is like blockOnKeys, for the form CMD source destination ... timeout.
 func blockOnSource(typeName string) func([][]byte) *Blocking {
 	return func(args [][]byte) *Blocking { return blockToPop(typeName, args[1:2], args[len(args)-1], nil) }
 }
 
-// blockOnCounted serves CMD timeout numkeys key [key ...] ...
+// blockOnCounted is like blockOnKeys, for the form CMD timeout numkeys key [key ...] ...
 func blockOnCounted(typeName string) func([][]byte) *Blocking {
 	return func(args [][]byte) *Blocking {
 		keys, errText := ParseCountedKeys(args)
@@ -68,13 +71,13 @@ func blockToPop(typeName string, keys [][]byte, timeoutArg []byte, firstAlone []
 	return b
 }
 
-// QueueID names a queue of the clients that wait for one key. What one of them does not find, the
-// others would not find either.
+// QueueID identifies a queue of clients that wait for the same thing in one key. If the first client of a queue
+// finds nothing, the others need not try.
 type QueueID struct {
 	TypeName string
-	group    string // of XREADGROUP
+	group    string // the consumer group of XREADGROUP
 	Alone    bool   // XREAD: each client has a queue of its own, because a read takes nothing away
-	Client   int64  // if alone
+	Client   int64  // the connection's ID, if Alone is set
 }
 
 // parseTimeout reads seconds. 0 means for ever.

@@ -26,7 +26,7 @@ func parseInts(args ...[]byte) ([]int64, bool) {
 // parseFloat accepts infinities, but neither NaN nor a number that a double cannot hold.
 func parseFloat(arg []byte) (float64, bool) { return collection.ParseScore(arg) }
 
-// parseAtLeast reads an integer with a lower bound. text, if set, is the reply to every bad argument.
+// parseAtLeast reads an integer with a lower bound. If text is not empty, it replaces the default error replies.
 func parseAtLeast(arg []byte, least int64, text string) (n int64, errText string) {
 	n, ok := wire.ParseInt(arg)
 	switch {

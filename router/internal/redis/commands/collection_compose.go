@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// composer runs a command such as LMOVE or RENAME, which is a function over ops of one key (C16).
+// composer runs a composed command, such as LMOVE or RENAME. Stores know only operations on a single key, so the
+// router implements such a command as a Go function that calls several of them (C16).
 //
 // The function is a step of a job, whether the command came alone, in MULTI or from a script. So it
 // is atomic, may run several times, and must have no effect but through the composer. It may use
@@ -22,9 +23,9 @@ import (
 // becomes its reply. Any other error ends the run of the job.
 type composer struct {
 	job   Job
-	db    *Database // of the keys that its methods take
-	name  string    // of the command
-	began time.Time // of the run
+	db    *Database // the database of the keys that the methods take
+	name  string    // the command's name
+	began time.Time // when this run began
 	// used has the full keys of the run that count towards quotas, and whether they were written.
 	used map[string]bool
 	move guard.Move // see moveTo
@@ -37,7 +38,8 @@ type Job interface {
 	Caller() *guard.Caller
 	// Permit checks the rights for a request of the named command, and returns the error reply or "".
 	Permit(name string, req KeyRequest) string
-	// NoteLimit takes an error reply that a limit has caused (X31). Permit and Do note their own.
+	// NoteLimit records that a limit has refused the command, so that the job does not commit only a part of its
+	// writes (X31). Permit and Do record their own refusals.
 	NoteLimit(errText string)
 	// Do runs a request whose rights have been checked.
 	Do(req KeyRequest) (*kvpb.Response, error)
@@ -58,11 +60,12 @@ type commandError string
 
 func (e commandError) Error() string { return string(e) }
 
-// compose plans a function. reads and writes are the keys that the command's arguments name, of which
-// there must be one. Each becomes a request that no store gets. It stands for its key in the checks
-// of rights, in the order of a pipeline and in tracking.
+// compose plans a composed command, which f implements. reads and writes are the keys in the command's
+// arguments, and there must be at least one. Each key becomes a placeholder request that is never sent. The
+// placeholders serve the permission checks, the ordering of a pipeline, and CLIENT TRACKING.
 //
-// The first response has the reply. One for each of reads follows, with the version that the job saw.
+// The first response holds the command's reply. It is followed by one response for each key of reads, with the
+// version that the job saw.
 func (p *Planner) compose(reads, writes [][]byte, f func(*composer) (collection.Value, error)) Reply {
 	return p.composeOver(f, namedKeys{p.Database, reads, writes})
 }
@@ -222,7 +225,7 @@ func (k *composer) exceed(text string) error {
 // hold charges working memory until the function returns.
 func (k *composer) hold(bytes int) error { return k.job.Hold(bytes) }
 
-// plan runs the one request that add plans.
+// plan calls add, which must plan exactly one request, and runs that request in the job.
 func (k *composer) plan(add func(*Planner)) (*kvpb.Response, error) {
 	p := Planner{Name: k.name, Database: k.db}
 	add(&p)

@@ -32,8 +32,8 @@ func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 	}
 }
 
-// replace runs an op that replaces a key with its arguments, and replies with their number.
-// Without any it deletes the key.
+// replace runs the op store, which overwrites a key with the op's arguments and replies with their number. If
+// the op has no arguments, replace deletes the key instead.
 func (k *composer) replace(key []byte, store collection.Op) (collection.Value, error) {
 	if len(store.Args) == 0 {
 		return intValue(0), k.del(key)

@@ -16,13 +16,14 @@ func checksConsumer(caller *guard.Caller, op *collection.Op) bool {
 	return op.Code.Delivers() && caller != nil && caller.AtQuota()
 }
 
-// composeOp plans one op as a function.
+// composeOp plans a single op as a composed command, so that it runs in a job.
 func (p *Planner) composeOp(key []byte, op collection.Op) Reply {
 	keys := [][]byte{key}
 	return p.compose(keys, keys, func(k *composer) (collection.Value, error) { return k.run(key, op) })
 }
 
-// permitConsumer treats a delivery that would add a consumer to a large group like XGROUP CREATECONSUMER.
+// permitConsumer checks an op that delivers stream entries while the user is at a quota. If the op would add a
+// consumer to a group that already has maxConsumersAtQuota, it is checked like XGROUP CREATECONSUMER.
 func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 	names := delivery.Args[:2]
 	consumers, err := k.run(key, collection.Op{Code: collection.XInfoConsumers, Args: names[:1]})
@@ -30,14 +31,15 @@ func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 	if err != nil || len(consumers.Items) < maxConsumersAtQuota || slices.ContainsFunc(consumers.Items, isIt) {
 		return err
 	}
-	create, _ := opRequest(k.db, key, &collection.Op{Code: collection.XCreateConsumer, Args: names}) // as valid as the delivery
+	create, _ := opRequest(k.db, key, &collection.Op{Code: collection.XCreateConsumer, Args: names}) // the delivery's key and names were valid
 	if errText := k.job.Permit(k.name, create); errText != "" {
 		return commandError(fmt.Sprintf("%s; until then, a group of %d consumers gets no new one", errText, maxConsumersAtQuota))
 	}
 	return nil
 }
 
-// moveTo declares that the function stores in a key only what it removes from another.
+// moveTo declares that the command only moves data from another key to the destination. The quota checks treat
+// such a write more leniently than one that adds data.
 func (k *composer) moveTo(destination []byte) error {
 	k.move = guard.MoveToNewKey
 	if k.db.Invalid(destination) || !k.job.Caller().AtQuota() {

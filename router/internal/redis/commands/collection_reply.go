@@ -33,7 +33,8 @@ func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
 	}
 }
 
-// onOp is onEncoded for a reply with few values. Decoded ones take many times their size, uncharged.
+// onOp is like onEncoded, but decodes the reply. Use it only for replies with few values: decoded values take
+// many times their encoded size, and no budget is charged for them.
 func onOp(then func(w *wire.Writer, v collection.Value)) Reply {
 	return onEncoded(func(w *wire.Writer, r collection.Reply) { then(w, r.Decode()) })
 }

@@ -19,18 +19,20 @@ import (
 type Database struct {
 	keyspace.Keyspace
 	prefix []byte
-	// hasOthers is false until the cluster has reserved the prefixes. Database 0 then has every key.
+	// hasOthers is true once the cluster has reserved the key prefixes of namespaces and databases. Until then all
+	// keys belong to database 0.
 	hasOthers bool
 }
 
 const errReservedKey = "ERR keys that begin with __db:, __ns: or {__ns: belong to other databases and namespaces: use another name, or SELECT"
 
-// NewDatabase takes whether the cluster has more than the root's database 0.
+// NewDatabase returns the Database of a keyspace. hasOthers says whether the cluster has any database besides
+// the root's database 0.
 func NewDatabase(k keyspace.Keyspace, hasOthers bool) *Database {
 	return &Database{Keyspace: k, prefix: k.Prefix(), hasOthers: hasOthers}
 }
 
-// HasOthers returns what NewDatabase was told.
+// HasOthers reports whether the cluster had databases besides the root's database 0 when d was created.
 func (d *Database) HasOthers() bool { return d.hasOthers }
 
 // Select returns the database of the same namespace that an argument names, or the error reply. caller
@@ -61,7 +63,7 @@ func IsDatabase(number []byte) bool {
 	return ok && n >= 0 && n < keyspace.Databases
 }
 
-// Key returns the full key.
+// Key returns the full key for a client's key, by adding the database's prefix.
 func (d *Database) Key(key []byte) []byte {
 	if d.prefix == nil {
 		return key
@@ -69,7 +71,7 @@ func (d *Database) Key(key []byte) []byte {
 	return slices.Concat(d.prefix, key)
 }
 
-// Keys is Key for each.
+// Keys returns the full key for each of a client's keys.
 func (d *Database) Keys(keys [][]byte) [][]byte {
 	if d.prefix == nil {
 		return keys
@@ -84,13 +86,15 @@ func (d *Database) Keys(keys [][]byte) [][]byte {
 // Name is the reverse of Key.
 func (d *Database) Name(full []byte) []byte { return full[len(d.prefix):] }
 
-// Span returns the full keys between two of the client's. An empty bound is open. Some may be hidden.
+// Span returns the range of full keys between two of the client's keys. An empty bound is open. The range may
+// include keys of other databases; see Hides.
 func (d *Database) Span(start, end []byte) guard.Span {
 	s := guard.Span{Start: d.Key(start), End: d.Key(end)}
 	if len(end) == 0 {
 		s.End = kvpb.PrefixEnd(d.prefix)
 	}
-	// No key is longer, but a scan may resume after the longest.
+	// The bounds are cut to the longest possible key. The start keeps one more byte, because a scan may resume just
+	// after such a key.
 	s.Start = s.Start[:min(len(s.Start), MaxKeyBytes+1)]
 	s.End = s.End[:min(len(s.End), MaxKeyBytes)]
 	return s

@@ -5,6 +5,10 @@
 // that writes the reply. The same plan serves a pipeline, MULTI and a script. A command on one collection
 // plans an op (Planner.op), and one on several keys is a function over ops (Planner.compose).
 //
+// Three terms recur. An op is one operation on one collection, which a store executes. A job is an optimistic
+// transaction in the router, such as a script (package eval). A full key is a client's key with the prefix of
+// its namespace and database. Commands on a connection or the server, such as CLIENT and INFO, are in package resp.
+//
 // To add a command, add a row and a plan to the file of its group, and a row to docs/reference/redis.md.
 // A new group is listed in Rows.
 //

@@ -191,8 +191,8 @@ func (k *composer) loadCollection(key []byte, v rdb.Value) error {
 	return nil
 }
 
-// removeExpiredFields hides such fields from the job's later commands. The shard would remove them only
-// after the commit (C29). Its clock decides here too.
+// removeExpiredFields deletes the fields of a restored hash that have already expired by the shard's clock. The
+// shard would remove them only after the commit (C29), so the job's later commands would see them.
 func (k *composer) removeExpiredFields(key []byte) error {
 	for {
 		remain, err := k.run(key, collection.Op{Code: collection.HReap})

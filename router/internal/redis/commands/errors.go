@@ -37,7 +37,7 @@ func errExpireTime(name string) string {
 	return "ERR invalid expire time in '" + name + "' command"
 }
 
-// TextOf is a failure in the words of the Redis protocol.
+// TextOf returns the Redis error reply for a failure.
 func TextOf(d *kvpb.ErrorDetail) string {
 	if d.Kind != kvpb.Kind_KIND_REFUSED { // whatever the reason, every other prefix promises that nothing was written
 		return "UNKNOWN " + d.Message
@@ -86,7 +86,7 @@ func onReason(reason kvpb.Reason, text string, r Reply) Reply {
 	}
 }
 
-// TextOfError is a failed scan in the words of the Redis protocol.
+// TextOfError returns the Redis error reply for any error.
 func TextOfError(err error) string {
 	if d := kvpb.DetailOf(err); d != nil {
 		return TextOf(d)
@@ -104,8 +104,7 @@ func RefusalText(d *kvpb.ErrorDetail) string {
 	return TextOf(d)
 }
 
-// Shown is an argument in an error, as printf's %.*s writes it: cut, and ended
-// by a zero byte.
+// Shown returns an argument as Redis quotes it in an error: cut to a maximum length, and at the first zero byte.
 func Shown(arg []byte, most int) string {
 	s := string(arg[:min(len(arg), most)])
 	s, _, _ = strings.Cut(s, "\x00")

@@ -50,7 +50,7 @@ func planExpire(unit int64, absolute bool) func(*Planner, [][]byte) Reply {
 	}
 }
 
-// parseDeadline reads a time that may have passed: then the key is removed.
+// parseDeadline reads the time argument of the EXPIRE family. A time in the past is valid, and deletes the key.
 func parseDeadline(name string, arg []byte, unit int64, absolute bool) (*kvpb.Expiry, string) {
 	n, ok := wire.ParseInt(arg)
 	switch {
@@ -89,7 +89,7 @@ func parseWhen(args [][]byte) (kvpb.ExpireWhen, string) {
 		return 0, "ERR GT and LT options at the same time are not compatible"
 	case given["nx"]:
 		return kvpb.ExpireWhen_EXPIRE_WHEN_HAS_NONE, ""
-	case given["gt"]: // with or without XX: a key without expiry outlives any
+	case given["gt"]: // XX changes nothing: GT never matches a key without an expiry
 		return kvpb.ExpireWhen_EXPIRE_WHEN_LATER, ""
 	case given["lt"] && given["xx"]:
 		return kvpb.ExpireWhen_EXPIRE_WHEN_CUT_SHORT, ""
@@ -120,7 +120,8 @@ func planExpireTime(unit int64) func(*Planner, [][]byte) Reply {
 	return planMoment(unit, func(r *kvpb.GetResponse) uint64 { return r.ExpiryMs })
 }
 
-// planMoment reads a time of the record, rounded as Redis does. unit is in milliseconds.
+// planMoment plans TTL, EXPIRETIME or their millisecond forms. The function of picks the time from the record,
+// and the reply is rounded to the nearest unit, as in Redis. unit is in milliseconds.
 func planMoment(unit int64, of func(*kvpb.GetResponse) uint64) func(*Planner, [][]byte) Reply {
 	return func(p *Planner, args [][]byte) Reply {
 		p.Head(args[1])

@@ -46,7 +46,8 @@ func (a geoArea) cells() (cells []gridCell) {
 	return cells
 }
 
-// bounds takes the width at the side that is nearer to a pole, where it spans more degrees.
+// bounds returns a rectangle around the area. It measures the width at the side that is nearer to a pole, where
+// the same distance spans more degrees.
 func (a geoArea) bounds() geoBounds {
 	c := a.center
 	height := a.halfHeight / earthRadiusMeters / radiansPerDegree

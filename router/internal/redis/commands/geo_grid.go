@@ -67,7 +67,8 @@ func arcsine(x float64) float64 {
 	return math.Atan2(x, math.Sqrt((1-x)*(1+x)))
 }
 
-// The conversion forbids a fused multiply-add, with which a position would have a distance from itself.
+// radians converts from degrees. The explicit float64 keeps the compiler from fusing the product with a later
+// addition, which could give a position a nonzero distance from itself.
 func radians(degrees float64) float64 { return float64(degrees * radiansPerDegree) }
 
 // gridCell is a cell of the grid that has 2^bits columns and rows. As in Redis, a position exactly on the

@@ -55,7 +55,7 @@ func (q *geoQuery) listMatches(k *composer) (collection.Value, error) {
 	return listValue(collection.KindArray, items...), nil
 }
 
-// reply takes the result of listMatches.
+// reply writes the result of listMatches, with the details that the query has asked for.
 func (q *geoQuery) reply(w *wire.Writer, r collection.Reply) {
 	list, items := r.Next()
 	w.Array(list.Len / 3)
@@ -112,7 +112,8 @@ func (q *geoQuery) search(k *composer) (matches []geoMatch, err error) {
 	return q.best(matches), nil
 }
 
-// locate returns the area with its center, or the first error in the order of Redis.
+// locate returns the area of the search, and looks up its center if a member gives it. It reports errors in the
+// same order as Redis.
 func (q *geoQuery) locate(k *composer) (area geoArea, exists bool, err error) {
 	size, err := k.run(q.key, collection.Op{Code: collection.ZCard})
 	if err != nil {
@@ -150,7 +151,7 @@ func (q *geoQuery) readPage(k *composer, area geoArea, cell gridCell, offset int
 	members := scoredMembersOf(pairs)
 	for _, m := range members {
 		if meters, inside := area.measure(positionOf(m.score)); inside {
-			m.member = bytes.Clone(m.member) // it would retain its page
+			m.member = bytes.Clone(m.member) // a slice would keep the whole page in memory
 			matches = append(matches, geoMatch{m, meters})
 		}
 	}

@@ -64,7 +64,8 @@ func planHIncrByFloat(p *Planner, args [][]byte) Reply {
 	return p.op(args[1], collection.Op{Code: collection.HIncrByFloat, Args: args[2:]})
 }
 
-// planDrawPairs plans HRANDFIELD or ZRANDMEMBER, whose option sets a flag of the op.
+// planDrawPairs plans HRANDFIELD or ZRANDMEMBER. If the client gives the option, such as WITHVALUES, the op gets
+// the flag.
 func planDrawPairs(code collection.Code, option string, flag uint32) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		op := collection.Op{Code: code}
@@ -88,7 +89,8 @@ func planDrawPairs(code collection.Code, option string, flag uint32) planFunc {
 	}
 }
 
-// parseDrawCount reads a number whose sign chooses how to draw or search, so its negation must exist.
+// parseDrawCount reads a count whose sign selects a mode of the command. It refuses the lowest int64, which
+// cannot be negated.
 func parseDrawCount(arg []byte) (count int64, errText string) {
 	count, ok := wire.ParseInt(arg)
 	switch {
@@ -125,8 +127,9 @@ func planMemberScan(scan, length collection.Code, width int) planFunc {
 	}
 }
 
-// filterStep turns the cursor and the items of a store into those for the client. An element that lies
-// beyond the rounded cursor is left to the next step, so that none is returned twice.
+// filterStep turns the cursor and the items that a store has returned into those for the client. It applies
+// MATCH and NOVALUES, and rounds the cursor down. Elements beyond the rounded cursor are left to the next call,
+// so that none is returned twice.
 func (o ScanOptions) filterStep(next uint64, items []collection.Value, width int) (uint64, []collection.Value) {
 	if rounded := RoundCursor(next); rounded > o.Cursor { // or the scan would not advance
 		next = rounded

@@ -104,7 +104,8 @@ func (h *hsetEx) run(k *composer) (collection.Value, error) {
 	return intValue(1), err
 }
 
-// failsFieldTest takes the reply of HPExpiresAt for one field.
+// failsFieldTest reports whether a field violates FNX or FXX. expiry is the field's reply to HPExpiresAt, which
+// shows whether it exists.
 func (h *hsetEx) failsFieldTest(expiry collection.Value) bool {
 	exists := expiry.Int != collection.NoSuchField
 	return h.fieldTest != "" && exists != (h.fieldTest == "fxx")
@@ -186,8 +187,9 @@ func planHGetDel(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// cutAtFields separates the options from the number after FIELDS and its groups of width arguments. Both are
-// empty if that word is missing or the last.
+// cutAtFields splits arguments at the word FIELDS. counted holds the number after that word and the fields, each
+// of which takes width arguments. options holds the rest. Both are empty if FIELDS is missing or is the last
+// argument.
 func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 	at := slices.IndexFunc(args[:len(args)-1], func(arg []byte) bool { return len(arg) == len("fields") && wire.Lower(arg) == "fields" })
 	if at < 0 {
@@ -229,7 +231,8 @@ func parseCounted(args [][]byte, width int) (rest [][]byte, errText string) {
 	return rest, ""
 }
 
-// fieldExpiryOp returns the op for the option that takeExpiry has taken, or nil if that changes no expiry.
+// fieldExpiryOp returns the op that applies the expiry option in o to the fields. It returns nil if there is no
+// such option, or for KEEPTTL.
 func fieldExpiryOp(name string, o *setOptions, fields [][]byte) (op *collection.Op, errText string) {
 	unit, flags, latest := int64(1), uint32(0), int64(collection.MaxFieldExpiry)
 	switch o.option {

@@ -83,7 +83,7 @@ func planPFMerge(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// mergeSketches also reports whether any of the keys exists.
+// mergeSketches returns the union of the HyperLogLogs in some keys, and whether any of the keys exists.
 func mergeSketches(k *composer, keys [][]byte) (sketch *hyperloglog.Sketch, found bool, err error) {
 	sketch = new(hyperloglog.Sketch)
 	for _, key := range keys {

@@ -13,9 +13,9 @@ type keySpec struct {
 	First, Last, Step int  // a negative last counts from the end
 	CountAt           int  // the argument that says how many keys follow it
 	CountsPairs       bool // a value follows each of those keys
-	GeoStoreFrom      int  // what follows the last STORE or STOREDIST, from this argument on
-	AfterStreams      bool // the first half of what follows STREAMS
-	AfterStore        bool // what follows the last STORE of SORT
+	GeoStoreFrom      int  // if set, the key after the last STORE or STOREDIST, searched from this argument on
+	AfterStreams      bool // the keys are the first half of the arguments after STREAMS
+	AfterStore        bool // a key follows the last STORE, as in SORT
 }
 
 var (

@@ -46,8 +46,9 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 	}
 }
 
-// planUsageOfOlderStores is for a cluster without other databases, whose stores may lack collection.Footprint.
-// A job could ask for the type first, but two reads at once are several times faster in a pipeline.
+// planUsageOfOlderStores plans MEMORY USAGE for a cluster that has no databases yet, and whose stores may
+// therefore lack collection.Footprint. It reads the key both as a string and as a collection. A job could ask
+// for the type first, but two concurrent reads are several times faster in a pipeline.
 func planUsageOfOlderStores(p *Planner, key []byte) Reply {
 	p.Head(key)
 	p.op(key, collection.Op{Code: collection.Usage})

@@ -11,15 +11,16 @@ import (
 
 // Planner collects the requests of one command.
 type Planner struct {
-	Name     string        // of the command, for its errors
+	Name     string        // the command's name, for error replies
 	Caller   *guard.Caller // nil if the plan only serves to check rights
-	Database *Database     // of its keys
+	Database *Database     // the database of the command's keys
 	Requests []KeyRequest
 	// Refusal is set if a write is invalid.
 	Refusal string
 	// OverLimit says that the Refusal is due to a limit which Redis does not have (X31).
 	OverLimit bool
-	// NeedsJob is set if the requests are derived, or too large for a store.
+	// NeedsJob is set if the command must run as an optimistic transaction, because it is composed or its requests
+	// are too large for a store.
 	NeedsJob bool
 }
 
@@ -39,34 +40,34 @@ type KeyRequest struct {
 	Key           []byte
 	Write         bool
 	Ops           bool           // it is an op on a collection, or holds one
-	Level         level.Level    // that the write or op needs
-	Bytes         int            // of a write or op
+	Level         level.Level    // the feature level that the write or op needs
+	Bytes         int            // the size of a write or op
 	HasPrevious   bool           // the response to the write may hold the previous record, or elements
 	ShowsPrevious bool           // the reply includes that record
 	WholeTag      bool           // a transaction or job, which is ordered by tags
 	AnyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
-	DerivesKeys   bool           // derive may use keys that its command does not name
+	DerivesKeys   bool           // Derive may use keys that the command does not name
 	MayExceed     bool           // a store may refuse it for a limit, depending on what the key holds
 	Move          guard.Move     // see composer.moveTo
 	Known         *kvpb.Response // the response, if no store is needed to know it
 	// Extract is set for a get whose command needs only a part of the string.
 	Extract Extract
-	// Derive runs in a job in place of request, which then serves only to check rights.
+	// Derive, if set, runs in a job in place of Request, which then serves only to check permissions.
 	Derive func(Job) (*kvpb.Response, error)
 }
 
-// Fails is the plan of a command without requests.
+// Fails returns a Reply that writes an error.
 func Fails(text string) Reply {
 	return func(w *wire.Writer, _ []*kvpb.Response) { w.Fail(text) }
 }
 
-// exceed is the plan of a command that a limit refuses.
+// exceed records that one of Miruvor's limits refuses the command, and returns the error reply.
 func (p *Planner) exceed(text string) Reply {
 	p.Refusal, p.OverLimit = text, true
 	return Fails(text)
 }
 
-// OKUnless is the reply of a command that has run, and has returned an error reply or "".
+// OKUnless returns a Reply that writes errText, or OK if that is empty.
 func OKUnless(errText string) Reply {
 	if errText != "" {
 		return Fails(errText)
@@ -77,7 +78,7 @@ func OKUnless(errText string) Reply {
 // get reads a key.
 func (p *Planner) get(key []byte) { p.read(&kvpb.GetRequest{Key: key}) }
 
-// Head reads all of a key but its value.
+// Head plans a read of a key's metadata, without its value.
 func (p *Planner) Head(key []byte) { p.read(&kvpb.GetRequest{Key: key, OmitValue: true}) }
 
 func (p *Planner) read(r *kvpb.GetRequest) {

@@ -125,8 +125,8 @@ func truthValue(yes bool) collection.Value {
 	return intValue(0)
 }
 
-// copyKey gives a key the value and the expiry of another. into is the composer for the destination's database.
-// After into.moveTo, the source may be gone already.
+// copyKey copies the value and the expiry of one key to another. into is the composer for the destination's
+// database. If into.moveTo was called, a collection may be renamed instead, which also removes the source.
 func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
 	if into.db.Invalid(to) {
 		return false, false, k.exceed(into.db.errInvalid(to))
@@ -168,13 +168,14 @@ func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 	return into.put(to, value, false)
 }
 
-// movesHead reports whether a collection can change its full key without being copied (C28). A cluster
-// with other databases has the feature level for that, and so no older store.
+// movesHead reports whether a collection can be renamed in place, without copying its elements (C28). That needs
+// a move within one hash, and a recent feature level. A cluster that has databases is known to have that level.
 func (k *composer) movesHead(from, to []byte) bool {
 	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
 }
 
-// copyCollection ends at the latest when the job may write no more.
+// copyCollection copies a collection piece by piece. It fails as soon as the copy exceeds what one commit can
+// hold.
 func (k *composer) copyCollection(from []byte, into *composer, to []byte) error {
 	tx := k.job.Tx()
 	workBefore, copiedBytes := tx.OpWork(), 0
@@ -204,7 +205,8 @@ func (k *composer) copyCollection(from []byte, into *composer, to []byte) error 
 	}
 }
 
-// errTooLargeToCopy ends the whole job, as its other limits do.
+// errTooLargeToCopy returns the error for a collection that does not fit into one commit. It ends the whole job,
+// and not only this command.
 func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	remedy := "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
 	switch {
@@ -218,8 +220,9 @@ func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
 }
 
-// noWrite still uses a full key, so that below level.Transactions keys with different tags are refused
-// whatever they hold.
+// noWrite returns a read of a full key's metadata. A command that ends up writing nothing still uses its
+// destination in this way. Below level.Transactions, keys with different tags are thus always refused, whatever
+// they hold.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }

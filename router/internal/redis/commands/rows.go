@@ -32,7 +32,8 @@ type Row struct {
 
 	// Blocks makes the plan wait until it finds something.
 	Blocks func(args [][]byte) *Blocking
-	// Summarize lets a plan whose keys are independent run for some keys at a time, and writes its reply.
+	// Summarize is set for a command such as MGET, whose keys are independent. The connection may then run the plan
+	// for some keys at a time, and calls Summarize to write the reply.
 	Summarize func(w *wire.Writer, s Summary)
 }
 

@@ -9,14 +9,15 @@ import (
 // RoundCursor rounds a cursor of 52 bits down to 14 significant digits. Lua 5.1 and LuaJIT write no more of
 // a number, so a client that converts any other cursor to a number and back would change it.
 //
-// Fewer bits would do too, but routers of different releases would then take one cursor of a collection
-// for different positions, and skip elements.
+// A cursor with fewer bits would also survive that conversion. But routers of different releases would then read
+// the same cursor as different positions in a collection, and skip elements.
 func RoundCursor(cursor uint64) uint64 { return cursor - cursor%100 }
 
 // luaCursor is how Lua writes a number of 15 or 16 digits.
 var luaCursor = regexp.MustCompile(`^\d(\.\d{1,13})?e\+1[45]$`)
 
-// parseCursor reads a number as strtoul does, but for blanks, or as Lua writes it.
+// parseCursor reads a cursor as C's strtoul does, except that it allows no blanks. It also accepts Lua's
+// exponent notation.
 func parseCursor(arg []byte) (uint64, bool) {
 	digits := bytes.TrimLeft(arg, "+-")
 	if len(arg)-len(digits) > 1 {

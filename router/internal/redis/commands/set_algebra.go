@@ -108,8 +108,9 @@ type sizedSet struct {
 	size int64
 }
 
-// measureSets also checks the type of every key, as Redis does even if the result is plainly empty.
-// After the first key it leaves out repetitions, which would only repeat work.
+// measureSets returns the size of each set. It thereby checks the type of every key, as Redis does even if the
+// result is plainly empty. It drops repeated keys, but keeps one repetition of the first, which matters to
+// SDIFF.
 func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
 	seen := map[string]bool{}
 	for i, key := range keys {

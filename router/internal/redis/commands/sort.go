@@ -82,7 +82,8 @@ func parseSort(args [][]byte, mayStore bool) (s sorting, errText string) {
 	return s, ""
 }
 
-// run has a copy of the arguments, because a job may run several times.
+// run executes SORT. Its receiver is a copy, because a job may run several times and each run must start from
+// the parsed arguments.
 func (s sorting) run(k *composer) (collection.Value, error) {
 	elements, err := s.selectElements(k)
 	if err == nil && len(s.gets) > 0 {
@@ -97,7 +98,7 @@ func (s sorting) run(k *composer) (collection.Value, error) {
 	return bulkList(collection.KindArray, elements), nil
 }
 
-// selectElements returns those within LIMIT, in their final order.
+// selectElements returns the elements within LIMIT, in their final order.
 func (s sorting) selectElements(k *composer) ([][]byte, error) {
 	typ, exists, err := k.typeOf(s.key)
 	if err != nil || !exists {
@@ -123,7 +124,7 @@ func (s sorting) selectElements(k *composer) ([][]byte, error) {
 		to = from + min(s.count, size.Int-from)
 	}
 	switch {
-	case s.unsorted && typ == collection.Set: // it has no order, and Redis gives it this one in scripts and for STORE
+	case s.unsorted && typ == collection.Set: // in scripts and for STORE, Redis sorts a set alphabetically
 		s.by, s.alpha = sortPattern{self: true}, true
 	case s.unsorted && s.descending:
 		elements, err := s.read(k, size.Int-to, size.Int-from)
@@ -142,7 +143,7 @@ func (s sorting) selectElements(k *composer) ([][]byte, error) {
 	return elements[from:to], nil
 }
 
-// read returns the elements with the ranks from one up to, but without, another.
+// read returns the elements in a range of ranks, which includes from and excludes to.
 func (s sorting) read(k *composer, from, to int64) ([][]byte, error) {
 	if from == to {
 		return nil, nil

@@ -77,7 +77,8 @@ func (t *trimming) parseThreshold(kind uint32, args [][]byte) (used int, errText
 
 func (t *trimming) trims() bool { return t.flags&(collection.XMaxLen|collection.XMinID) != 0 }
 
-// check runs after the last option. required is set for XTRIM.
+// check validates the combination of options, and sets the default limit. required is true for XTRIM, which must
+// have a trimming strategy.
 func (t *trimming) check(required bool) (errText string) {
 	switch roughly := t.flags&collection.XRoughly != 0; {
 	case t.limit > 0 && !t.trims():
@@ -247,7 +248,8 @@ func parseFirstID(arg []byte) (collection.StreamID, string) {
 	return parseBound(arg, 0, collection.StreamID.Next, "ERR invalid start ID for the interval")
 }
 
-// parseBound reads one end of a range. An ID after "(" is excluded by a step inwards.
+// parseBound reads one end of a range of IDs. For an exclusive bound, which begins with "(", step returns the
+// next ID inside the range. ifNoStep is the error reply if there is none.
 func parseBound(arg []byte, missingSeq uint64, step func(collection.StreamID) (collection.StreamID, bool), ifNoStep string) (collection.StreamID, string) {
 	text, excluded := bytes.CutPrefix(arg, []byte("("))
 	parse := collection.ParseStreamBound

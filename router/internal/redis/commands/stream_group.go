@@ -89,7 +89,8 @@ func errSubcommandSyntax(args [][]byte) string {
 	return "ERR unknown subcommand or wrong number of arguments for '" + Shown(args[1], 128) + "'. Try " + strings.ToUpper(string(args[0])) + " HELP."
 }
 
-// hasGroup is the op of a command with a bad argument, if Redis looks for the group first.
+// hasGroup returns an op that only checks that a group exists. A command with a bad argument runs it if Redis
+// reports a missing group before that argument.
 func hasGroup(name []byte) collection.Op {
 	return collection.Op{Code: collection.XHasGroup, Args: [][]byte{name}}
 }

@@ -37,7 +37,8 @@ func planXRead(p *Planner, args [][]byte) Reply {
 	return r.plan(p, args)
 }
 
-// blockOnStreams keeps one reader for all tries.
+// blockOnStreams is Row.Blocks for XREAD and XREADGROUP. All tries share one streamReader, which remembers the
+// IDs that the first try has seen.
 func blockOnStreams(args [][]byte) *Blocking {
 	r, errText := parseXRead(args)
 	if errText != "" || !r.blocks {
@@ -125,8 +126,8 @@ func (r *streamReader) plan(p *Planner, _ [][]byte) Reply {
 	})
 }
 
-// op returns the op for the nth stream. After an error it is one that only checks the key, because
-// Redis does that first.
+// op returns the op that reads the nth stream. If that stream's ID is invalid, it returns the error and an op
+// that only checks the key, because Redis reports a problem with the key first.
 func (r *streamReader) op(nth int) (op collection.Op, errText string) {
 	op = collection.Op{Code: collection.XRead, Flags: r.flags}
 	check := collection.Op{Code: collection.XLen}
@@ -186,7 +187,7 @@ func (r *streamReader) readAll(k *composer) (collection.Value, error) {
 	return listValue(collection.KindArray, replies...), nil
 }
 
-// reply gets the replies of the ops, one after the other.
+// reply writes the command's reply from the concatenated replies of its ops.
 func (r *streamReader) reply(w *wire.Writer, replies collection.Reply) {
 	each := make([]collection.Reply, len(r.keys))
 	found := 0
@@ -219,7 +220,8 @@ func (r *streamReader) reply(w *wire.Writer, replies collection.Reply) {
 	}
 }
 
-// shows reports whether the reply of a stream's op is part of the command's. A consumer's history is, even if it is empty.
+// shows reports whether a stream appears in the command's reply, given the reply of its op. A read of a
+// consumer's pending entries appears even if it is empty.
 func (r *streamReader) shows(reply collection.Reply) bool {
 	v, _ := reply.Next()
 	return v.Kind == collection.KindArray && (v.Len > 0 || r.grouped)
@@ -234,8 +236,8 @@ func skipValue(r collection.Reply) collection.Reply {
 	return r
 }
 
-// prepareRetry follows a try that has found nothing (C19). "$" becomes the ID for which it stood, or a
-// later try would skip the entries that have ended the wait.
+// prepareRetry is called after a try has found nothing (C19). It replaces "$" with the ID for which it stood.
+// Otherwise the next try would skip the very entries that have ended the wait.
 func (r *streamReader) prepareRetry(replies []collection.Reply) {
 	if r.grouped {
 		r.flags |= collection.XRetry

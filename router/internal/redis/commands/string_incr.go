@@ -74,8 +74,8 @@ var replyFloat = onReason(kvpb.Reason_REASON_OVERFLOW, errNaN, onSuccess(func(w 
 	w.Text(write.ResultOf(responses[0]).Text)
 }))
 
-// isFloat refuses what is surely no number, before it costs anything. The shard
-// has the last word.
+// isFloat reports whether an argument may be a number. It only saves a request for text that clearly is none;
+// the shard makes the exact check.
 func isFloat(b []byte) bool {
 	if len(b) == 0 || len(b) > shardcmd.MaxNumber || bytes.ContainsAny(b, "_ ") {
 		return false

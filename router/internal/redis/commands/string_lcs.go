@@ -125,7 +125,8 @@ func lcsChoices(k *composer, a, b []byte) (skipsA []byte, err error) {
 	return skipsA, nil
 }
 
-// pace follows about as much computing as a request costs. It checks the time, and may let other jobs run.
+// pace checks the time limit, and may let other jobs run. Call it after about as much computing as one request
+// costs.
 func (k *composer) pace() error {
 	if err := k.job.CheckTime(k.name, k.began); err != nil {
 		return err

@@ -100,7 +100,7 @@ func (o *setOptions) takeExpiry(option string, rest [][]byte, bare string) int {
 	return -1
 }
 
-// readExpiry makes the expiry of the option that was taken.
+// readExpiry sets expiry or badExpiry from the option that takeExpiry has consumed.
 func (o *setOptions) readExpiry(name string) {
 	switch o.option {
 	case "keepttl":
@@ -138,7 +138,7 @@ func parseTTL(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	return within(ms), errText
 }
 
-// parseTime reads a time since 1970 in such units.
+// parseTime parses a Unix time. unit is in milliseconds.
 func parseTime(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	ms, errText := parsePositive(name, arg, unit)
 	return at(ms), errText

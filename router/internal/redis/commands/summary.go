@@ -8,11 +8,12 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Summary is what the reply to a command with many keys needs of their responses.
+// Summary collects from the responses of a command with many keys what its reply needs, so that the responses
+// can be dropped.
 type Summary struct {
 	keys, existed, Failed int
 	First, unknown        *kvpb.ErrorDetail // the first failure, and the first that is no refusal
-	mixed                 bool              // not all failures are the same one, as those of an atomic command are
+	mixed                 bool              // the failures differ, so they do not stem from one atomic request
 
 	Values     [][]byte // of reads, nil for a missing key; collected unless the slice is nil
 	ValueBytes int

@@ -19,7 +19,7 @@ type scoredAlgebra struct {
 	// compute passes the members of the result to emit in chunks, until emit returns false.
 	compute func(q *scoredQuery, k *composer, emit func([]scoredMember) bool) error
 	store   collection.Code
-	// options are those that it takes beside WITHSCORES.
+	// options lists the options that the command takes besides WITHSCORES.
 	options []string
 }
 
@@ -192,7 +192,8 @@ type scoredInput struct {
 	size   int64
 }
 
-// inputs checks the type of every key, even if the result is plainly empty.
+// inputs returns the key, weight and size of each input. It checks the type of every key, even if the result is
+// plainly empty.
 func (q *scoredQuery) inputs(k *composer) ([]scoredInput, error) {
 	inputs := make([]scoredInput, len(q.keys))
 	for i, key := range q.keys {
@@ -208,7 +209,8 @@ func (q *scoredQuery) inputs(k *composer) ([]scoredInput, error) {
 	return inputs, nil
 }
 
-// smallestFirst is also the order in which Redis adds scores, on which the last digit of a sum depends.
+// smallestFirst sorts the inputs by size. Redis adds scores in that order, and the last digit of a sum depends
+// on it.
 func smallestFirst(inputs []scoredInput) {
 	slices.SortStableFunc(inputs, func(a, b scoredInput) int { return cmp.Compare(a.size, b.size) })
 }
@@ -238,7 +240,8 @@ func (q *scoredQuery) unite(k *composer, emit func([]scoredMember) bool) error {
 	return nil
 }
 
-// addToTotals returns the memory that the new members take.
+// addToTotals merges a page of members into their total scores, and returns the memory that the new members
+// take.
 func (q *scoredQuery) addToTotals(totals map[string]float64, page []scoredMember) (grown int) {
 	for _, m := range page {
 		if total, found := totals[string(m.member)]; found {

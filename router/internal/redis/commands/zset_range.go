@@ -52,9 +52,9 @@ func appendScoreEnd(op *collection.Op, arg []byte, openFlag uint32) bool {
 
 // rangeSyntax is the form of ZRANGE or one of its relatives.
 type rangeSyntax struct {
-	flags   uint32 // that the name of the command implies
+	flags   uint32 // the op's flags that the command's name implies
 	choices bool   // it takes BYSCORE, BYLEX and REV
-	stores  bool   // it takes no WITHSCORES
+	stores  bool   // it stores its result, and so takes no WITHSCORES
 }
 
 func (s rangeSyntax) plan(p *Planner, args [][]byte) Reply {

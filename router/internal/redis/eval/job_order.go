@@ -27,9 +27,9 @@ type Script struct {
 	scope atomic.Uint32
 	// writingRuns counts how many of the latest runs in a row have written. It stops at trustedRuns.
 	writingRuns atomic.Uint32
-	// hasWritten is set once a run that wrote has committed, which proves that the cluster's feature level
-	// allows transactions. Until then no call may commit as a conditional put, which a lower level accepts:
-	// the put might take an application's lock that no script could release afterwards.
+	// hasWritten is set once a run that wrote has committed, which proves that the cluster's feature level allows
+	// transactions. Until then no call may commit as a conditional put. A lower level would accept that put, so a
+	// script could take an application's lock that no script could release afterwards.
 	hasWritten atomic.Bool
 }
 

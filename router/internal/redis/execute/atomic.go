@@ -56,8 +56,9 @@ func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	}
 }
 
-// noteNotAtomic records why a command that was meant to be atomic runs per key. If the cause is the feature level and
-// not the size, it confines the runner, so that the next commands run per key from the start.
+// noteNotAtomic records why a command that was meant to be atomic runs per key. A command that was too large is
+// only counted. Any other refusal means that the cluster's feature level allows no transactions over shards. The
+// runner remembers that for a while, so that the next commands run per key without trying one.
 func (e *Executor) noteNotAtomic(why transact.Refusal) {
 	if why == transact.TooLarge {
 		e.Oversized.Add(1)

@@ -18,7 +18,8 @@ import (
 
 // A request that exceeds one of these limits leaves its chain, and runs by itself.
 const (
-	// maxChainedRuns allows two attempts under a claim. By itself the request cannot conflict.
+	// maxChainedRuns bounds the runs of a request's job, and allows two attempts under a claim. Outside the chain,
+	// the request cannot conflict.
 	maxChainedRuns = 4
 	// maxChainedBytes bounds the responses to one command, which are kept until the chain has ended.
 	maxChainedBytes = 256 << 10
@@ -95,7 +96,7 @@ func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()
 		if ch.brokenBefore(index) {
 			return errLeftChain
 		}
-		original.Deadline = j.Deadline // The runner extends that of a wide job.
+		original.Deadline = j.Deadline // The runner may have extended the deadline.
 		return original.Run(ctx, tx)
 	}
 	j.Done = func(err error) {

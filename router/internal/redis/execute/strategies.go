@@ -43,8 +43,8 @@ var nextStrategies = map[strategy]map[transact.Refusal]strategy{
 		transact.LockedOut: queued, transact.ResultNotKept: queued,
 		transact.Unavailable: perKey, transact.Unimplemented: perKey, transact.TooLarge: perKey,
 	},
-	// A job can fail where a transaction with locks would not. Plain writes can make each of its runs conflict, it
-	// needs memory for the values that it reads, and its size limits are lower.
+	// A job can fail where a transaction with locks would not: each of its runs can conflict, it needs memory for
+	// the values that it reads, and its size limits are lower.
 	queued: {
 		transact.Busy:       direct,
 		transact.CrossShard: persistent, transact.TooLarge: persistent, transact.ResultNotKept: persistent,

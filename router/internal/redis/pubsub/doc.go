@@ -3,7 +3,8 @@
 // A Hub holds the subscriptions of one router, and a queue for each Subscriber. A Mesh runs every
 // operation on its own Hub and on those of all other routers, and adds up the results. Routers
 // keep no copy of each other's subscriptions, so none can be stale. The Mesh also carries the
-// operations by which routers share scripts and cursors, to a Handler, and their use of quotas.
+// operations by which routers share scripts, claims and cursors, which it passes to a Handler, and
+// their reports on the use of quotas.
 //
 // The package knows neither the Redis protocol nor users: its caller checks rights.
 //

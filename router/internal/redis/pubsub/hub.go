@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Kind is a namespace of subscriptions.
+// Kind is the kind of a subscription: a channel, a pattern or a shard channel. Each kind has its own names.
 type Kind = relaypb.Kind
 
 // Patterns match channels, but not shard channels.
@@ -68,7 +68,8 @@ func (h *Hub) Topics(kind Kind) int {
 	return len(h.topics[kind])
 }
 
-// run never waits for a subscriber. An operation of a later release has an empty result.
+// run executes an operation on this router's subscriptions, and never waits for a subscriber. An unknown
+// operation, as from a later release, gets an empty result.
 func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	result := &relaypb.Result{}
 	if op.Kind < Channel || op.Kind >= kinds {

@@ -113,7 +113,7 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 	m.changed = make(chan struct{})
 }
 
-// addPeer needs m.mu.
+// addPeer connects to another router, and starts the goroutine that sends to it. The caller holds m.mu.
 func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	conn, err := m.config.Dial(r.PeerAddr)
 	if err != nil {
@@ -133,8 +133,8 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	}
 }
 
-// removeIfGone removes an unreachable router that is unlisted. One that may still retry a request
-// stays, because its sequence prevents a second delivery.
+// removeIfGone forgets an unreachable router that the placement driver no longer lists. It keeps a router that
+// may still retry a request, because the stored sequence number prevents a second delivery.
 func (m *Mesh) removeIfGone(p *peer) bool {
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
@@ -149,7 +149,8 @@ func (m *Mesh) removeIfGone(p *peer) bool {
 	return !p.listed
 }
 
-// join calls all routers. One that answers has this one as a peer, and so forwards to it.
+// join sends an empty operation to all routers, and waits. A router answers only once it knows this one, and
+// from then on forwards its messages here.
 func (m *Mesh) join() {
 	m.broadcast(&relaypb.Op{}).Wait()
 	m.setJoined()
@@ -205,7 +206,8 @@ func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 	return c
 }
 
-// Handler runs the operations that have no kind of subscription. It must not block or return nil.
+// Handler runs the operations that do not concern subscriptions, such as those on scripts. It must not block or
+// return nil.
 type Handler func(*relaypb.Op) *relaypb.Result
 
 // Handle sets the handler. Until then its operations have empty results.
@@ -244,7 +246,7 @@ func (m *Mesh) run(op *relaypb.Op) *relaypb.Result {
 	return m.hub.run(op)
 }
 
-// Close disconnects from all routers. SetRouters must not follow.
+// Close disconnects from all routers. SetRouters must not be called afterwards.
 func (m *Mesh) Close() {
 	m.cancel()
 	m.goroutines.Wait()

@@ -11,15 +11,16 @@ import (
 
 const cannotReach = "cannot forward published messages, cursors and the use of quotas to a router"
 
-// peer is another router. One goroutine sends it one request at a time; the next one fills
-// meanwhile.
+// peer is another router. One goroutine sends it one request at a time. New operations collect in the next
+// request meanwhile.
 type peer struct {
 	mesh     *Mesh
 	id, addr string
 	client   relaypb.RelayClient
 	ready    chan struct{}
-	listed   bool // by the placement driver; guarded by Mesh.mu
-	// servesRedis is unset for a router that takes part only in the sharing of quotas.
+	listed   bool // the placement driver lists it; guarded by Mesh.mu
+	// servesRedis is false for a router without a Redis port. Such a router gets only claims and the usage of
+	// quotas.
 	servesRedis bool
 
 	mu      sync.Mutex
@@ -37,8 +38,8 @@ type peer struct {
 	receivedAt time.Time
 }
 
-// batch is one request. peer.mu guards it; ops are constant once it is sealed, and results once
-// it is released.
+// batch holds the operations of one request to a peer. peer.mu guards it. Its ops no longer change once it is
+// sealed, and its results once it is released.
 type batch struct {
 	ops      []*relaypb.Op
 	bytes    int
@@ -82,7 +83,7 @@ func (p *peer) enqueue(op *relaypb.Op) (_ part, awaited bool) {
 	b.ops = append(b.ops, op)
 	b.bytes += size
 	p.bytes += size
-	b.sealed = hasLargeResult(op.Verb) // a response holds one
+	b.sealed = hasLargeResult(op.Verb) // a response has room for only one large result
 	if isMessage {
 		b.messages++
 	}
@@ -99,7 +100,8 @@ func hasLargeResult(v relaypb.Verb) bool {
 		v == relaypb.Verb_VERB_GET_CURSOR
 }
 
-// batchFor needs p.mu.
+// batchFor returns the batch that can take an operation of this size, and starts a new one if necessary. The
+// caller holds p.mu.
 func (p *peer) batchFor(size int) *batch {
 	if n := len(p.queue); n == 0 || p.queue[n-1].sealed || p.queue[n-1].bytes+size > maxBatchBytes {
 		p.queue = append(p.queue, &batch{done: make(chan struct{})})
@@ -182,7 +184,7 @@ func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 	}
 }
 
-// complete removes the first batch.
+// complete delivers the results of the first batch and removes it. It reports whether the queue is now empty.
 func (p *peer) complete(results []*relaypb.Result) (idle bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -202,7 +204,7 @@ func (p *peer) markLagging() {
 	if p.lagging {
 		return
 	}
-	for _, b := range p.queue { // without a batch it has just caught up
+	for _, b := range p.queue { // an empty queue means that the router has just caught up
 		p.lagging, b.sealed = true, true
 		b.release(nil)
 	}
@@ -225,7 +227,8 @@ func (p *peer) isLagging() bool {
 	return p.lagging
 }
 
-// isBehind bounds the queue for senders that do not wait.
+// isBehind reports whether the queue is too long. Senders that do not wait for a response then drop their
+// operations.
 func (p *peer) isBehind() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,7 +14,8 @@ import (
 // Routers with a Sentinel port describe it in each response, and probe the others more often. So each
 // knows which of them serve, without the placement driver.
 
-// sentinelOffer is this router's side. Its functions are nil without a Sentinel port.
+// sentinelOffer supplies what this router tells the others about its Sentinel port. Its functions are nil
+// without that port.
 type sentinelOffer struct {
 	describe func() *relaypb.Sentinel
 	choices  func() *relaypb.Choices
@@ -28,7 +29,8 @@ type Sentinel struct {
 	Choices *relaypb.Choices
 }
 
-// OfferSentinel must precede SetRouters. describe returns nil while this router cannot serve clients.
+// OfferSentinel makes this router describe its Sentinel port to the others. Call it before SetRouters. describe
+// returns nil while this router cannot serve clients.
 func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel, choices func() *relaypb.Choices) {
 	m.sentinel.describe, m.sentinel.choices = describe, choices
 }
@@ -36,8 +38,8 @@ func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel, choices func() *
 // Sentinels returns the routers that serve clients and answer, with this one. It must be called
 // several times a second.
 //
-// After a start or a freeze the list is not current until each router was probed, for at most
-// sentinelDownAfter. A thawed router would otherwise take its own silence for that of the others.
+// After this process has started or was frozen, current is false until each router has been probed, for at most
+// sentinelDownAfter. Otherwise a router that resumes would conclude that all the others had stopped answering.
 func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 	if own := m.ownSentinel(); own != nil {
 		all = append(all, Sentinel{Addrs: own})
@@ -91,7 +93,8 @@ func (m *Mesh) ownSentinel() *relaypb.Sentinel {
 	return m.sentinel.describe()
 }
 
-// ownChoicesUnless omits a version that the caller has, because each published message gets a response.
+// ownChoicesUnless returns the masters that this router's Sentinel names, or nil if the caller already has that
+// version. That keeps the responses to published messages small.
 func (m *Mesh) ownChoicesUnless(version uint64) *relaypb.Choices {
 	if m.sentinel.choices == nil {
 		return nil
@@ -133,7 +136,7 @@ func (p *peer) recordRequest() {
 	p.askedAt = time.Now()
 }
 
-// recordResponse takes nil after an error.
+// recordResponse stores what the peer has said about its Sentinel. response is nil if the request has failed.
 func (p *peer) recordResponse(response *relaypb.ForwardResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -48,7 +48,7 @@ type Subscriber struct {
 	topics     [kinds]map[*topic]struct{}
 	topicBytes int
 
-	mu         sync.Mutex // publishers share the rest
+	mu         sync.Mutex // guards the fields below, which publishers use too
 	queue      []Delivery
 	queueBytes int
 	closed     bool
@@ -202,7 +202,7 @@ func (s *Subscriber) push(d Delivery) bool {
 	return !full
 }
 
-// pop needs s.mu.
+// pop removes the first message of the queue, and releases its memory. The caller holds s.mu.
 func (s *Subscriber) pop() {
 	m := s.queue[0].message
 	size, charge := sizeOf(m.op), deliveryOverhead

@@ -140,7 +140,8 @@ func (d *decoder) fields() {
 	}
 }
 
-// expiringFields reads expiries that count from 1 at the earliest one.
+// expiringFields reads a hash whose fields have expiries. Each expiry is stored as its distance from the
+// earliest one, plus 1. Zero means that the field does not expire.
 func (d *decoder) expiringFields() {
 	earliest := d.timeMs()
 	for range d.counted {
@@ -165,7 +166,8 @@ func (d *decoder) valkeyExpiringFields() {
 	}
 }
 
-// addField shortens an expiry beyond the year 4199, which Valkey allows.
+// addField adds a field to the hash. It caps an expiry beyond the year 4199, which Valkey allows and Miruvor
+// cannot store.
 func (d *decoder) addField(field, value []byte, expires bool, atMs int64) {
 	if !expires {
 		d.out.add(field, value)

@@ -3,7 +3,7 @@ package rdb
 import "github.com/miruvor/miruvor/shard/collection"
 
 const (
-	// unknownRead is the entries read of a group whose position cannot be counted.
+	// unknownRead is the value of a group's entries-read counter if its position in the stream is unknown.
 	unknownRead = -1
 	// neverActive is the active time of a consumer that has received no entry.
 	neverActive = -1
@@ -22,7 +22,8 @@ func (s *streamExtent) count(id collection.StreamID) {
 	s.length++
 }
 
-// impliedRead returns the entries read that Redis assumes for a group of a plainStream.
+// impliedRead returns the entries-read counter that Redis assumes for a group in the format plainStream, which
+// does not store it.
 func (s *streamExtent) impliedRead(delivered collection.StreamID) int64 {
 	switch {
 	case s.length == 0, delivered.Compare(s.first) < 0:
@@ -41,7 +42,8 @@ type streamNode struct {
 	*packed
 }
 
-// stream reads the entries of the nodes after the counters that follow them, because pieces need that order.
+// stream reads a stream. A payload has the stream's counters after its entries, but pieces need them first. So
+// the entries are decoded only after the counters have been read.
 func (d *decoder) stream() {
 	var nodes []streamNode
 	for range d.counted {

@@ -67,7 +67,8 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	return appendFooter(b, version), nil
 }
 
-// add takes an element. The comments of the tags in package collection list its words.
+// add records one element of a stream's pieces. Its first word is a tag, such as collection.StreamEntry, whose
+// comment lists the other words.
 func (s *streamEncoder) add(e collection.Element, charge Charge) error {
 	switch string(e[0]) {
 	case collection.StreamCounters:
@@ -88,7 +89,8 @@ func (s *streamEncoder) add(e collection.Element, charge Charge) error {
 	return nil
 }
 
-// oldestFormat leaves out only what a reader derives correctly.
+// oldestFormat returns the oldest format that loses nothing of the stream. An older format lacks some fields,
+// and suffices if Redis would derive their actual values.
 func (s *streamEncoder) oldestFormat() (f format, version uint16) {
 	implied := s.added == s.length && s.maxDeleted.IsZero()
 	for _, g := range s.groups {
@@ -135,7 +137,7 @@ func (g *group) appendTo(b []byte, f format) []byte {
 // nodeWriter packs entries into nodes. Redis keeps them as they arrive, so they are about as compact as its own.
 type nodeWriter struct {
 	closed     records
-	newTrailer bool // of any closed node
+	newTrailer bool // a closed node has listpackWriter.newTrailer set
 	// base and baseWords are the first entry of the open node, whose fields the others can share.
 	base      collection.StreamID
 	baseWords [][]byte

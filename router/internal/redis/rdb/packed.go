@@ -33,7 +33,7 @@ func (r *reader) framed(skip uint64, item func(*reader) []byte) *packed {
 	return &packed{reader{r.decoding, items}, item, count}
 }
 
-// next returns an item, and a number in decimal.
+// next returns the next item. An integer item is returned as decimal text.
 func (p *packed) next() []byte {
 	p.require(p.left != 0)
 	p.left--
@@ -67,7 +67,7 @@ func (r *reader) intset() *packed {
 	return &packed{in, func(r *reader) []byte { return decimal(r.signed(width)) }, int64(count)}
 }
 
-// ziplist skips the offset of the last item.
+// ziplist opens a ziplist. It skips the header's offset of the last item.
 func (r *reader) ziplist() *packed { return r.framed(4, ziplistItem) }
 
 func ziplistItem(r *reader) []byte {

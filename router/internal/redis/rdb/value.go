@@ -49,7 +49,7 @@ func (v Value) count() uint64 { return collection.ExtentOf(v.Pieces[len(v.Pieces
 
 func (v Value) size() int { return len(v.String) + sizeOf(v.Pieces) }
 
-// sizeOf counts a byte for the length of each word, so that empty words are not free.
+// sizeOf returns the size of an element. It adds one byte for each word, so that empty words count too.
 func sizeOf(words [][]byte) int {
 	size := len(words)
 	for _, word := range words {
@@ -101,7 +101,8 @@ func (w *pieceWriter) closePiece() {
 	w.openWords, w.openBytes = 0, 0
 }
 
-// finish refuses a collection without elements, which would delete its key.
+// finish closes the last piece, and returns all pieces. It refuses a collection without elements, which would
+// delete its key.
 func (w *pieceWriter) finish() [][]byte {
 	w.require(len(w.open.Elements) > 0)
 	w.open.Last = true

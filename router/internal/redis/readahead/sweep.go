@@ -10,12 +10,13 @@ import (
 // Sweep decides what a job reads ahead when it keeps missing the nodes of one collection. The zero value has seen no
 // miss.
 //
-// A loop over fields or members needs another leaf for almost each. If it takes their names from the script's
-// arguments, the job looks up the next arguments in one request. Otherwise nothing predicts the leaves. The job then
-// reads the whole collection, once its round trips have cost about as much. If that is useless, it about doubles the cost
-// of the job's reads. The collection is divided into segments, and each further miss reads the next few.
+// A loop over fields or members needs another leaf of the tree for almost every name. If the loop takes the
+// names from the script's arguments, the job looks up the next arguments in one request. Otherwise nothing
+// predicts the leaves. The job then reads the whole collection, once its round trips have cost about as much as
+// that will. If the loop ends right afterwards, the job's reads have cost twice as much as without the sweep.
+// The collection is divided into segments, and each further miss reads the next few.
 //
-// Without it, 10,000 HGETs in a hash of 100,000 short fields take three times as long.
+// Without sweeps, 10,000 HGETs in a hash of 100,000 short fields take three times as long.
 type Sweep struct {
 	// misses counts the job's round trips for nodes of the collection.
 	misses uint64

@@ -19,14 +19,16 @@ type activity struct {
 	commands []commandCounts            // by command.index
 	monitors atomic.Pointer[[]*monitor] // nil without any; replaced under mu
 	lookups  lookupTotals
-	// connections have entered the namespace, and rejected were refused by its quota.
+	// connections counts the connections that have entered the namespace, and rejected those that its quota has
+	// refused.
 	connections, rejected atomic.Int64
 	second                atomic.Int64 // Unix time of the last command; changed under mu
 
 	mu     sync.Mutex
 	errors map[string]int64 // by code
 	slow   slowest
-	// callsBefore counts the commands before second, and rate those of the second before it.
+	// callsBefore counts all commands before the time in second. rate counts the commands of the one second before
+	// that time.
 	callsBefore, rate int64
 	peakBytes         uint64 // the highest used_memory that INFO has shown
 }
@@ -45,7 +47,8 @@ type activities struct {
 	byID map[uint64]*activity
 }
 
-// activityOf returns that of the namespace with an ID. With each new one it drops those of removed namespaces.
+// activityOf returns the activity of the namespace with an ID, and creates it if necessary. Whenever it creates
+// one, it drops the activities of removed namespaces.
 func (s *Server) activityOf(id uint64) *activity {
 	all := &s.activities
 	all.mu.Lock()
@@ -68,7 +71,8 @@ func existing(byID map[uint64]*activity, policy *access.Policy) map[uint64]*acti
 	return kept
 }
 
-// visibleActivities returns those that a connection may see.
+// visibleActivities returns the activity of the connection's own namespace. A monitoring user in the root gets
+// those of all namespaces.
 func (c *conn) visibleActivities() []*activity {
 	all := &c.server.activities
 	all.mu.Lock()
@@ -118,7 +122,8 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	}
 }
 
-// beginReply precedes the reply of a call. took is how long its batch has waited for the shards.
+// beginReply counts a call's hits, misses and time, just before its reply is written. took is how long its batch
+// has waited for the shards.
 func (m *meter) beginReply(c *call, took time.Duration, refs []ref, responses []*kvpb.Response) {
 	m.replying = c.cmd
 	m.lookups.add(lookupsOf(c.cmd, refs, responses))
@@ -131,7 +136,7 @@ func (m *meter) addTime(cmd *command, took time.Duration) {
 	m.commands[cmd.index].micros.Add(took.Microseconds())
 }
 
-// rejection counts that the command being dispatched does not run, and returns its reply.
+// rejection counts the command that is being dispatched as rejected, and returns its error reply.
 func (m *meter) rejection(errText string) commands.Reply {
 	if m.replying != nil {
 		m.commands[m.replying.index].rejected.Add(1)
@@ -163,7 +168,8 @@ func (a *activity) recordSlow(took time.Duration) {
 	a.slow = slowest{time.Now(), took, max(took, a.slow.longest)}
 }
 
-// beginSecond precedes each command. It adds up the calls once a second, which spares every command a counter.
+// beginSecond is called before each command, and updates the rate of commands when a new second has begun. It
+// derives the rate from the totals, so that commands need no counter for it.
 func (a *activity) beginSecond(second int64) {
 	if a.second.Load() == second {
 		return
@@ -194,7 +200,7 @@ func (a *activity) lastSecondsCalls(now time.Time) int64 {
 	return a.rate
 }
 
-// notePeak returns the highest size that it has been given.
+// notePeak records a value of used_memory, and returns the highest so far.
 func (a *activity) notePeak(bytes uint64) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()

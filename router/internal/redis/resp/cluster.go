@@ -40,7 +40,7 @@ func (c *conn) clusterRefusal() string {
 
 func (c *conn) inClusterMode() bool { return c.clusterRefusal() == "" }
 
-// redisMode is the word of HELLO and INFO.
+// redisMode returns the server mode that HELLO and INFO report.
 func (c *conn) redisMode() string {
 	if c.inClusterMode() {
 		return "cluster"
@@ -107,7 +107,7 @@ func nodeAt(addr string) clusterNode {
 	return clusterNode{hex.EncodeToString(sum[:20]), host, number}
 }
 
-// endpoint has no brackets around an IPv6 address, as in Redis.
+// endpoint returns host:port. As in Redis, an IPv6 address gets no brackets.
 func (n clusterNode) endpoint() string { return n.host + ":" + itoa(n.port) }
 
 // topology is the cluster as one connection sees it.
@@ -116,7 +116,8 @@ type topology struct {
 	nodes []clusterNode // those that serve, beginning with the master
 }
 
-// ofTopology returns a subcommand of CLUSTER that needs a master.
+// ofTopology returns the handler of a CLUSTER subcommand that describes the topology. The handler fails while
+// there is no master.
 func ofTopology(write func(topology, *wire.Writer)) func(*conn, *wire.Writer, [][]byte) {
 	return func(c *conn, w *wire.Writer, _ [][]byte) {
 		master, _ := c.server.masters.Master(c.roleNamespace())

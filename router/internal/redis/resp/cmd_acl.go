@@ -63,7 +63,8 @@ func runACLGenPass(_ *conn, w *wire.Writer, args [][]byte) {
 	w.Text(hex.EncodeToString(random)[:(bits+3)/4])
 }
 
-// usersInForce returns the policy. An open cluster appears as a Redis without a password.
+// usersInForce returns the access policy to show. A cluster without authentication appears as a Redis without a
+// password.
 func (s *Server) usersInForce() *access.Policy {
 	if s.config.Guard.Enabled() {
 		return s.config.Guard.Policy()
@@ -234,9 +235,9 @@ func runACLDelUser(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// editUsers changes the policy at the placement driver, which checks and audits the change. If
-// that fails, it writes the reply. In an open cluster any client could make itself the future
-// administrator, and would believe in rules that are not enforced.
+// editUsers changes the policy at the placement driver, which checks and audits the change. If that fails, it
+// writes the error reply. It refuses while authentication is off: any client could make itself the future
+// administrator, and the rules would not be enforced.
 func (c *conn) editUsers(w *wire.Writer, edit func(*pdpb.AccessPolicy) error) (ok bool) {
 	err := errors.New("authentication is off, so users would have no effect: turn it on with miructl auth enable")
 	if c.server.config.Guard.Enabled() {

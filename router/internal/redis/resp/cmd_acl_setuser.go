@@ -31,7 +31,7 @@ func applyRules(u *pdpb.User, rules [][]byte, secretOf func(string) (*pdpb.Secre
 	for _, rule := range rules {
 		if err := e.apply(string(rule)); err != nil {
 			if bytes.IndexAny(rule, "><#!") == 0 {
-				rule = []byte{rule[0], '.', '.', '.'} // clients log errors
+				rule = []byte{rule[0], '.', '.', '.'} // hide the password, because clients log errors
 			}
 			return fmt.Errorf("Error in ACL SETUSER modifier '%s': %w", commands.Shown(rule, 128), err)
 		}
@@ -172,8 +172,8 @@ func (e *ruleEdit) finish() error {
 	return nil
 }
 
-// needsLostRule reports whether the effect of the call on a pattern depends on what grants do not
-// show. A grant to read may stem from "~a +@read" or from "%R~a +@all".
+// needsLostRule reports whether the call's effect on a pattern depends on earlier rules that cannot be recovered
+// from the user's grants. For example, a grant to read may stem from "~a +@read" or from "%R~a +@all".
 func (e *ruleEdit) needsLostRule(p *pdpb.Grant) bool {
 	if e.named.find(p) != nil {
 		return e.named.allowed == 0 && access.RightsOf(e.rules.limit(p)) == 0

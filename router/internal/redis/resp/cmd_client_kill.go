@@ -132,7 +132,7 @@ func (f *killFilter) set(s *Server, option string, value []byte) (errText string
 	return errText
 }
 
-// knowsUser includes a removed user that still has idle connections.
+// knowsUser reports whether a user exists, or was removed but still has connections.
 func (s *Server) knowsUser(name string) bool {
 	if name == access.DefaultUser || s.config.Guard.Policy().User(name) != nil {
 		return true

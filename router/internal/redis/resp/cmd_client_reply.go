@@ -32,7 +32,8 @@ func runClientReply(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// advanceReplyMode runs after each command.
+// advanceReplyMode is called after each command. It makes CLIENT REPLY SKIP drop exactly the next command's
+// reply.
 func (c *conn) advanceReplyMode() {
 	switch c.replies {
 	case skipNext:
@@ -45,7 +46,8 @@ func (c *conn) advanceReplyMode() {
 	}
 }
 
-// setReplyMode returns the previous mode. Pushes use it, because CLIENT REPLY does not silence them.
+// setReplyMode changes the mode, and returns the previous one. Pushes turn replies on temporarily, because
+// CLIENT REPLY does not silence them.
 func (c *conn) setReplyMode(mode replyMode) replyMode {
 	previous := c.replies
 	if mode != previous {

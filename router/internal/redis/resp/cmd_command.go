@@ -83,7 +83,8 @@ func runCommandInfo(c *conn, w *wire.Writer, args [][]byte) {
 
 var errTooManyCommandNames = "ERR a script can ask about at most " + itoa(maxCommandNames) + " commands at once: name fewer"
 
-// refusesNames bounds the commands that a script asks about, because its reply is held whole.
+// refusesNames writes an error and returns true if a script asks about too many commands. A reply to a script is
+// held in memory as a whole, whereas one to a client is streamed.
 func (c *conn) refusesNames(w *wire.Writer, names [][]byte) bool {
 	if w == &c.writer || len(names) <= maxCommandNames {
 		return false
@@ -113,7 +114,7 @@ func writeInfo(w *wire.Writer, c *command) {
 const categoryOrder = `keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking
 	dangerous connection transaction scripting`
 
-// aclCategories lists them in Redis's order.
+// aclCategories returns the command's ACL categories, in Redis's order.
 func (c *command) aclCategories() []string {
 	has := strings.Fields(c.Categories)
 	for flag, category := range map[string]string{"readonly": "read", "write": "write", "blocking": "blocking"} {

@@ -30,7 +30,7 @@ func configCommand() command {
 	set := sub("set", -4, "admin noscript loading stale", "admin dangerous", "2.0.0", "Set "+eventsSetting+" on all routers", nil)
 	set.Tips = "request_policy:all_nodes response_policy:all_succeeded"
 	set.alone = runConfigSet
-	set.anyUser = true // it checks for itself
+	set.anyUser = true // the command checks permissions itself
 	return command{
 		Row: commands.Row{Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: "Depends on subcommand.", Summary: "Commands about settings"},
 		subs: []command{
@@ -115,8 +115,9 @@ func errConfigSet(name []byte, why string) string {
 	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
-// setEvents returns the error reply or "". Libraries ask for their events whenever they start, so any user
-// may ask for what is already sent. That has no effect, unless the user may narrow the setting.
+// setEvents changes notify-keyspace-events, and returns the error reply or "". Libraries set it whenever they
+// start, so any user may ask for events that are already sent. Such a request has no effect, unless the user has
+// the permission to narrow the setting.
 func (c *conn) setEvents(classes eventClasses) (errText string) {
 	s := c.server
 	s.syncEventsOf(c.namespace.Name)

@@ -46,7 +46,7 @@ func (t *keyCounter) count(ctx context.Context, walk func(context.Context) (int6
 	defer context.AfterFunc(ctx, func() { t.removeWaiter(w) })()
 	t.walking.Lock()
 	defer t.walking.Unlock()
-	// The first may leave while others wait.
+	// The scan must outlive the first waiter, who may leave while others still wait.
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	t.mu.Lock()

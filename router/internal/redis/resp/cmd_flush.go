@@ -28,8 +28,8 @@ type flushed interface {
 
 // flush deletes keys in steps. Outside MULTI and scripts it is not atomic: concurrent writes may survive.
 //
-// ASYNC waits too. After an earlier reply, other routers would still show the keys, and a late step could delete
-// what the client writes next.
+// The option ASYNC does not make it reply sooner. If it did, other routers would still show the keys after the
+// reply, and a late step could delete what the client writes next.
 func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 	if len(args) > 2 || len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync" {
 		w.Fail(commands.ErrSyntax)

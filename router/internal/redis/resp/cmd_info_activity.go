@@ -115,7 +115,7 @@ func spansOf(k keyspace.Keyspace) (spans guard.Spans) {
 	return spans
 }
 
-// latencyEvent is the only one: a command that SLOWLOG has recorded.
+// latencyEvent is the only event that LATENCY reports. It stands for a command that SLOWLOG has recorded.
 const latencyEvent = "command"
 
 func latencyCommand() command {

@@ -56,7 +56,7 @@ func infoContext(named bool) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), plainCountWait)
 }
 
-// quotaOf returns nil for the root, and for a namespace without one.
+// quotaOf returns a namespace's quota. It returns nil for the root, and for a namespace without a quota.
 func (s *Server) quotaOf(n guard.Namespace) *pdpb.Quota {
 	if policy := s.config.Guard.Policy(); policy != nil {
 		return policy.Namespace(n.Name).GetQuota()

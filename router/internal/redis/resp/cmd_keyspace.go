@@ -126,8 +126,8 @@ func (l *listing) keysOf(r keyRange) ([][]byte, error) {
 	return keys, err
 }
 
-// between draws a key from first to last, inclusive, evenly by the eight bytes
-// after their common prefix.
+// between returns a random key between first and last. It is uniform in the eight bytes that follow their common
+// prefix.
 func between(first, last []byte) []byte {
 	n := 0
 	for n < len(first) && n < len(last) && first[n] == last[n] {

@@ -100,7 +100,8 @@ func (c *conn) endMonitor() {
 	m.buffers.Release(m.bytes)
 }
 
-// feedMonitors leaves out administrative commands, as Redis does. ACL SETUSER holds passwords.
+// feedMonitors shows a command to the monitors of the namespace. Like Redis it leaves out administrative
+// commands, because ACL SETUSER holds passwords.
 func (c *conn) feedMonitors(db *commands.Database, in invocation) {
 	monitors := c.meter.monitors.Load()
 	if monitors == nil || in.cmd.HasFlag("admin") {
@@ -165,7 +166,8 @@ func appendQuoted(text, arg []byte) []byte {
 	return append(text, '"')
 }
 
-// add queues lines, which are followed by some commands that have none.
+// add queues lines for the monitor, and counts those that do not fit as skipped. The argument skipped counts
+// further commands, after the lines, that the caller has already dropped.
 func (m *monitor) add(skipped int, lines ...*monitorLine) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

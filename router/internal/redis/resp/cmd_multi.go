@@ -35,7 +35,7 @@ type transaction struct {
 	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
 
 	bytes int // of queue and watched, charged to the budget
-	// lasting is the part of bytes that owner holds in Server.lasting, until EXEC.
+	// lasting is the part of bytes that is also charged to the owner's share of Server.lasting, until EXEC.
 	lasting int
 	owner   string
 }
@@ -153,9 +153,9 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string)
 	return ""
 }
 
-// noticeKey gets the full keys that the client sees, and fails the next EXEC if WATCH found one
-// missing. Absence has no version: if the key were deleted again, EXEC would commit what the client
-// derived from it.
+// noticeKey is called with each full key that the client sees to exist. If WATCH found that key missing, the
+// next EXEC fails. A missing key has no version to compare, so if the key were deleted again, EXEC would
+// otherwise commit what the client has derived from it.
 func (c *conn) noticeKey(key []byte) {
 	if c.tx.watched[string(key)].GetCondition().GetAbsent() {
 		c.tx.watchLost = true

@@ -22,7 +22,8 @@ func NewHub(maxHeldBytes int64) *pubsub.Hub {
 	return pubsub.NewHub(maxHeldBytes/2, matchesChannel)
 }
 
-// matchesChannel takes full names. A pattern matches only the channels of its own namespace.
+// matchesChannel reports whether a pattern matches a channel. Both names include their namespace's prefix, and a
+// pattern matches only the channels of its own namespace.
 func matchesChannel(pattern, channel []byte) bool {
 	patternSpace, pattern := cutNamespace(pattern)
 	channelSpace, channel := cutNamespace(channel)

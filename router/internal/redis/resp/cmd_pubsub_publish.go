@@ -45,7 +45,7 @@ func (f family) previewPublish(c *conn, w *wire.Writer, args [][]byte) {
 // completePublishing waits for the counts, and inserts them between the other replies.
 func (c *conn) completePublishing() {
 	others, copied := bytes.Clone(c.writer.Buf), 0
-	w := wire.Writer{Buf: c.writer.Buf[:0]} // must not flush, which leads here
+	w := wire.Writer{Buf: c.writer.Buf[:0]} // a writer without Flush, because flush calls this method
 	for _, p := range c.publishing.calls {
 		if receivers := p.call.Wait().Count; p.at >= 0 {
 			wire.Put(&w, others[copied:p.at])

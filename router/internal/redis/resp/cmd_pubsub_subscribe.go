@@ -87,7 +87,8 @@ func (f family) unsubscribe(c *conn, w *wire.Writer, args [][]byte) {
 	c.endListeningIfUnused()
 }
 
-// count is the number in a confirmation. Channels and patterns count together.
+// count returns the number of subscriptions that the reply to SUBSCRIBE or UNSUBSCRIBE reports. Channels and
+// patterns count together, and shard channels separately.
 func (f family) count(c *conn) int64 {
 	switch {
 	case c.subscriber == nil:

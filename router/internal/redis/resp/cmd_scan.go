@@ -48,7 +48,7 @@ func runScan(l *listing, w *wire.Writer, args [][]byte) {
 	writeKeys(w, l.confirm(page.keys))
 }
 
-// findCursor may wait for another router.
+// findCursor returns the key after which a scan resumes. It may wait for the router that holds the cursor.
 func (l *listing) findCursor(id uint64) (after []byte, err error) {
 	cursors := l.conn.server.cursors
 	find := func() { after, err = cursors.find(id, l.conn.namespace.ID) }

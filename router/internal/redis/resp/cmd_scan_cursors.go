@@ -53,12 +53,13 @@ func newCursors(mesh *pubsub.Mesh, most, maxBytes int) *cursors {
 	return &cursors{mesh: mesh, tag: cursorTagOf(mesh.ID()), max: most, maxBytes: maxBytes, byID: map[uint64]*fairlru.Item[position]{}}
 }
 
-// cursorTagOf is part of the protocol between routers. Two routers may have the same tag.
+// cursorTagOf returns the leading bits of all cursors of a router. All releases must compute the same tag. Two
+// routers may share one.
 func cursorTagOf(router string) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(router))) % (1 << cursorTagBits)
 }
 
-// holdersOf chooses the routers that may hold a cursor.
+// holdersOf returns a filter for the IDs of the routers that may hold a cursor.
 func holdersOf(id uint64) func(router string) bool {
 	return func(router string) bool { return cursorTagOf(router) == id>>cursorRandomBits }
 }
@@ -70,7 +71,7 @@ func (c *cursors) add(owner string, p position) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.id = c.draw()
-	weight := max(1, len(p.after), c.maxBytes/c.max) // its part of the limit of which it takes more
+	weight := max(1, len(p.after), c.maxBytes/c.max) // a short key still uses up one of the c.max cursors
 	c.byID[p.id] = c.order.Push(owner, p, weight)
 	c.bytes += len(p.after)
 	for len(c.byID) > c.max || c.bytes > c.maxBytes && len(c.byID) > 1 {

@@ -57,8 +57,10 @@ func (c *conn) showDatabase(db *commands.Database) {
 	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
 }
 
-// selectingCaller is nil until the router knows whether the cluster has databases. Clients select when
-// they connect, and some ignore an error and use database 0. So followNamespace refuses their commands instead.
+// selectingCaller returns the caller whose permission SELECT checks. It returns nil, so that SELECT succeeds,
+// until the router knows whether the cluster has databases. Clients select when they connect, and some would
+// ignore an error and use database 0. If the database turns out not to exist, followNamespace refuses their
+// later commands.
 func (c *conn) selectingCaller() *guard.Caller {
 	if c.caller.AuthorizeDatabases("select").GetReason() == kvpb.Reason_REASON_NOT_READY {
 		return nil

@@ -98,8 +98,9 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 	return mode, prefixes, errText
 }
 
-// parseRedirect hides the connections of other users, whose replies the pushes would disturb. It
-// also hides one that has sent no command, and so cannot have learned its ID.
+// parseRedirect reads the connection ID after REDIRECT. It treats another user's connection as missing, because
+// the pushes would disturb its replies. It does the same for a connection that has sent no command, and so
+// cannot have learned its own ID.
 func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
 	id, ok := wire.ParseInt(arg)
 	if !ok {

@@ -80,14 +80,14 @@ type conn struct {
 	readAhead    readAhead
 	writer       wire.Writer
 	socket       *wire.SocketWriter // belongs to the owner of writer
-	yielder      yielder            // likewise
+	yielder      yielder            // belongs to the owner of writer too
 	batch        *batch
 	chain        chain
 	jobWait      jobWait
 	meter        meter
 	planner      commands.Planner
 	namespace    namespace          // see conn_namespace.go
-	hold         guard.Hold         // on namespace, while commands are under way
+	hold         guard.Hold         // delays the namespace's removal while commands are under way
 	database     *commands.Database // of the next command; those in the batch may have another
 	quit         bool               // close after the pending replies
 	tx           transaction
@@ -97,7 +97,7 @@ type conn struct {
 	monitor      *monitor    // nil without MONITOR
 	pushing      bool        // the goroutine reads, and the pusher owns the writer
 	publishing   publishing
-	err          error // of writing
+	err          error // set once the connection has failed, as in a write
 	readDeadline readDeadline
 	stall        *time.Timer   // starts read-ahead
 	stalled      chan struct{} // signaled when read-ahead has ended
@@ -309,7 +309,7 @@ func (c *conn) dispatch(q wire.Command) {
 	}
 }
 
-// start takes a command that has passed the checks.
+// start queues, plans or runs a command that has passed the checks, as its row says.
 func (c *conn) start(cmd *command, q wire.Command) {
 	switch {
 	case c.tx.open && !cmd.immediate:
@@ -383,7 +383,7 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	}
 }
 
-// local makes a reply of a command that needs no store.
+// local returns the Reply that runs a command which needs no store.
 func (c *conn) local(cmd *command, args [][]byte) commands.Reply {
 	return func(w *wire.Writer, _ []*kvpb.Response) { cmd.local(c, w, args) }
 }

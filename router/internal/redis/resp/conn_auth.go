@@ -120,7 +120,8 @@ func (c *conn) mustReconnect() bool {
 	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
 }
 
-// charge admits a transaction with its first metered command. Otherwise a long one could never pass.
+// charge counts a command towards the user's rate quotas, and returns the error reply or "". In a transaction
+// only the first metered command can be refused, because a long transaction could otherwise never pass.
 func (c *conn) charge(cmd *command, args [][]byte) string {
 	keys := max(1, len(cmd.keysOf(args)))
 	bytes := commands.ArgBytes(args)
@@ -131,7 +132,8 @@ func (c *conn) charge(cmd *command, args [][]byte) string {
 	return commands.RefusalText(c.caller.Charge(func() (string, int, int) { return cmd.Name, keys, bytes }))
 }
 
-// admitted searches from the end, so that a long transaction is scanned once in all.
+// admitted reports whether the transaction has already queued a metered command. It searches from the end, so
+// that all calls together scan a long transaction only once.
 func (t *transaction) admitted() bool {
 	for _, in := range slices.Backward(t.queue) {
 		if in.cmd.needs.metered {

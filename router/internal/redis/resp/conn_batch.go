@@ -55,9 +55,9 @@ type batch struct {
 	slots    []*slot // those beyond used are kept for the next batch
 	used     int
 	reserved int // requests beyond ownRequests that buffers pays for
-	begun    int // how many of them have been started
-	// byKey finds the slot of a key by its hash. It lacks the slots from
-	// indexed on: most batches have one command and never look.
+	begun    int // how many slots have been started
+	// byKey finds the slot of a key by the key's hash. It is filled lazily, up to the slot indexed, because most
+	// batches have one command and never need it.
 	byKey      map[uint64]*slot
 	indexed    int
 	order      totalOrder
@@ -65,8 +65,8 @@ type batch struct {
 	owners     hashOwners
 	returning  returningWrites
 	growth     batchGrowth
-	dropsJobs  bool // their client has gone
-	waited     bool // since the last look at the clock
+	dropsJobs  bool // jobs fail without running, because the client has left
+	waited     bool // the batch has waited for a response since it last read the clock
 	lastWanted int  // bytes of the last call that got noMemory
 
 	small      atomic.Int64 // bytes of the values of small responses
@@ -74,12 +74,12 @@ type batch struct {
 	wakeOnEach atomic.Bool   // the goroutine waits for one slot, not for all
 	completed  chan struct{} // capacity 1
 	timer      *time.Timer
-	responses  []*kvpb.Response // of one call, used again
+	responses  []*kvpb.Response // a reused buffer for the responses of one call
 }
 
 // call is a command that awaits its reply.
 type call struct {
-	cmd   *command // nil for a chunk of one
+	cmd   *command // nil for a chunk of a command with many keys
 	reply commands.Reply
 	refs  int // number of its entries in batch.refs
 	held  int // bytes of the command
@@ -102,7 +102,7 @@ type slot struct {
 	reads    *kvpb.TxnRequest        // set if it carries several reading ops
 	response atomic.Pointer[kvpb.Response]
 	held     int // bytes of the response
-	wanted   int // even if they were refused
+	wanted   int // bytes that the response needed, even if the budget refused them
 	heldIn   *budget.Budget
 	respond  func(*kvpb.Response)
 }

@@ -39,7 +39,7 @@ type link struct {
 	call call
 }
 
-// follows reports whether a chain should begin with a command that the batch has not admitted.
+// follows reports whether a chain should begin with this command, which could not join the current batch.
 func (ch *chain) follows(p *commandPlan) bool {
 	b := ch.conn.batch
 	hasJob := p.job != nil || b.tags.hasJobs
@@ -151,7 +151,8 @@ func (ch *chain) answer(l link, began time.Time, first bool) {
 	b.writeReplies(&c.writer, began)
 }
 
-// switchesOf estimates how often a batch would end between the links.
+// switchesOf estimates how often the links switch between jobs and other commands. Without a chain, each switch
+// would end a batch.
 func switchesOf(links []link) (n int) {
 	var last *commandPlan
 	for i := range links {

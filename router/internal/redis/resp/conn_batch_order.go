@@ -23,8 +23,8 @@ import (
 // A batch of plain commands computes no hashes.
 type tagOrder struct {
 	active        bool         // the batch has a WholeTag request
-	unknown       bool         // and the tag of one is unknown
-	hasJobs       bool         // one of those is a job
+	unknown       bool         // the tag of such a request is unknown
+	hasJobs       bool         // such a request is a job
 	user          string       // of the jobs; a new policy can change it between two commands
 	lastExclusive *eval.Job    // if set, the batch has only exclusive jobs
 	unclassified  *eval.Script // the first script that is exclusive only because it has never run
@@ -121,13 +121,14 @@ func (o *tagOrder) add(req *batchRequest) {
 // only a hash that none of them has declared or entered. The jobs' goroutines share the table.
 type hashOwners struct {
 	mu     sync.Mutex
-	owners map[partition.Hash]partition.Hash // the declared hash of those that use each; nil until a job leaves
+	owners map[partition.Hash]partition.Hash // maps each hash in use to the declared hash of its users; nil until a job leaves its hash
 }
 
 var errOutOfOrder = kvpb.Errorf(kvpb.Reason_REASON_BUSY,
 	"the script used a key that it had not declared, with the tag of another command of its pipeline; nothing was written: send it again")
 
-// enter gives a hash to the jobs that have declared home.
+// enter reserves another hash for the jobs that have declared the hash home. It fails if any other command of
+// the batch uses that hash.
 func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

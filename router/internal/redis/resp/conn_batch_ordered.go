@@ -39,7 +39,7 @@ const (
 type totalOrder struct {
 	on       bool
 	shardOf  func(key []byte) ident.ShardID
-	confined func() bool // a Txn must have one hash
+	confined func() bool // reports whether the feature level limits a Txn to one hash
 	inDoubt  bool        // a write has had an unknown outcome
 
 	run    run
@@ -49,7 +49,7 @@ type totalOrder struct {
 // run describes the requests of a batch that share a Txn.
 type run struct {
 	commands, operations, bytes int
-	first                       []byte // key
+	first                       []byte // the first key
 	hash                        partition.Hash
 	manyHashes                  bool
 }
@@ -57,7 +57,7 @@ type run struct {
 // notRun is the response to each request that follows a write in doubt.
 var notRun = commands.Refused(kvpb.Reason_REASON_BUSY, "the outcome of an earlier command is unknown, so this one did not run: connect again")
 
-// addInOrder is add while the order is total. Each request gets a slot of its own, unless it repeats a read.
+// addInOrder is add for an ordered pipeline. Each request gets a slot of its own, unless it repeats a read.
 func (b *batch) addInOrder(p commandPlan, c call) bool {
 	o := &b.order
 	if o.inDoubt && len(p.requests) > 0 {
@@ -110,7 +110,7 @@ func (b *batch) repeatsLastRead(req *batchRequest) bool {
 	return last.Extract != nil && b.canShare(last, req)
 }
 
-// withoutRunning turns a command into its refusal.
+// withoutRunning changes a command so that it does not run, and replies with notRun.
 func withoutRunning(p commandPlan, c call) (commandPlan, call) {
 	if p.job != nil { // its reply frees what a run in a chain may have left
 		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(notRun.GetError()))
@@ -130,8 +130,8 @@ func (b *batch) followsJobs(p *commandPlan) bool {
 	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.exclusive() || partition.Of(req.Key) == partition.Of(first.Key))
 }
 
-// extend returns the run with a further command, and whether one Txn can hold it. needsVersions keeps
-// it within one hash, because the answers of other transactions lack them.
+// extend returns the run with a further command, and whether one Txn can hold it. If needsVersions is true, the
+// run must stay within one hash, because a transaction over several hashes returns no versions.
 func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool) {
 	if p.job != nil || len(p.requests) == 0 {
 		return r, false

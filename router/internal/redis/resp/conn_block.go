@@ -46,7 +46,7 @@ type blockedCall struct {
 	// Used by CLIENT UNBLOCK on other connections.
 	unblock   chan string   // capacity 1; the error to reply with, or "" for null
 	ended     chan struct{} // closed when the outcome is known
-	unblocked bool          // that outcome; read it after ended
+	unblocked bool          // CLIENT UNBLOCK has ended the command; valid once ended is closed
 }
 
 // block runs a command whose row can block.
@@ -91,8 +91,8 @@ func storableKeys(db *commands.Database, keys [][]byte) [][]byte {
 	return full
 }
 
-// runWhileConnected makes the requests of the tries end with the client. One that waits in the router
-// is then cancelled; one that a store has is awaited.
+// runWhileConnected runs the command under a context that ends when the client disconnects. A request that still
+// waits in the router is then cancelled. One that has reached a store is awaited.
 func (b *blockedCall) runWhileConnected(commandBytes int) {
 	c := b.conn
 	ctx := c.ctx
@@ -141,8 +141,8 @@ func (b *blockedCall) run(commandBytes int) {
 	}
 }
 
-// reserveWaiter charges a blocked command. These may last for ever, so together they get only a part of
-// the budget, which already pays for commandBytes.
+// reserveWaiter charges the memory of a blocked command. Such commands may wait forever, so together they get
+// only a part of the budget. commandBytes counts towards that part, but is already charged to the budget itself.
 func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
 	places := len(keys)*placeBytes + 2*commands.ArgBytes(keys)
 	if s.waits.bytes.Exceeds(owner, places+commandBytes) {
@@ -214,7 +214,7 @@ func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]by
 	c.batch.execute(b.output)
 }
 
-// tryAgain is try for the keys whose wakeup has come.
+// tryAgain is try after a wakeup. wakeups holds the positions of the keys that may have changed.
 func (b *blockedCall) tryAgain(wakeups []int) (done bool) {
 	done = b.try(wakeups[0] == 0)
 	if !done || b.NeedsKey || !bytes.HasPrefix(b.output.Buf, []byte("-WRONGTYPE")) {
@@ -239,8 +239,8 @@ func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
 	return found || len(b.output.Buf) > 0 // a refusal
 }
 
-// versionsSeen returns the versions of a try's keys, or nil. One key may have had an op, and the
-// responses of a composed command begin with the keys that it reads.
+// versionsSeen returns the version that a try has seen of each key, or nil if they are unknown. A try is either
+// one op on one key, or a composed command, whose first response is followed by one for each key that it reads.
 func versionsSeen(responses []*kvpb.Response, keys int) (versions []uint64) {
 	switch {
 	case commands.Failure(responses) != nil:

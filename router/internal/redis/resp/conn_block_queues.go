@@ -27,9 +27,10 @@ import (
 // So the waiter first yields to those ahead of it in the queues of its earlier keys, until one of
 // them finds nothing. It only yields to waiters that joined before it, so there is no cycle.
 //
-// No write is missed, because of two orders. A waiter joins before its first try, so a Wait that
-// ends during the try gives it a wakeup. And a key's version is always one that the key had before the
-// last try of each queue that is not due, so the next Wait ends at once if the key has changed since.
+// Two rules ensure that no write is missed. First, a waiter joins its queues before its first try, so a Wait
+// that ends during the try gives it a wakeup. Second, the version that is recorded for a key dates from before
+// the last try of each queue that is not due. So the next Wait ends at once if the key has changed since that
+// try.
 //
 // The mutex guards all keys, queues and places. No request starts under it.
 type waitQueues struct {
@@ -37,8 +38,8 @@ type waitQueues struct {
 	bytes budget.Shared // of the blocked commands and their places
 
 	blocked    atomic.Int64 // clients whose first try has found nothing
-	emptyTries atomic.Int64 // after the first
-	failures   atomic.Int64 // of Waits
+	emptyTries atomic.Int64 // tries after the first that have found nothing
+	failures   atomic.Int64 // Waits that have failed
 	abandoned  atomic.Int64 // pops for a client that had left
 
 	mu   sync.Mutex
@@ -61,7 +62,7 @@ type waitQueue struct {
 
 	begun     int64           // how many wakeups have begun a try
 	lastEmpty int64           // the number of the last of those tries that found nothing
-	yielding  map[*place]bool // woken when that changes
+	yielding  map[*place]bool // the places to wake when lastEmpty changes
 }
 
 // waiter is a blocked command. It has one try in flight, for all the wakeups that it had when the try began.
@@ -74,7 +75,7 @@ type waiter struct {
 // place is a waiter in one queue.
 type place struct {
 	waiter  *waiter
-	nth     int // of the command's keys
+	nth     int // the position of the queue's key among the command's keys
 	queue   *waitQueue
 	element *list.Element
 	trying  bool  // the try in flight uses the queue's wakeup
@@ -137,8 +138,9 @@ func (t *waitQueues) begin(w *waiter) (wakeups []int) {
 	return wakeups
 }
 
-// yield makes the queues of the keys before the waiter's last wakeup due, if others are ahead in them.
-// It reports whether one of those may still find an element.
+// yield lets earlier waiters go first. A try could pop from any key before the last one that has woken this
+// waiter. So yield gives a wakeup to each queue of those keys in which another waiter is ahead. It reports
+// whether this waiter must wait, because one of them may still find an element.
 func (w *waiter) yield() (waits bool) {
 	beforeWakeup := false
 	for _, p := range slices.Backward(w.places) {
@@ -187,7 +189,7 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	}
 }
 
-// releaseYielding follows a try that has found nothing.
+// releaseYielding wakes the waiters that have yielded to the queue. It is called after a try has found nothing.
 func (q *waitQueue) releaseYielding() {
 	q.lastEmpty = q.begun
 	for p := range q.yielding {
@@ -203,7 +205,8 @@ func (q *waitQueue) offerWakeup() {
 	}
 }
 
-// startWait waits until the key's version may no longer be seen, or until ctx ends.
+// startWait asks the key's leader to report when the key's version may differ from seen, and then wakes the
+// key's queues. It does not block, and the wait ends with ctx.
 func (t *waitQueues) startWait(ctx context.Context, k *waitKey, seen uint64) {
 	t.store.StartWait(ctx, k.name, seen, func(changed bool, version uint64, err *kvpb.ErrorDetail) {
 		switch {

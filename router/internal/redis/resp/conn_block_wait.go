@@ -76,7 +76,7 @@ func (b *blockedCall) await() (goesOn bool) {
 // mayTry reports whether the client is still there, and still has its rights.
 func (b *blockedCall) mayTry() bool {
 	c := b.conn
-	if c.err != nil || c.hungUp() { // the watcher of the socket may be late
+	if c.err != nil || c.hungUp() { // watchHangUp may not have noticed it yet
 		c.onClose()
 	}
 	if c.clientCtx.Err() != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 )
 
-// Combined configures a server that shares its process with a store. Its clients could cost that store
-// its leaderships or its life, so two further rules apply.
+// Combined configures a server that shares its process with a store. Redis clients could make that store lose
+// its leaderships or run out of memory, so two further rules apply.
 //
 // Connections yield the core. Go has no priorities, and lets a goroutine run for 10 ms. Raft would wait for a
 // second at each step behind a hundred connections that always have input, or room for output.

@@ -15,12 +15,14 @@ var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and
 
 var errClientGone = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the client disconnected while the command waited; nothing was written")
 
-// jobWait measures how long the jobs of the current input have waited for each other. The runner cannot
-// drop those, because it gets a job only after the earlier batches.
+// jobWait measures how long the jobs of the current input have waited for each other. The runner drops a waiting
+// job whose client has left, but it does not see a job until the earlier batches have ended. So the connection
+// must check for that itself.
 type jobWait struct{ began time.Time }
 
-// clientIsGone precedes a batch with jobs. It tests the connection by sending the replies so far: a hang-up
-// can be stuck behind unread input, and a client that has closed only its sending side still wants them.
+// clientIsGone reports, before a batch with jobs, whether the client has left. It tests the connection by
+// sending the replies so far. Reading would not tell: a hang-up can be stuck behind unread input, and a client
+// that has closed only its sending side still wants its replies.
 //
 // After CLIENT REPLY OFF nothing is sent, so the client never counts as gone. Such a client may leave right after
 // its last command, and Redis too runs all that it has received. The buffers of the connection bound that work.
@@ -54,7 +56,7 @@ func (c *conn) stopReadAhead() {
 	if c.stall.Stop() {
 		return
 	}
-	_ = c.net.SetReadDeadline(time.Now()) // wakes it
+	_ = c.net.SetReadDeadline(time.Now()) // ends the background read
 	<-c.stalled
 	_ = c.net.SetReadDeadline(time.Time{})
 }

@@ -48,9 +48,9 @@ func peerClosed(fd uintptr) bool {
 	}
 }
 
-// watchHangUp ends clientCtx when the client hangs up, from stallTime on and until stop is called.
-// Read-ahead would do that too, but with a buffer for each of thousands of blocked clients. The
-// connection must not read meanwhile. interrupted is called in place of a read that interruptRead ends.
+// watchHangUp ends clientCtx when the client hangs up. It watches from stallTime on, until stop is called, and
+// the connection must not read meanwhile. Read-ahead would notice a hang-up too, but needs a buffer for each of
+// thousands of blocked clients. If interruptRead is called meanwhile, watchHangUp calls interrupted.
 func (c *conn) watchHangUp(interrupted func()) (stop func()) {
 	raw := c.rawConn()
 	if raw == nil {
@@ -84,7 +84,7 @@ func (c *conn) watchHangUp(interrupted func()) (stop func()) {
 		}
 		c.mu.Lock()
 		stopping = true
-		_ = c.net.SetReadDeadline(time.Now()) // wakes it
+		_ = c.net.SetReadDeadline(time.Now()) // wakes the watcher
 		c.mu.Unlock()
 		<-stopped
 		_ = c.net.SetReadDeadline(time.Time{})

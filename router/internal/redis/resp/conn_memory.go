@@ -134,7 +134,8 @@ func (c *conn) holdsMemory() bool {
 		budget.Cost(c.tx.bytes) > 0
 }
 
-// releaseIdleMemory runs between commands. A transaction loses its memory only if others need it.
+// releaseIdleMemory frees the buffers of a connection that waits for its next command. It also expires a large
+// transaction that has been idle for long, but only while memory is scarce.
 func (c *conn) releaseIdleMemory() {
 	c.reader.Trim()
 	c.batch.trim()

@@ -15,7 +15,7 @@ import (
 // noMemory replaces a response for which there is no room.
 var noMemory = commands.Refused(kvpb.Reason_REASON_BUSY, wire.TooMuchHeld)
 
-// neverFits says that a command needs more than all of a budget.
+// neverFits returns the error text for a command that needs more memory than a whole budget has.
 func neverFits(cmd *command, what string, limit int64) string {
 	subject := "the command"
 	if cmd != nil {
@@ -24,7 +24,8 @@ func neverFits(cmd *command, what string, limit int64) string {
 	return fmt.Sprintf("%s needs more memory than this router has for %s (%d bytes): use less at once, or raise --redis-max-held-bytes", subject, what, limit)
 }
 
-// errNoRoom is the reply to a command that was refused so many bytes in all.
+// errNoRoom returns the error reply for a command that needs so many bytes in all, and did not get them. It
+// advises a retry only if they can ever fit.
 func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	if s.budget.Exceeds(bytes) {
 		return "ERR " + neverFits(cmd, "commands and replies", s.budget.Max)

@@ -5,16 +5,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// A connection works in the namespace of its caller. Its database translates the keys of commands
-// (commands.Database). This file follows the caller.
+// A connection works in the namespace of its user. This file keeps the connection's namespace and database up to
+// date when a login or a new policy changes them. commands.Database translates the keys.
 
 const (
 	errReservedName     = "ERR names that begin with __ns: or {__ns: belong to namespaces: use another, or log in as a user of that namespace"
 	errNamespaceChanged = "ERR the connection's namespace has changed while it was in use: connect again"
 )
 
-// followNamespace precedes each command, because a login or a new policy can change the namespace. It
-// returns the error reply or "".
+// followNamespace moves the connection to its user's current namespace, and returns the error reply or "". It is
+// called before each command, because a login or a new policy can change the namespace.
 func (c *conn) followNamespace(cmd *command) string {
 	n, known := c.caller.Namespace()
 	mustNotMove := n.ID != c.namespace.ID && (c.namespace.settled || c.holdsNames())
@@ -60,7 +60,8 @@ func (c *conn) holdsNames() bool {
 	return c.subscribed() || c.tracker != nil || len(c.tx.watched) > 0 || len(c.tx.queue) > 0
 }
 
-// enter keeps the number of the database, as AUTH does in Redis. The batch must be empty.
+// enter switches the connection to a namespace. It keeps the number of the selected database, as AUTH does in
+// Redis. The batch must be empty.
 func (c *conn) enter(n guard.Namespace) {
 	c.hold.Release()
 	db := 0
@@ -80,7 +81,8 @@ func (c *conn) use(db *commands.Database) {
 	c.showDatabase(db)
 }
 
-// recordNamespace follows a login. The former namespace must not list the connection while it is idle.
+// recordNamespace updates the namespace for CLIENT LIST right after a login. Otherwise the former namespace
+// would list the connection until its next command.
 func (c *conn) recordNamespace() {
 	c.namespace.settled = false
 	n, _ := c.caller.Namespace()

@@ -122,7 +122,8 @@ func (c *conn) requireSubscribe(f family, names [][]byte) {
 	}
 }
 
-// awaitIdentity waits while the queue of password hashes is full, which is no revocation.
+// awaitIdentity waits up to 5 s while the router is too busy hashing passwords to authenticate the user again.
+// That state must not be mistaken for revoked credentials.
 func (c *conn) awaitIdentity() {
 	for tries := 0; tries < 50 && c.err == nil && errors.Is(c.caller.Err(), access.ErrBusy); tries++ {
 		wait(c.ctx, 100*time.Millisecond)

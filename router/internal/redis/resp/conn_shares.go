@@ -17,7 +17,8 @@ func (c *conn) claimSlot() string {
 	return ""
 }
 
-// claimSlotOrRestore is claimSlot after a login. After a refusal the connection has its former user and claim.
+// claimSlotOrRestore is claimSlot after a login. If the new namespace refuses the connection, it restores the
+// former user and counts the connection for that user's namespace again.
 func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	wasClaimed := c.slot.Claimed()
 	errText := c.claimSlot()

@@ -26,12 +26,12 @@ type tracker struct {
 	afterClient    bool // the previous command was CLIENT
 	redirectBroken bool
 
-	readable guard.Spans     // when the rights were last checked
+	readable guard.Spans     // the keys that the user could read at the last check of permissions
 	policy   <-chan struct{} // Guard.Changed at that time; nil if the user had no rights at all
 }
 
-// beginTracking succeeds while a shard is unavailable, because libraries treat an error as a
-// failure to connect. Until the feed runs, every read is invalidated at once.
+// beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because libraries treat
+// an error as a failure to connect. Until the feed runs, every read is invalidated at once.
 func (c *conn) beginTracking(broadcast bool) (errText string) {
 	f := &c.server.follower
 	f.acquire()
@@ -192,7 +192,7 @@ func (c *conn) readableKeys() (policy <-chan struct{}, readable guard.Spans) {
 	policy = c.server.config.Guard.Changed()
 	readable, err := c.caller.ReadableSpans()
 	if err != nil {
-		return nil, nil // it may pass without a new policy
+		return nil, nil // the error may go away without a new policy
 	}
 	return policy, readable
 }

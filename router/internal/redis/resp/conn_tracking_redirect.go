@@ -104,7 +104,8 @@ func (c *conn) interruptRead() {
 	_ = c.net.SetReadDeadline(time.Now())
 }
 
-// resumeRead undoes interruptRead after a read has timed out, and reports whether it was called.
+// resumeRead is called after a read has timed out. It reports whether interruptRead was the cause, and if so
+// clears the read deadline.
 func (c *conn) resumeRead() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// The number of the database and eventInfix follow these.
+	// The channel of an event is one of these prefixes, followed by the number of the database and eventInfix.
 	keyspacePrefix = "__keyspace@"
 	keyeventPrefix = "__keyevent@"
 	eventInfix     = "__:"
@@ -59,7 +59,7 @@ func eventsOf(c *kvpb.Change) [2]keyEvent {
 	return [2]keyEvent{written}
 }
 
-// eventsOfOp adds del if the op has removed the last element.
+// eventsOfOp returns the event of an op on a collection, followed by del if the op has removed the last element.
 func eventsOfOp(c *kvpb.Change) (events [2]keyEvent) {
 	if c.Event != "" {
 		events[0] = keyEvent{c.Event, classOfOp(c)}
@@ -165,7 +165,8 @@ func (f family) getsEvents(name []byte) bool {
 	})
 }
 
-// beginListening precedes a subscription that gets events. It returns the error reply or "".
+// beginListening registers the connection for keyspace events, before it subscribes to them. It returns the
+// error reply or "".
 func (c *conn) beginListening() string {
 	if c.subscriber.listening {
 		return ""
@@ -175,11 +176,11 @@ func (c *conn) beginListening() string {
 		return commands.TextOfError(err)
 	}
 	c.subscriber.listening = true
-	c.subscriber.readable, _ = c.caller.ReadableSpans() // without any it can lose none
+	c.subscriber.readable, _ = c.caller.ReadableSpans() // after an error, no keys count as readable
 	return ""
 }
 
-// endListeningIfUnused follows every change of the subscriptions.
+// endListeningIfUnused unregisters the connection from keyspace events once none of its subscriptions gets any.
 func (c *conn) endListeningIfUnused() {
 	if s := c.subscriber; s != nil && s.listening && s.eventNames == 0 {
 		s.listening = false

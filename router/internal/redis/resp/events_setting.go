@@ -84,7 +84,8 @@ func (s *eventSetting) classes() eventClasses {
 	return s.value
 }
 
-// set wins over every copy that this router has seen, whatever the clocks say.
+// set stores a new value. Its stamp is above that of every copy which this router has seen, even if the routers'
+// clocks differ.
 func (s *eventSetting) set(value eventClasses) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,8 +103,8 @@ func (s *eventSetting) encode() []byte {
 	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, s.stamp), uint16(s.value))
 }
 
-// adopt takes another router's copy if it is newer. It reports whether subscribers should have had
-// events of its classes by now.
+// adopt takes another router's copy if it is newer. It reports whether subscribers may have missed events,
+// because the copy turns on further classes and has arrived late.
 func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	if len(encoded) < encodedSettingBytes {
 		return false

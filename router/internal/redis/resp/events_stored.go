@@ -45,8 +45,9 @@ func (s *Server) syncEventsOf(namespaces ...string) {
 	}
 }
 
-// NoticePolicy follows a new policy, before which the placement driver was silent for some time. After a
-// long silence, subscribers may have missed the events that the policy turns on, so they are disconnected.
+// NoticePolicy is called when a new policy has replaced old. silence is how long the router had not heard from
+// the placement driver. After a long silence, subscribers may have missed the events that the policy turns on,
+// so they are disconnected.
 func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 	if silence > maxPolicySilence {
 		s.follower.reportGap(func(namespace string) bool {

@@ -36,7 +36,8 @@ type follower struct {
 	listening map[string]int   // counts the listeners by namespace; it is replaced, never changed
 }
 
-// feedRun lasts from the first user until the last has left. follower.mu guards its state.
+// feedRun is one period in which the feed is needed, from the first acquire to the last release. follower.mu
+// guards its state.
 type feedRun struct {
 	cancel func()
 	began  time.Time
@@ -106,7 +107,8 @@ func (f *follower) follow(ctx context.Context, r *feedRun) {
 	s.tracking.SetCurrent(false)
 }
 
-// setState records the start of an attempt, or its error. It reports the first of a series of errors.
+// setState records that the feed has started, or with an error that it has failed. It returns true for the first
+// error of a series.
 func (f *follower) setState(r *feedRun, err error) (first bool) {
 	following := err == nil
 	f.server.tracking.SetCurrent(following)
@@ -136,8 +138,9 @@ func unsupported(err error) bool {
 	return kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED
 }
 
-// disconnectListeners tells subscribers of a gap in the only way that the protocol has. It needs f.mu.
-// It spares the namespaces without events, where they get only what clients publish on these channels.
+// disconnectListeners closes the connections that subscribe to keyspace events in the affected namespaces. The
+// protocol has no other way to report a gap. It spares namespaces whose events are off, because nothing was
+// missed there. The caller holds f.mu.
 func (f *follower) disconnectListeners(affected func(namespace string) bool) {
 	for c, namespace := range f.listeners {
 		if affected(namespace) && f.server.eventClassesOf(namespace).enabled() {
@@ -219,7 +222,8 @@ func (f *follower) removeListener(c *conn) {
 	f.release()
 }
 
-// countListener needs f.mu.
+// countListener changes the number of a namespace's listeners. It replaces the map, which others read without
+// the lock. The caller holds f.mu.
 func (f *follower) countListener(namespace string, change int) {
 	f.listening = maps.Clone(f.listening)
 	f.listening[namespace] += change

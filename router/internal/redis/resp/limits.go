@@ -47,9 +47,11 @@ const (
 	// A pipeline whose reads a store in this process answers at once never waits. It yields after yieldEvery of
 	// them, or each such connection would keep the store's workers from the core for Go's time slice of 10 ms.
 	yieldEvery = 32
-	// Requests per batch. A command with more keys runs in chunks, or gets its own batch.
+	// maxBatchRequests bounds the requests of a batch. A command with more keys runs in chunks, or gets its own
+	// batch.
 	maxBatchRequests = 1024
-	// Commands without requests count too. Each may be a job, which holds 1 KiB without a charge (package eval).
+	// maxBatchCalls bounds the commands of a batch, including those without requests. Each may be a job, which holds
+	// 1 KiB without a charge (package eval).
 	maxBatchCalls = 1024
 	// Size limit for merging consecutive writes to one key.
 	maxMergedBytes = 256 << 10
@@ -98,14 +100,16 @@ const (
 	feedStartTime = 2 * time.Second
 	// feedWaitTime is how long a subscriber waits for a feed that it needs. An election fits into it.
 	feedWaitTime = 5 * time.Second
-	// The pause after a failure doubles between these.
+	// The pause after a failure of the feed doubles from the first of these to the second.
 	minFeedPause = 50 * time.Millisecond
 	maxFeedPause = 2 * time.Second
-	// feedTick is the period of flushes without the feed, and of comparing settings with other routers.
+	// feedTick is the interval at which clients' caches are flushed while the feed is down, and at which routers
+	// compare their event settings.
 	feedTick = 5 * time.Second
 	// maxSettingDelay is how long CONFIG SET waits for another router before it replies.
 	maxSettingDelay = time.Second
-	// maxPolicySilence is three of the placement driver's confirmations. A policy that comes after more may be late.
+	// maxPolicySilence is the time in which the placement driver normally confirms the policy three times. A policy
+	// that arrives after a longer silence may be late.
 	maxPolicySilence = 3 * time.Second
 	// A namespace may store settingBurst values at once, and then one in each settingInterval. Each is a write
 	// to etcd, and a new policy for all routers.

@@ -82,7 +82,8 @@ func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange,
 	return nil
 }
 
-// beyond returns what a scan has left of a span, after the reserved range of a key. Without a key nothing is left.
+// beyond returns the part of a span that remains to be scanned after skipping the reserved range which contains
+// the key hidden. It returns nothing if hidden is nil, which means that the scan has ended.
 func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
 	if hidden == nil {
 		return nil
@@ -118,8 +119,9 @@ func (l *listing) count() (n int64, err error) {
 	return n, err
 }
 
-// readCounter serves a user who may read a whole database of a namespace. A job must scan, because it
-// counts its own writes too, and its commit compares the keys.
+// readCounter returns the number of keys from the shards' counters, which saves a scan. That works only for a
+// user who may read a whole database of a namespace. A job must scan too, because it has to count its own
+// uncommitted writes.
 func (l *listing) readCounter(readable guard.Spans) (int64, error) {
 	k, read := l.database.Keyspace, l.conn.server.config.Counters
 	if l.job != nil || k.Namespace.IsRoot() || read == nil || !readable.Covers(spansOf(k)) {

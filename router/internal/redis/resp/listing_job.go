@@ -44,7 +44,8 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 	}
 	slices.SortFunc(used, func(a, b optimistic.UsedKey) int { return compare(a.Key, b.Key) })
 	more := true
-	// visitUsed visits the used keys up to a stored one, or all. It reports whether that is among them.
+	// visitUsed visits the keys that the transaction has used, up to a key from the stores, or all if stored is nil.
+	// It reports whether stored was among them.
 	visitUsed := func(stored []byte) (found bool) {
 		for ; more && len(used) > 0 && (stored == nil || compare(used[0].Key, stored) <= 0); used = used[1:] {
 			found = bytes.Equal(used[0].Key, stored)
@@ -64,8 +65,8 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 	return err
 }
 
-// scanStores bounds the scan, because the other jobs of the round wait for it. A failure ends the job:
-// its other commands must not commit without this one.
+// scanStores scans the stores for a job. It has a time limit, because the other jobs of the round wait. A
+// failure ends the job, whose other commands must not commit without this one.
 func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
 	ctx, cancel := context.WithTimeout(j.Context(), limit)

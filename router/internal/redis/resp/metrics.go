@@ -2,7 +2,7 @@ package resp
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Register shows what is counted anyway.
+// Register adds the server's metrics. They read counters that the server keeps anyway.
 func (s *Server) Register(r prometheus.Registerer) {
 	counter := func(name, help string, value func() int64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "miruvor_router_redis_" + name + "_total", Help: help},

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// namespace translates a connection's channels, and the keys that the router reports unasked. Below the
-// connection, in rights, the hub and the tracking table, all names are full.
+// namespace adds and removes a namespace's prefix for a connection's channels, and for the keys in its pushes.
+// The permission checks, the hub and the tracking table all work with full names, which include the prefix.
 type namespace struct {
 	guard.Namespace
 	guard *guard.Guard
@@ -22,7 +22,7 @@ func (n namespace) owns(full []byte) bool {
 	return ok || n.IsRoot() && !n.guard.HasKeyspaces()
 }
 
-// reservesName reports whether a prefix that the client has sent is that of a namespace.
+// reservesName reports whether a client in the root has sent a name that begins with the prefix of a namespace.
 func (n namespace) reservesName(name []byte) bool { return n.IsRoot() && !n.owns(name) }
 
 // nameOf returns the name that a full key has in its database.
@@ -34,7 +34,8 @@ func (n namespace) nameOf(full []byte) []byte {
 	return name
 }
 
-// fullChannel takes a channel or a pattern. All databases of a namespace share them.
+// fullChannel adds the namespace's prefix to a channel or a pattern. All databases of a namespace share their
+// channels.
 func (n namespace) fullChannel(name []byte) []byte {
 	if n.IsRoot() {
 		return name

@@ -23,9 +23,10 @@ const errReplaced = "READONLY another router has become the master, and the comm
 
 // Masters knows which router Sentinel names for each namespace.
 type Masters interface {
-	// Master returns its address, or "" without one, and whether it is this router. It may wait.
+	// Master returns the address of a namespace's master, or "" if there is none, and whether that is this router.
+	// It may wait.
 	Master(namespace string) (addr string, own bool)
-	// MasterPorts returns those of the routers that serve.
+	// MasterPorts returns the master port of each router that serves clients.
 	MasterPorts() []string
 	// Changes gets a value after an answer of Master may have changed.
 	Changes() <-chan struct{}
@@ -76,7 +77,8 @@ func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master stri
 	return s.accept(ctx, l, port{replicaOf: master})
 }
 
-// closeIfOutdated leaves the connections of a stopping server to Stop, which lets their commands end.
+// closeIfOutdated closes the connection if its client relies on a role that this router no longer has. It leaves
+// the connections of a stopping server to Stop, which lets their commands end.
 func (c *conn) closeIfOutdated() {
 	assumed := c.role.assumed.Load()
 	if assumed == nil {
@@ -87,8 +89,9 @@ func (c *conn) closeIfOutdated() {
 	}
 }
 
-// checkRole precedes each command, and returns the error reply or "". It keeps a router that was replaced
-// while frozen from running the commands in its sockets, which would undo their clients' later writes.
+// checkRole is called before each command, and returns the error reply or "". A router that was replaced as the
+// master while it was frozen still has commands in its sockets. checkRole refuses those, because they could
+// overwrite what their clients have since written through the new master.
 func (c *conn) checkRole(in invocation) string {
 	if !c.role.followsSentinel || in.cmd.needs.public { // a login may change the namespace
 		return ""
@@ -113,7 +116,8 @@ func (c *conn) checkRole(in invocation) string {
 	return ""
 }
 
-// roleNamespace asks the caller, because the connection follows a login only with its next command.
+// roleNamespace returns the namespace whose master decides the connection's role. It does not use c.namespace,
+// which is updated only by the next command after a login.
 func (c *conn) roleNamespace() string {
 	n, _ := c.caller.Namespace()
 	return cmp.Or(n.Name, c.server.config.Namespace)
@@ -137,7 +141,7 @@ func (c *conn) reportRole() (master string) {
 	master = c.replicaOf()
 	if c.role.followsSentinel && !c.inClusterMode() { // cluster clients learn of a change by MOVED
 		c.role.assumed.Store(&assumedRole{c.roleNamespace(), master == ""})
-		c.closeIfOutdated() // ServeAsMaster may just have passed this connection
+		c.closeIfOutdated() // ServeAsMaster may have checked this connection just before the store above
 	}
 	return master
 }

@@ -206,7 +206,7 @@ type stats struct {
 	commands, failed   atomic.Int64
 	bytesIn, bytesOut  atomic.Int64
 	cursorsLost        atomic.Int64
-	events             atomic.Int64 // once for each subscription
+	events             atomic.Int64 // keyspace events delivered, counted once for each subscription
 }
 
 // New prepares a server. Serve must follow.

@@ -22,8 +22,8 @@ type command struct {
 	// inJob is the row as scripts and other jobs see it.
 	inJob eval.Command
 
-	// Rights and quotas follow from the flags. Those must equal the flags of Redis, so a row that
-	// needs something else sets one of these.
+	// The permissions and quotas of a command normally follow from its flags. The flags must equal those of Redis,
+	// so a command that needs different treatment sets one of these fields.
 	anyUser   bool  // allowed to every user, despite the admin flag
 	adminOnly bool  // allowed only to administrators, and free of quotas
 	ownOnly   bool  // allowed to every user in a namespace, because it shows only that namespace

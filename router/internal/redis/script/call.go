@@ -131,7 +131,8 @@ func (c call) number(arg int) float64 {
 	return n
 }
 
-// integer is clamped, so that sums of positions and lengths cannot overflow.
+// integer returns an argument as an integer. It is clamped, so that sums of positions and lengths cannot
+// overflow.
 func (c call) integer(arg int) int { return int(max(-1<<53, min(truncate(c.number(arg)), 1<<53))) }
 
 func (c call) integerOr(arg, absent int) int {

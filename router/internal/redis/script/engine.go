@@ -49,7 +49,8 @@ type Request struct {
 	Call func(args [][]byte, proto int) (reply []byte, err error)
 	// Allowed answers redis.acl_check_cmd. Nil allows everything.
 	Allowed func(args [][]byte) (allowed, known bool)
-	// Wide, if set, is asked after each command. Once it says that the run uses very many keys, that gets more time.
+	// Wide, if set, is called after each command. Once it reports that the run uses very many keys, the run gets
+	// more time.
 	Wide func() bool
 	// OnLimit, if set, gets each Lua error that a limit on depth raises, even if the script catches it.
 	// Redis's limits are higher.
@@ -132,7 +133,8 @@ func (e *Engine) begin(s *state) {
 	e.running[s] = now
 }
 
-// extendIfWide follows each command.
+// extendIfWide is called after each command. It gives the run a longer time limit when Request.Wide first
+// returns true.
 func (s *state) extendIfWide() {
 	if s.req.Wide == nil || s.wide.Load() || !s.req.Wide() || !s.timeLimit.Stop() {
 		return
@@ -153,7 +155,7 @@ func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool)
 	})
 }
 
-// end reuses the state, unless its timer or Kill may have stopped it.
+// end finishes a run. Its state returns to the pool, unless the time limit or Kill may have stopped it.
 func (e *Engine) end(s *state) {
 	e.mu.Lock()
 	delete(e.running, s)

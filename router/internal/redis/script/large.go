@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// largeRuns admits the runs that hold more than smallRunBytes. One user leaves a place to the others.
+// largeRuns admits the runs that hold more than smallRunBytes. A single user cannot take the last place.
 //
 // The first run is admitted even without memory. So a run only ever waits for another large run to end.
 type largeRuns struct {

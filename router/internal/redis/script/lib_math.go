@@ -122,7 +122,8 @@ func bitLibrary() *lua.LTable {
 	})
 }
 
-// bits rounds an argument to 32 bits: the sum has the integer in its lowest bits.
+// bits rounds an argument to an integer of 32 bits. Adding 3<<51 moves that integer into the lowest bits of the
+// float's representation.
 func (c call) bits(arg int) uint32 { return uint32(math.Float64bits(c.number(arg) + 3<<51)) }
 
 func bitToHex(c call) int {

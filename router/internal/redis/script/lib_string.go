@@ -197,7 +197,7 @@ func (d directive) sprint(verb string, n any) string {
 	return fmt.Sprintf("%"+d.flags+"*.*"+verb, d.width, d.precision, n)
 }
 
-// pad counts bytes, where fmt counts runes.
+// pad fills s with spaces to the directive's width. It counts bytes as C does, whereas fmt would count runes.
 func (d directive) pad(s string) string {
 	padding := strings.Repeat(" ", max(d.width-len(s), 0))
 	if strings.Contains(d.flags, "-") {
@@ -240,7 +240,8 @@ func stringFind(c call) int {
 	return c.results(lua.LNumber(m.start+1), lua.LNumber(m.end)) + m.pushCaptures(0)
 }
 
-// findPlain searches for a short prefix, which bounds the time between polls.
+// findPlain is string.find without patterns. It searches for a short prefix of part and then compares the rest,
+// which bounds the time between two calls of poll.
 func (c call) findPlain(s, part string, from int) int {
 	for ; ; from++ {
 		c.poll()

@@ -88,7 +88,8 @@ func (s *state) newString(b []byte) lua.LValue {
 	return lua.LString(b)
 }
 
-// substring copies, because a slice would keep the whole string alive unseen.
+// substring returns a charged copy of a part of a string. A slice would keep the whole string alive without
+// counting towards the memory limit.
 func (s *state) substring(part string) lua.LValue {
 	s.charge(boxBytes + len(part))
 	return lua.LString(strings.Clone(part))

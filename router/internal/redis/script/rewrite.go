@@ -100,8 +100,8 @@ func (r *rewriter) statement(s ast.Stmt) ast.Stmt {
 	return s
 }
 
-// assign evaluates everything into temporaries first. The compiler would write
-// to a local variable while it is still needed, as in "a, b = b, a".
+// assign rewrites an assignment so that it evaluates everything into temporaries first. The compiler would
+// otherwise overwrite a local variable that is still needed, as in "a, b = b, a".
 func (r *rewriter) assign(s *ast.AssignStmt) ast.Stmt {
 	line := s.Line()
 	var operands []ast.Expr // the tables and keys on the left

@@ -67,7 +67,7 @@ type run struct {
 	aborted  error
 }
 
-// threadContext leads from a thread to its state.
+// threadContext is the context of a Lua thread. Go functions find the thread's state through it.
 type threadContext struct {
 	context.Context
 	state        *state
@@ -136,7 +136,8 @@ func (s *state) addThread() {
 	s.threads = append(s.threads, thread)
 }
 
-// release ends a run. Only a small state that ended in order is reused.
+// release frees the memory charges of a run. It returns the state to the pool only if the run was not aborted
+// and the state has stayed small.
 func (s *state) release(reusable bool) {
 	if s.small {
 		s.engine.memory.Release(smallRunBytes)

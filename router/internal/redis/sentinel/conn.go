@@ -29,7 +29,7 @@ type conn struct {
 
 	name               string
 	channels, patterns []string
-	announced          *view // the last one with a master that a subscriber has learned of
+	announced          *view // the last view with a master that this subscriber has been told of
 	quit               bool
 
 	woken, stopping atomic.Bool
@@ -124,7 +124,7 @@ func (c *conn) await() bool {
 	return err == nil || errors.Is(err, os.ErrDeadlineExceeded) && !timedOut
 }
 
-// wake may be called by any goroutine.
+// wake interrupts the connection's wait for input. Any goroutine may call it.
 func (c *conn) wake() {
 	c.woken.Store(true)
 	_ = c.net.SetReadDeadline(time.Unix(1, 0))

@@ -96,8 +96,8 @@ func (c *conn) announce() {
 	}
 }
 
-// announceSwitch sends the events of a failover. All follow the change of the answer, because
-// node-redis misses +switch-master, and asks again after the others.
+// announceSwitch sends the events of a failover. Even +sdown and +odown are sent only once Sentinel names the
+// new master, because node-redis misses +switch-master, and asks for the master after those two.
 func (c *conn) announceSwitch(name, from, to string, down bool) {
 	old := name + " " + spaced(from)
 	if down {

@@ -19,7 +19,7 @@ type Router struct {
 	Namespace string
 }
 
-// runID has the 40 digits of Redis's.
+// runID derives an ID from an address. It has 40 hexadecimal digits, like a run ID of Redis.
 func runID(addr string) string {
 	sum := sha256.Sum256([]byte(addr))
 	return hex.EncodeToString(sum[:20])
@@ -42,9 +42,10 @@ func (g group) masterPort(redisAddr string) string {
 	return redisAddr
 }
 
-// replicas includes the replica port of the master's own router, so that the last router serves all clients.
-// It also has the master ports of the others. StackExchange.Redis must know a successor in advance, or it
-// opens a second connection to each server, and later alternates between the two.
+// replicas returns the addresses that Sentinel lists as replicas. They include the replica port of the master's
+// own router, so that a single remaining router serves all clients. They also include the master ports of the
+// other routers: StackExchange.Redis must know a successor in advance, or it opens a second connection to each
+// server, and later alternates between the two.
 func (g group) replicas(n name, masterRedisAddr string) (addrs []string) {
 	for _, r := range g {
 		if n.usesMasterPort && r.MasterAddr != "" && r.RedisAddr != masterRedisAddr {

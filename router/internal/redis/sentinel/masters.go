@@ -11,13 +11,14 @@ import (
 // name is a master's name, and the namespace for which it stands.
 type name struct {
 	name, namespace string
-	// usesMasterPort is set for the client's own namespace. A guest, or a client that asks for another one,
-	// may then log in to a namespace for which that port calls itself a replica.
+	// usesMasterPort is true if Sentinel announces the master port for this name, which it does only for the
+	// client's own namespace. A client without credentials, or one that asks for another name, might log in to a
+	// namespace for which that port calls itself a replica.
 	usesMasterPort bool
 }
 
-// names returns those that the client may ask for: only one that may view the cluster, or a guest,
-// learns of other namespaces.
+// names returns the master names that the client may ask for. Only a monitoring user in the root, or a client
+// that is served without credentials, sees other namespaces than its own.
 func (c *conn) names() []name {
 	own, known := c.caller.Namespace()
 	if !known && !c.isGuest() {
@@ -45,7 +46,8 @@ type master struct {
 	replicas   []string
 }
 
-// masters returns those of the client's names that are wanted, or all. There are none while no router serves.
+// masters returns the master of each wanted name that the client may see, or of all such names if wanted is
+// empty. There are none while no router serves.
 func (c *conn) masters(wanted ...string) (masters []master) {
 	names := c.names()
 	if len(wanted) > 0 {

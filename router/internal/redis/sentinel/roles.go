@@ -30,7 +30,7 @@ func (s *Server) Master(namespace string) (addr string, own bool) {
 	}
 }
 
-// MasterPorts returns those of the routers that serve.
+// MasterPorts returns the master port of each router that serves clients.
 func (s *Server) MasterPorts() (addrs []string) {
 	for _, r := range s.view.Load().routers {
 		if r.MasterAddr != "" {
@@ -43,7 +43,8 @@ func (s *Server) MasterPorts() (addrs []string) {
 // Changes gets a value after the masters or the routers have changed. It is for one receiver.
 func (s *Server) Changes() <-chan struct{} { return s.changes }
 
-// masterDisagrees reports whether the router that this one names has last named another.
+// masterDisagrees reports whether the router that this Sentinel names as the master has itself last named a
+// different router.
 func (v *view) masterDisagrees(namespace string) bool {
 	master := v.master(namespace)
 	for _, r := range v.reports {

@@ -77,8 +77,8 @@ func (v *view) next(self Router, reports []Report, policy *access.Policy, wanted
 	return next
 }
 
-// interchangeable sorts the reports. It leaves out the routers with another default namespace, where
-// the same client would find other keys.
+// interchangeable returns the sorted reports of the routers that can replace this one. It leaves out routers
+// with another default namespace, where the same client would find other keys.
 func interchangeable(self Router, reports []Report) []Report {
 	reports = slices.DeleteFunc(slices.Clone(reports), func(r Report) bool { return r.Namespace != self.Namespace })
 	slices.SortFunc(reports, func(a, b Report) int {
@@ -88,7 +88,7 @@ func interchangeable(self Router, reports []Report) []Report {
 	return reports
 }
 
-// namespaces returns those that can have a master, which bounds the choices.
+// namespaces returns the names of all namespaces that can have a master. Choices for other names are not kept.
 func namespaces(self Router, policy *access.Policy) []string {
 	all := []string{self.Namespace}
 	if policy != nil {

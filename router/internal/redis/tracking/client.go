@@ -25,10 +25,10 @@ type Client struct {
 
 	// Guarded by table.mu.
 	keys     map[string]*Entry
-	mostKeys int      // that keys has held, for which it still has memory
+	mostKeys int      // the largest size of keys, for which the map still holds memory
 	marked   []*Entry // in the order of their first changes
-	bytes    int      // of keys
-	flushDue bool     // it has no keys and gets none until Take; also after Close
+	bytes    int      // the memory of keys
+	flushDue bool     // the whole cache must be dropped, so no key is tracked until Take; also set after Close
 }
 
 // Entry is a key that one client may have cached.
@@ -38,15 +38,15 @@ type Entry struct {
 	next, previous *Entry // of other clients, for the same key
 
 	// Versions, which only the client's goroutine uses.
-	shown  uint64 // by its first read; zero if the key was absent or the version is unknown
-	forced uint64 // counts as a change, although Apply may not have seen it
-	own    uint64 // its last write, whose change is not to be reported
+	shown  uint64 // the version that the first read returned; zero if the key was absent or it is unknown
+	forced uint64 // a version that counts as a change, although Apply may not have seen it
+	own    uint64 // the version of the client's last write, which is not to be reported
 	// scripted keeps shown at zero: a script may have seen an older version than the first read.
 	scripted bool
 
-	// Since the last Take.
+	// These fields describe the changes of the key since the last Take.
 	changes int
-	newest  uint64 // version among them
+	newest  uint64 // the highest version among those changes
 	marked  bool
 }
 
@@ -92,7 +92,8 @@ func (c *Client) AddPrefixes(prefixes []string) bool {
 // Prefixes returns the prefixes, sorted. They must not be changed.
 func (c *Client) Prefixes() []string { return c.prefixes }
 
-// WillRead must be called before a read is sent. If it returns an entry, Show may follow.
+// WillRead starts to track a key, and must be called before the read is sent. If it returns an entry, the caller
+// may pass the version that it then reads to Show.
 func (c *Client) WillRead(key []byte) *Entry {
 	t := c.table
 	t.mu.Lock()
@@ -179,7 +180,7 @@ func (c *Client) Flush() {
 // Ready is signaled when Take may have something to report.
 func (c *Client) Ready() <-chan struct{} { return c.ready }
 
-// Due is at least the number of calls of Take that report what is marked now.
+// Due returns an upper bound for the calls of Take that are needed to report all keys that are marked now.
 func (c *Client) Due() int {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -189,8 +190,8 @@ func (c *Client) Due() int {
 	return len(c.marked)
 }
 
-// Take returns stale keys and stops tracking them, or reports that all keys must be dropped. It
-// has looked at so many marked keys. No read of the client may be in flight or unanswered.
+// Take returns some stale keys and stops tracking them, or reports that all keys must be dropped. looked is the
+// number of marked keys that it has processed. No read of the client may be in flight or unanswered.
 func (c *Client) Take() (stale []string, all bool, looked int) {
 	t := c.table
 	t.mu.Lock()

@@ -37,7 +37,7 @@ type Table struct {
 	prefixRoom budget.Shared // divides prefixBytes among the users
 
 	mu       sync.Mutex
-	current  bool              // changes arrive
+	current  bool              // all changes reach Apply without delay
 	keys     map[string]*Entry // the first entry of each key
 	prefixes map[string]map[*Client]struct{}
 	lengths  map[int]int // counts the prefixes of each length
@@ -174,8 +174,8 @@ func (t *Table) add(c *Client, key []byte) (e *Entry, added bool) {
 	return e, true
 }
 
-// largest returns the largest client of the user that holds the most, so that neither can push out
-// the others. If no client has keys it returns found.
+// largest chooses the client to flush when the table is full: the largest client of the user that holds the
+// most. So no user or client can push out the others. If no client has keys, it returns found.
 func (t *Table) largest(found *Client) *Client {
 	var users budget.Shared
 	for c := range t.clients {

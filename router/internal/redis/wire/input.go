@@ -17,7 +17,7 @@ import (
 type input struct {
 	net.Conn
 	raw      syscall.RawConn       // nil if it is no socket
-	readOnce func(fd uintptr) bool // bound once
+	readOnce func(fd uintptr) bool // created once, which saves each read an allocation
 
 	noWait  bool
 	drained bool // the last read has left the socket empty, which saves asking it
@@ -37,7 +37,8 @@ func newInput(nc net.Conn) *input {
 	return in
 }
 
-// InputOf returns the input of a connection, and what to read from. It is nil if TLS is not the server's own.
+// InputOf returns the input of a connection, and the reader of its plain text. The input is nil for a TLS
+// connection that was not accepted through an InputListener.
 func InputOf(nc net.Conn) (*input, io.Reader) {
 	if secure, ok := nc.(*tls.Conn); ok {
 		in, _ := secure.NetConn().(*input)
@@ -47,7 +48,8 @@ func InputOf(nc net.Conn) (*input, io.Reader) {
 	return in, in
 }
 
-// Read fails as after a deadline if it must not wait, because TLS survives only that error.
+// Read reads from the socket. If it must not wait and there is no input, it returns os.ErrDeadlineExceeded,
+// because a TLS connection stays usable only after that error.
 func (in *input) Read(b []byte) (n int, err error) {
 	if !in.noWait {
 		n, err = in.Conn.Read(b)
@@ -76,7 +78,7 @@ func (in *input) SyscallConn() (syscall.RawConn, error) {
 	return in.raw, nil
 }
 
-// InputListener goes below TLS.
+// InputListener wraps each accepted connection in an input. A TLS listener must be layered on top of it.
 type InputListener struct{ net.Listener }
 
 func (l InputListener) Accept() (net.Conn, error) {

@@ -29,7 +29,7 @@ func (b protocolError) Error() string { return "ERR Protocol error: " + string(b
 // so a header that announces a gigabyte costs nothing.
 type Reader struct {
 	from      io.Reader
-	Socket    *input // below from; may be nil
+	Socket    *input // the socket beneath the reader from; may be nil
 	budget    *budget.Budget
 	Limit     int    // bytes of one command
 	OverLimit string // the reply to a larger one
@@ -38,7 +38,7 @@ type Reader struct {
 	start, end int // what has been read and not looked at: buf[start:end]
 	last       int // how much the last fill brought
 	taken      int // how much reads have brought since the last milestone
-	Milestones int // complete commands, and chunks of MaxReadBytes of one
+	Milestones int // counts progress: each complete command, and each MaxReadBytes of a large one
 
 	// The command that is not complete yet.
 	left    int      // arguments that are missing; zero between commands
@@ -60,7 +60,7 @@ type Command struct {
 	Args [][]byte
 	// Refusal is set if the command was skipped as too large; args is then incomplete.
 	Refusal string
-	Bytes   int // what it holds
+	Bytes   int // the memory that the command holds
 }
 
 func NewReader(from io.Reader, b *budget.Budget) *Reader {
@@ -233,7 +233,7 @@ func (r *Reader) header() (bool, error) {
 		return false, err
 	}
 	if len(line) == 0 || line[0] != '$' {
-		shown := append(line, '\r')[:1] // of an empty line Redis shows its end
+		shown := append(line, '\r')[:1] // for an empty line, Redis quotes the CR
 		return false, protocolError("expected '$', got '" + string(shown) + "'")
 	}
 	n, ok := parseLength(line[1:])

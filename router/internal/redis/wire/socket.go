@@ -9,7 +9,7 @@ import (
 // neither a write deadline nor the timer of read-ahead.
 type SocketWriter struct {
 	raw       syscall.RawConn       // nil with TLS, whose records cannot be written in chunks
-	writeOnce func(fd uintptr) bool // bound once
+	writeOnce func(fd uintptr) bool // created once, which saves each write an allocation
 
 	chunk   []byte
 	written int

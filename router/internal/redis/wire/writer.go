@@ -20,12 +20,12 @@ type Writer struct {
 	Proto  int // 2 or 3
 	// Failed counts the errors since the count was last taken.
 	Failed int64
-	OnFail func(text string) // if set, it sees the beginning of each
+	OnFail func(text string) // if set, it is called with the beginning of each error
 	Flush  func()            // sends what has been gathered, and calls reset
 
 	Buffers  *budget.Budget // pays for borrowed; nil if the writer sends nothing
 	borrowed *[maxReplyBytes]byte
-	own      []byte // what buf was before
+	own      []byte // the writer's own buffer, while Buf is a borrowed one
 }
 
 // MemoryWriter returns a writer that sends nothing.
@@ -66,7 +66,7 @@ func (w *Writer) borrow() bool {
 	return true
 }
 
-// Reset empties the buffer, and returns a borrowed one.
+// Reset empties the buffer. If the buffer was borrowed, Reset gives it back.
 func (w *Writer) Reset() {
 	if w.borrowed != nil {
 		replyBuffers.Put(w.borrowed)

@@ -91,7 +91,8 @@ func ExpectPushes(t *testing.T, c *redistest.Conn, want ...string) {
 	}
 }
 
-// ExpectNoPush relies on this: what is due before a command precedes its reply.
+// ExpectNoPush checks that no push is pending. It sends a command, because pending pushes would precede the
+// reply.
 func ExpectNoPush(t *testing.T, c *redistest.Conn) {
 	t.Helper()
 	if got := c.Do("ping", "quiet"); !strings.HasSuffix(got, "\r\nquiet\r\n") {
