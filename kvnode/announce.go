@@ -11,10 +11,12 @@ import (
 // notifier is the stream of a router. Notify reports whether it took the response.
 type notifier interface{ Notify(*kvpb.Response) bool }
 
-// announcer passes the store's lists of abandoned transactions to routers, each list to one (X9).
+// announcer passes the store's lists of abandoned transactions to routers, which then resolve them. Each list
+// goes to one router (X9).
 //
-// The streams take turns, because an older router ignores the list, and another may not reach the
-// home. Each round has a new order. In a fixed one, a worker could meet the same router every time.
+// The streams take turns, because an older router ignores the list, and another may not reach the shard that
+// decides a transaction. Each round has a new order. In a fixed one, a worker could meet the same router every
+// time.
 type announcer struct {
 	mu      sync.Mutex
 	streams []notifier

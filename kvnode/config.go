@@ -44,7 +44,8 @@ type Config struct {
 	// cluster and store, so that the log survives a process crash. With raft.log=disk the default
 	// is DataDir/raft, and a tmpfs is refused, or ignored if the cluster has changed to raft.log=disk.
 	RaftLogDir string
-	// logSuffix keeps that default apart from the original's, if DataDir is a clone. The start sets it.
+	// logSuffix is appended to the default RaftLogDir if DataDir is a clone, so that clone and original do not
+	// share a log. The node sets it at its start.
 	logSuffix string
 	// CopiedRaftLog says what to do if the files of a log on disk were copied.
 	CopiedRaftLog segment.CopyPolicy
@@ -84,8 +85,8 @@ type Config struct {
 	Labels map[string]string
 	TLS    tlsconfig.Files
 
-	// OpenEngine opens the engine in a directory. Required. Without metrics it is that of a kept
-	// directory, which is only read, and must take little memory.
+	// OpenEngine opens the engine in a directory. Required. If its metrics argument is nil, the directory is that
+	// of a replaced store. That engine is only read, and must take little memory.
 	OpenEngine func(dir string, metrics prometheus.Registerer) (engine.Engine, error)
 	// MaxReplicas is the engine's capacity, reported to the placement driver unless zero.
 	MaxReplicas int

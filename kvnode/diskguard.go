@@ -12,7 +12,7 @@ import (
 type diskGuard struct {
 	dataDir, logDir string
 	measure         func(dir string) (diskspace.Space, error)
-	// reserve returns what the engine needs now. It may be nil.
+	// reserve returns the free disk space that the engine needs now. The function may be nil.
 	reserve func() diskspace.Reserve
 
 	// The data disk at the last check.

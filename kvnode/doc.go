@@ -2,6 +2,9 @@
 // engine, its log directory and its peers, serves routers, and reports to the
 // placement driver.
 //
+// The replicas themselves, and the requests to them, belong in package kvnode/store. Raft and the state machine
+// belong in package shard.
+//
 // A registered node serves without a placement driver: it persists its IDs, its catalogue and
 // its peers' addresses. Only a new data directory waits for one.
 //

@@ -7,13 +7,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// saveSettings gives a new store the cluster's settings, and checks those of another.
+// saveSettings gives a new store the cluster's settings. For a store that was admitted earlier, it checks that
+// the read mode still matches.
 func (n *Node) saveSettings(r *pdpb.RegisterResponse) error {
 	n.local.SetDurability(r.Settings.GetDurability(), r.Durability)
 	return n.local.SetReads(r.Settings.GetReads())
 }
 
-// durabilityReport confirms the store's plan, and says what has become of its log.
+// durabilityReport tells the placement driver which durability plan the store follows, and of any problem with
+// the place of its Raft log.
 func (n *Node) durabilityReport() *pdpb.DurabilityReport {
 	report := n.store.Durability.Report()
 	report.Obstacle, report.IgnoredLogDir = n.log.obstacle, n.log.ignoredDir

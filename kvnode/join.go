@@ -139,8 +139,8 @@ func (n *Node) workers() int {
 	return max(1, min(runtime.GOMAXPROCS(0)/2, int(n.config.RetainBytes/WorkerLogBytes)))
 }
 
-// readers follows the cores only as far as the memory allows: each reader holds a value of the
-// engine before any budget counts it.
+// readers returns the number of reader goroutines. By default it grows with the cores, but only as far as the
+// memory allows, because each reader holds a value before any budget counts it.
 func (n *Node) readers() int {
 	const requestBytesPerReader, forASlowDisk = 2 << 20, 16
 	if n.config.Readers > 0 {

@@ -18,8 +18,8 @@ const (
 // keptSources lists what holds the store's kept copies.
 func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside} }
 
-// keptCalls queues the administrator's calls for kept copies. They arrive with the instructions, and
-// must not delay those.
+// keptCalls queues the administrator's calls for kept copies. The calls arrive with the placement driver's
+// instructions, and must not delay them.
 type keptCalls chan *pdpb.KeptCall
 
 // answerKeptCalls starts the loop that answers one call at a time, so that at most one page is in memory.

@@ -33,8 +33,9 @@ const (
 
 // For oldcopy_refusals.go.
 const (
-	// servingAfter is how long one peer can still stop a store that has been accepted. It exceeds the longest
-	// pause between two handshakes, 3 s, so every peer that runs at the start has answered by then.
+	// servingAfter is for how long after a store was accepted the refusal of a single peer still stops it. It
+	// exceeds the longest pause between two handshakes, 3 s, so every peer that runs at the start has answered by
+	// then.
 	servingAfter = 5 * time.Second
 	// refusalLifetime is how long a refusal counts. A peer that runs repeats it at each handshake.
 	refusalLifetime = 10 * time.Second
@@ -42,13 +43,14 @@ const (
 
 // For oldcopy_witness.go.
 const (
-	// witnessInterval bounds what a witness forgets in a power failure. A write takes two syncs.
+	// witnessInterval is how often the witnessFile is saved, and so bounds what a power failure takes from it. Each
+	// save costs two syncs.
 	witnessInterval = 2 * time.Second
 )
 
 // For preflight.go.
 const (
-	// preflightTimeout bounds the questions that a start can do without.
+	// preflightTimeout bounds the optional calls to the placement driver during a start.
 	preflightTimeout = 2 * time.Second
 	// roomRetryInterval is how often a store that cannot open on a full disk tries again.
 	roomRetryInterval = time.Second
@@ -64,11 +66,11 @@ const (
 
 // For replace*.go.
 const (
-	// replaceTimeout covers an election and the reports after it. A start then exits, and the next
-	// one tries the files again.
+	// replaceTimeout is how long a store with an unusable directory waits to be removed from the cluster. It covers
+	// an election and the reports after it. The process then exits, and the next start tries the files again.
 	replaceTimeout  = 10 * time.Second
 	replaceInterval = 250 * time.Millisecond
-	// rebuiltInterval is how often the directories that are set aside are judged.
+	// rebuiltInterval is how often the store asks whether the directories of replaced stores may be deleted.
 	rebuiltInterval = 2 * time.Second
 	// summaryInterval is how far the summary of a directory lags behind its database.
 	summaryInterval = 2 * time.Second

@@ -32,8 +32,8 @@ func (p logPlaces) dir(disk bool) string {
 	return segment.DefaultPath(p.cluster, p.store) + p.config.logSuffix
 }
 
-// ignoresFlag reports whether --raft-log-dir names a tmpfs that a change to raft.log=disk has outdated.
-// The store then starts with the same command all the same.
+// ignoresFlag reports whether --raft-log-dir names a tmpfs although the cluster has changed to raft.log=disk.
+// The flag is then ignored, so that the store still starts with its old command line.
 func (p logPlaces) ignoresFlag(disk bool) bool {
 	return disk && p.mayHaveMoved && p.config.RaftLogDir != "" && errors.Is(segment.CheckDisk(p.config.RaftLogDir), segment.ErrInMemory)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// placeName is the file of a dirPlace.
+// placeName is the name of the file, in the data directory, that holds a dirPlace.
 const placeName = "place"
 
 // dirPlace is where a data directory last ran. The default directory of a log in memory is named after cluster
@@ -20,8 +20,9 @@ type dirPlace struct {
 	LogSuffix string `json:"log_suffix,omitempty"`
 }
 
-// logSuffix returns what the store appends to that default. A directory draws a new one when it finds another
-// directory of the same store at its former path. The suffix is valid even if it could not be recorded.
+// logSuffix returns what the store appends to the default directory of a log in memory. A data directory draws a
+// new suffix when it finds another directory of the same store at its former path. The suffix is valid even if
+// it could not be recorded.
 func (d dataDir) logSuffix() (string, error) {
 	path, err := filepath.Abs(string(d))
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// refusedAsOldCopy records the verdict of a witness for all later starts (R1), and returns the
-// error with which this one ends.
+// refusedAsOldCopy records that a peer or the placement driver has recognised the data directory as an old copy,
+// so that later starts fail too (R1). It returns the error with which this process ends.
 func (n *Node) refusedAsOldCopy(witness string, verdict *metapb.OldCopy) error {
 	remedy := lineage.Remedy
 	if n.config.CopiedRaftLog == segment.DiscardCopies {
@@ -24,7 +24,8 @@ func (n *Node) refusedAsOldCopy(witness string, verdict *metapb.OldCopy) error {
 	return errors.Join(refusal, n.local.RecordRefusal(verdict))
 }
 
-// verdictOfPD returns nil unless the placement driver's error refuses an old copy.
+// verdictOfPD returns the details if the placement driver's error refuses this store as an old copy, and
+// otherwise nil.
 func verdictOfPD(err error) *metapb.OldCopy {
 	for _, detail := range status.Convert(err).Details() {
 		if verdict, ok := detail.(*metapb.OldCopy); ok {
@@ -34,7 +35,7 @@ func verdictOfPD(err error) *metapb.OldCopy {
 	return nil
 }
 
-// verdictOfPeer returns nil unless another store refuses an old copy.
+// verdictOfPeer returns the details if another store refuses this one as an old copy, and otherwise nil.
 func verdictOfPeer(r *transport.Refused) *metapb.OldCopy {
 	stale := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT || r.Reason == peerpb.Refusal_REFUSAL_SECOND_NONCE
 	if stale && r.OldCopy == nil { // releases up to 0.4 send only the text

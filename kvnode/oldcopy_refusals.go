@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// peerRefusals decides which refusals by other stores end this one (R70).
+// peerRefusals decides which refusals by other stores make this store stop (R70).
 //
 // A peer refuses a store if it has seen another history of it. Either of the two may be the copy: the
 // peer may have met a clone, or run on a volume from before the cluster was restored. A store that is
@@ -42,7 +42,8 @@ func (p *peerRefusals) noteServing(now time.Time) {
 	}
 }
 
-// mustStop records the answer of one of the store's peers to this boot. A welcome is nil.
+// mustStop records a peer's answer to this store's handshake, and reports whether the store must stop. r is nil
+// if the peer has accepted the store.
 func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot uint64, peers int, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -58,13 +59,14 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 
 	starting := p.accepted.IsZero() || now.Sub(p.accepted) < servingAfter
 	outvoted := p.credible() > max(1, peers/2)
-	// The peer has heard more from this very process, which no copy of the peer's directory can explain.
+	// The peer has seen this same boot report more synced data than it has now. So this store has lost data, even
+	// if the peer runs on a copy.
 	reverted := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT && r.OldCopy.GetSeenBoot() == boot
 	return starting && !r.Mutual || outvoted || reverted
 }
 
-// credible counts the refusals of the peers that this store accepts. Copies that are mounted one after
-// the other must not add up to a majority. It needs mu.
+// credible counts the refusals by peers that this store does not take for old copies. Otherwise old copies that
+// are started one after the other could add up to a majority. The caller holds mu.
 func (p *peerRefusals) credible() (n int) {
 	for _, r := range p.byPeer {
 		if !r.mutual {
@@ -74,7 +76,7 @@ func (p *peerRefusals) credible() (n int) {
 	return n
 }
 
-// expire needs mu.
+// expire forgets the refusals that are older than refusalLifetime. The caller holds mu.
 func (p *peerRefusals) expire(now time.Time) {
 	maps.DeleteFunc(p.byPeer, func(_ ident.StoreID, r peerRefusal) bool { return now.Sub(r.at) > refusalLifetime })
 }

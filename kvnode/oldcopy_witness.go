@@ -16,13 +16,14 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// witnessFile keeps what the other stores have reported as synced, so that a power failure does not make
-// this witness forget it (R1). The database has their boots. It cannot take these frequent writes: each
-// would raise this store's own sequence number, and the stores of an idle cluster would never come to rest.
+// witnessFile saves how far each other store has reported to have synced, so that this store still recognises
+// their old copies after a power failure (R1). Their boots are in the database, but these frequent updates
+// cannot go there. Each would raise this store's own sequence number, which the others would record in turn, and
+// an idle cluster would never stop writing.
 //
-// The file has a label, one witnessEntry for each store, and a CRC-32 of both. The label includes the
-// address, so a clone ignores the file. Its stores were copied at different moments, and would otherwise
-// refuse each other.
+// The file has a label, one witnessEntry for each store, and a CRC-32 of both. The label includes the address,
+// so a clone ignores the file. The stores of a cloned cluster were copied at different moments, and would
+// otherwise refuse each other.
 type witnessFile struct{ path, label string }
 
 type witnessEntry struct{ Store, Boot, Nonce, Sequence uint64 }
@@ -64,7 +65,7 @@ func (f witnessFile) encode(marks map[ident.StoreID]*metapb.BootMark) []byte {
 	return binary.LittleEndian.AppendUint32(content, crc32.ChecksumIEEE(content))
 }
 
-// addTo raises the sequence numbers of the boots that the database knows.
+// addTo reads the file, and raises the sequence numbers of the boots in known to those that it has saved.
 func (f witnessFile) addTo(known map[ident.StoreID]*metapb.BootMark) error {
 	content, err := os.ReadFile(f.path)
 	if err != nil {

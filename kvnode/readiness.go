@@ -19,8 +19,9 @@ const fillingName = "FILLING"
 // readiness holds the placement driver's verdict on whether the store's shards can count on it (R76).
 // It affects only /readyz: the store serves in any case.
 //
-// Without a placement driver the last verdict holds. A process that has had none is ready after a
-// moment, unless it is being filled. A restart must not hide that, so it is recorded.
+// Without a placement driver the last verdict holds. A process that has not received any verdict becomes ready
+// after a short wait, unless it is still receiving the replicas of a replaced store. That state is recorded in a
+// file, so that a restart does not hide it.
 type readiness struct {
 	dir dataDir
 	log *slog.Logger
@@ -40,7 +41,8 @@ type readinessHold struct {
 	until time.Time
 }
 
-// markFilling must precede the registration of a new store, which cannot know yet whether it is a successor.
+// markFilling records that the store may still have to receive the replicas of a replaced store. Call it before
+// a new store registers, when it cannot know yet whether it replaces one.
 func (r *readiness) markFilling() error {
 	if err := durable.WriteFile(r.dir.path(fillingName), nil, 0o600); err != nil {
 		return fmt.Errorf("record that the store is empty: %w", err)
@@ -59,7 +61,8 @@ func (r *readiness) start(now time.Time) {
 	r.hold.Store(&readinessHold{why: "no placement driver has confirmed yet that it has caught up", until: now.Add(firstVerdictTimeout)})
 }
 
-// observe takes the verdict of a heartbeat response. Releases up to 0.5 send none, and hold no store back.
+// observe applies the readiness verdict in a heartbeat response. Placement drivers up to release 0.5 send none,
+// and the store then counts as ready.
 func (r *readiness) observe(verdict *pdpb.StoreReadiness, now time.Time) {
 	switch {
 	case verdict != nil && !verdict.Known:

@@ -11,9 +11,11 @@ import (
 )
 
 const (
-	// copyTimeout is how long instructions wait for the sync of their records. Reports wait with them.
+	// copyTimeout is how long the placement driver's instructions wait until the copy of its records is synced. The
+	// store's reports wait meanwhile too.
 	copyTimeout = 250 * time.Millisecond
-	// offerInterval is longer than that of heartbeats, so a store with a driver makes no offers.
+	// offerInterval is how often a store without a leading placement driver offers its copy of the records. It
+	// exceeds the interval of heartbeats, so a store whose driver responds makes no offers.
 	offerInterval = 2 * time.Second
 )
 
@@ -34,8 +36,9 @@ func (n *Node) keepDriverRecords(ctx context.Context) *driverRecords {
 	return d
 }
 
-// admit saves the records of a response, and returns the instructions that the store may follow. The
-// driver repeats the others. A transfer depends on no record, and relieves a slow disk.
+// admit saves the records in a heartbeat response, and returns the instructions that the store may follow. If
+// the records are not saved in time, these are only the leader transfers, which depend on no record and relieve
+// a slow disk. The driver repeats the other instructions.
 func (d *driverRecords) admit(o *pdpb.Orders) (instructions []*pdpb.Order, saved bool) {
 	d.seenTerm.Store(o.Term)
 	d.answered.Store(true)

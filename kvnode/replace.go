@@ -123,7 +123,8 @@ func (n *Node) prepareDir() error {
 	return n.dir.forgetOwnerIfEmptied()
 }
 
-// checkOwner keeps the copy of the store's identity, and fails if the database has lost the original.
+// checkOwner saves a copy of the store's identity beside the database. It fails if the copy exists and the
+// database has lost the identity.
 func (n *Node) checkOwner() error {
 	id := n.local.Identity
 	owner := dirOwner{Cluster: id.Cluster, Store: id.Store, Directory: id.DirectoryId}

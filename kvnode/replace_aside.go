@@ -22,8 +22,8 @@ import (
 // that final: the evidence can vanish from the placement driver's records.
 const keptName = "KEPT"
 
-// asideDirs owns the directories of replaced stores. Each is judged until it is either deleted or kept
-// (R66). A kept one is a kept copy, which only an administrator reads or discards.
+// asideDirs owns the directories of replaced stores. It asks the placement driver about each, until the driver
+// says to delete it or to keep it (R66). Only an administrator reads or discards a kept directory.
 type asideDirs struct {
 	dir     dataDir
 	cluster uint64
@@ -37,7 +37,8 @@ type asideDirs struct {
 	reader asideReader
 }
 
-// openAsideDirs needs the monitor. It lists the kept directories before the first heartbeat.
+// openAsideDirs lists the kept directories, so that the first heartbeat has them. The monitor must have been
+// started.
 func (n *Node) openAsideDirs() {
 	n.aside = &asideDirs{dir: n.dir, cluster: n.local.Identity.Cluster, log: n.config.Log}
 	n.aside.reader.openEngine = func(dir string) (engine.Engine, error) { return n.config.OpenEngine(dir, nil) }
@@ -81,7 +82,8 @@ func (a *asideDirs) runOnce(ctx context.Context) bool {
 	return len(all) > 0 || err != nil
 }
 
-// judge returns nil if the placement driver does not answer.
+// judge asks the placement driver whether a directory may be deleted. It returns nil if the driver does not
+// answer.
 func (a *asideDirs) judge(ctx context.Context, dir dataDir) *pdpb.CheckRebuiltResponse {
 	owner, err := dir.owner()
 	if err != nil || owner.Cluster != a.cluster {

@@ -26,7 +26,8 @@ const (
 	// setAsideName, with a dot and a number, holds the files of a replaced store. It lies within the data
 	// directory, which is often a mount point. Releases up to 0.5 use the bare name, and delete only that.
 	setAsideName = "set-aside"
-	// partialName gets its number when it is complete. Its existence records that the store was removed.
+	// partialName is the directory that receives the files while they are being set aside. It is renamed once it is
+	// complete. Its existence records that the store was removed from the cluster.
 	partialName = "set-aside.partial"
 	// trashName holds files while they are deleted, so that a crash leaves no half of a directory.
 	trashName = "set-aside.deleted"
@@ -38,7 +39,8 @@ var storeFiles = []string{"db", "db.synced", "raft", "quarantine", summaryName, 
 // dataDir is the path of a data directory. Each change of it can be repeated after a crash.
 type dataDir string
 
-// dirOwner needs no checksum: the placement driver compares it with its record.
+// dirOwner is the content of the file ownerName. It needs no checksum, because the placement driver compares it
+// with its own record.
 type dirOwner struct {
 	Cluster   uint64 `json:"cluster"`
 	Store     uint64 `json:"store"`
@@ -61,7 +63,7 @@ func (d dataDir) setAside() (all []dataDir, err error) {
 
 func (d dataDir) name() string { return filepath.Base(string(d)) }
 
-// number is zero unless the directory is one that was set aside.
+// number returns the number in the name of a directory that was set aside, or zero for any other directory.
 func (d dataDir) number() int {
 	digits, found := strings.CutPrefix(d.name(), setAsideName+".")
 	if n, err := strconv.Atoi(digits); found && err == nil {
@@ -134,7 +136,7 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger
 		return err
 	}
 	if owner, err := partial.owner(); err == nil {
-		// It is not the store's own quarantine, in which a new copy displaces an old one.
+		// Use a separate quarantine, because in the store's own a later copy could displace this one.
 		copies := quarantine.In(partial.path("raft"), log)
 		if err := ignoreMissing(segment.MoveFiles(logDir(owner), copies, "the store was replaced")); err != nil {
 			return err
@@ -170,7 +172,7 @@ func (d dataDir) deleteSetAside(dir dataDir) error {
 
 func (d dataDir) emptyTrash() error { return os.RemoveAll(d.path(trashName)) }
 
-// sizeBytes leaves out what cannot be read.
+// sizeBytes returns the size of the directory's files. It skips those that it cannot read.
 func (d dataDir) sizeBytes() (total uint64) {
 	_ = filepath.Walk(string(d), func(_ string, info fs.FileInfo, err error) error {
 		if err == nil && info.Mode().IsRegular() {

@@ -40,8 +40,8 @@ func (r *asideReader) open(dir dataDir) (err error) {
 	if err != nil {
 		return err
 	}
-	// For equal keys the first view wins. A copy that was kept before is known to have what the cluster
-	// lacks, and the parent of a split is older than its children.
+	// If several copies have a key, the first one wins. Kept copies come first, because they hold writes that the
+	// cluster may lack. The parent of a split is older than its children, so it follows them.
 	rank := func(c localspace.Copy) int {
 		switch {
 		case c.Kept:

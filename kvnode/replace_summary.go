@@ -25,23 +25,24 @@ const (
 	summaryFormat = 1
 )
 
-// summaryWriter keeps the file from which a directory is judged after its store was replaced (R66).
-// The database cannot serve for that, because it is often unreadable by then.
+// summaryWriter keeps the file from which the placement driver decides whether a directory may be deleted after
+// its store was replaced (R66). The database cannot serve for that, because it is often unreadable by then.
 //
-// The file lists a boot before any replica acts in it. A boot that ends without having acted is taken
-// back, since an old copy must start once to be refused, and would otherwise look like another branch.
+// A boot is added to the file before any replica takes part in its group. If none ever does, the boot is called
+// passive, and is removed again at its end. An old copy must start once to be refused, and that boot must not
+// make it look like a directory with writes of its own.
 //
 // Begin, the updates and end run one after the other.
 type summaryWriter struct {
 	dir dataDir
 	// written is the content of the file, nil before begin.
 	written *metapb.DirectorySummary
-	// passive is what the file says in the end unless a replica has acted.
+	// passive is what end writes to the file if no replica has taken part in its group during this boot.
 	passive *metapb.DirectorySummary
 	acted   atomic.Bool
 }
 
-// observe wraps the function that lets replicas act.
+// observe wraps store.Config.Permit, to note when a replica is first allowed to take part in its group.
 func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.StoreID) bool {
 	return func(others []ident.StoreID) bool {
 		permitted := permit(others)
@@ -88,7 +89,7 @@ func (w *summaryWriter) update(contents *metapb.DirectorySummary) error {
 	return w.write(contents)
 }
 
-// end is called when all replicas have stopped.
+// end removes this boot from the file if it was passive. Call it when all replicas have stopped.
 func (w *summaryWriter) end() error {
 	if w.written == nil || w.acted.Load() {
 		return nil
@@ -128,8 +129,8 @@ func (n *Node) beginSummary() error {
 	return n.summary.begin(n.local.Boot, n.local.Found, n.contents())
 }
 
-// updateSummary follows the store until ctx ends. It removes a summary that it cannot update, because a
-// directory without one is kept.
+// updateSummary keeps the summary current until ctx ends. If it cannot update the file, it removes it. That is
+// safe, because a directory without a summary is never deleted automatically.
 func (n *Node) updateSummary(ctx context.Context) {
 	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()

@@ -75,7 +75,7 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// report says what changed since the last one, or everything.
+// report builds the next heartbeat. It has what has changed since the last one, or everything if full is set.
 func (r *reporter) report(full bool) *pdpb.StoreReport {
 	if full {
 		r.reported, r.stores = map[uint64]*pdpb.ReplicaReport{}, 0

@@ -79,7 +79,7 @@ func (d *drainer) close(ctx context.Context) {
 	}
 }
 
-// signalIfDrained requires mu.
+// signalIfDrained closes d.drained once the drainer is closed and no stream is left. The caller holds mu.
 func (d *drainer) signalIfDrained() {
 	if d.closed && d.active == 0 {
 		select {
@@ -99,7 +99,8 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 	return serving.Serve(stream)
 }
 
-// accept counts a new stream until it ends. The caller must start it.
+// accept registers a new stream with the drainer, and returns its server. The caller must run that server,
+// because the stream counts until it ends.
 func (s *shardsServer) accept() (*callstream.Serving, error) {
 	if !s.node.drainer.tryAdd() {
 		return nil, status.Error(codes.Unavailable, "this store is stopping")
@@ -141,7 +142,7 @@ func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
 		batch[i] = &requests[i]
-		if call.GetWait() != nil { // it would keep the others in memory, with their values
+		if call.GetWait() != nil { // a long wait would keep the shared array in memory, with all its values
 			batch[i] = &store.Request{}
 		}
 		*batch[i] = store.Request{Call: call, Respond: respond, Context: b, AwaitsSent: true}

@@ -19,7 +19,7 @@ func (n *Node) Identity() (ident.ClusterID, ident.StoreID) {
 	return ident.ClusterID(n.local.Identity.Cluster), ident.StoreID(n.local.Identity.Store)
 }
 
-// Connect opens a stream that has all the bounds of one over a socket. It lives until ctx ends.
+// Connect opens an in-process stream, with the same limits as a stream over a socket. It lives until ctx ends.
 func (n *Node) Connect(ctx context.Context) (callstream.Wire, error) {
 	if !n.serves() {
 		return nil, errors.New("the store in this process is starting or stopping")
@@ -40,5 +40,6 @@ func (n *Node) ReadNow(call *kvpb.Request) *kvpb.Response {
 	return n.store.LocalReads.Read(call)
 }
 
-// serves also makes the node's store and identity visible to the caller.
+// serves reports whether the node serves requests. If so, its atomic load also makes it safe to read the node's
+// store and identity.
 func (n *Node) serves() bool { return *n.phase.Load() == "" }

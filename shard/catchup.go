@@ -11,13 +11,13 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// CatchUps feeds the followers of a leader that have fallen behind its log in memory.
+// CatchUps sends entries to the followers that have fallen behind the leader's log in memory.
 type CatchUps struct {
 	replica *Replica
 	all     []*catchUp
 }
 
-// CatchUps returns the part of the replica that feeds such followers.
+// CatchUps returns the part of the replica that helps lagging followers catch up.
 func (r *Replica) CatchUps() *CatchUps { return &r.catchUps }
 
 // catchUp is a leader's record of a follower that has fallen behind the log in memory (R43). It
@@ -140,7 +140,8 @@ func (u *CatchUps) noteResponse(m *raftpb.Message) {
 	}
 }
 
-// progressOf returns false if the follower has left, or this replica no longer leads in the term of c.
+// progressOf returns Raft's progress of the follower. It reports false if the follower has left, or this replica
+// no longer leads in the term of c.
 func (u *CatchUps) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
 	r := u.replica
 	if s := r.node.BasicStatus(); s.RaftState != raft.StateLeader || s.Term != c.request.Term {
@@ -154,7 +155,8 @@ func (u *CatchUps) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
 	return progress, ok
 }
 
-// SendSpilled answers Spill.Read. Without entries, the follower gets a snapshot.
+// SendSpilled receives the result of Spill.Read, for sending to the follower. If there are no entries, the
+// follower gets a snapshot.
 func (u *CatchUps) SendSpilled(to ident.PeerID, entries raftlog.Slice) {
 	if c := u.of(uint64(to)); c != nil && c.step == stepReading {
 		c.step = stepLoaded
@@ -183,7 +185,7 @@ func (u *CatchUps) sendLoadedEntries(out *Outbox) {
 	}
 }
 
-// tick forgets the followers that have caught up, and passes time to the others.
+// tick forgets the followers that have caught up, and advances the timers of the others.
 func (u *CatchUps) tick() {
 	r := u.replica
 	u.all = slices.DeleteFunc(u.all, func(c *catchUp) bool {

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// pace slows the writers of a shard if a follower receives entries but does not gain on them (R44).
-// Otherwise the shard would lack a replica for as long as the load lasts.
+// pace slows the writers of a shard if a follower receives entries but does not get closer to the end of the log
+// (R44). Otherwise the shard would lack a replica for as long as the load lasts.
 type pace struct {
 	// The bytes that the follower has received, and that the log has grown by, in the current window.
 	receivedBytes, writtenBytes int
 	windowTicks                 int
-	// losingWindows counts the windows in a row in which the follower did not gain.
+	// losingWindows counts the windows in a row in which the follower did not get closer.
 	losingWindows int
 
 	// bytesPerTick is the writers' rate. It is zero while they are not slowed.

@@ -32,7 +32,8 @@ type Config struct {
 	// Newest is the highest feature level that the replica supports. Default: that
 	// of this build. Tests set a lower one to act as an earlier release (L1).
 	Newest level.Level
-	// Quickest belongs to the replica's worker. Without it, each read round goes to all followers.
+	// Quickest remembers which followers respond first. All replicas of a worker share it. Without it, each read
+	// round goes to all followers.
 	Quickest *QuickestStores
 	// StoreConditions returns what is known to be wrong with another store. It may be nil.
 	StoreConditions func(ident.StoreID) fitness.Conditions

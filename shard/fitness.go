@@ -31,7 +31,7 @@ type Fitness struct {
 const (
 	hintDeclines = 1 << iota // the follower would ignore a transfer
 	hintFrozen               // it applies nothing
-	hintWait                 // the leader feeds another member, so the follower should not freeze (R73)
+	hintWait                 // the leader is catching up another member, so the follower should not freeze (R73)
 	hintLease                // the leader may have a lease (R81)
 )
 
@@ -103,7 +103,8 @@ func (f *Fitness) NeedsFrozenVoter() bool {
 	return syncing < majority && syncing+frozen >= majority
 }
 
-// RebuildShouldWait reports whether the leader has lately said that it feeds another member.
+// RebuildShouldWait reports whether the leader has lately said that another member is catching up or receiving a
+// snapshot.
 func (f *Fitness) RebuildShouldWait() bool { return f.waitTicks > 0 }
 
 func isFromLeader(m *raftpb.Message) bool {

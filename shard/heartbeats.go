@@ -13,10 +13,10 @@ import (
 // last tick (R42). That append has reset the follower's timer, and its response has shown that
 // nothing is lost, so a follower goes at most one tick longer without a message.
 //
-// It is not enough that an append was sent, which may be lost, or that a response has arrived,
-// which may have waited long for a disk. This omits no heartbeat of a read round.
+// It is not enough that an append was sent, which may be lost, or that a response has arrived, which may have
+// waited long for a disk. The heartbeats of a read round are never omitted.
 type heartbeats struct {
-	current []uint64 // the followers that need none at this tick
+	current []uint64 // the followers that need no heartbeat at this tick
 	ticks   int
 }
 

@@ -73,8 +73,8 @@ type leasing struct {
 	current *Lease
 	// renew asks for a round though no read waits for it.
 	renew bool
-	// announceTicks counts down from the last round that could extend the lease. It begins at
-	// lengthTicks, which outlast a lease.
+	// announceTicks counts down from the last round that could extend the lease. It begins at lengthTicks, which is
+	// longer than a lease.
 	announceTicks, lengthTicks int
 }
 
@@ -102,7 +102,8 @@ func (l *leasing) end() {
 	l.current, l.renew = nil, false
 }
 
-// sending returns a time no later than that at which the round is sent, or 0 if the round extends no lease.
+// sending is called just before a read round is sent. It returns the current time, from which the round extends
+// the lease, or 0 if no lease is in use.
 func (l *leasing) sending() Instant {
 	l.renew = false
 	if !l.current.InUse() {

@@ -1,8 +1,8 @@
 package shard
 
-// KeepLease does for reads that bypass the replica what a Read does: it keeps the group awake, and has
-// the lease renewed once half of it has passed. It returns the lease, which may not hold yet, and its
-// term. The lease is nil if the replica can have none.
+// KeepLease is called for reads that are served without passing through the replica. Like a Read, it keeps the
+// group awake, and has the lease renewed once half of it has passed. It returns the lease, which may not hold
+// yet, and its term. The lease is nil if the replica can have none.
 func (r *Replica) KeepLease() (lease *Lease, term uint64) {
 	l := &r.lease
 	if !l.current.InUse() {

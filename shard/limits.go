@@ -18,8 +18,8 @@ const (
 
 // For failover.go.
 const (
-	// staggerTicks separates the campaigns of two ranks. One would be too few, because the stores
-	// do not tick in phase.
+	// staggerTicks is the delay between the campaigns of two successive candidates after a leader's crash. One tick
+	// would be too short, because the stores do not tick in phase.
 	staggerTicks = 2
 )
 
@@ -63,8 +63,9 @@ const (
 
 // For transfer.go.
 const (
-	// transferPauseTimeouts is the pause after a failed attempt, in election timeouts. Raft may refuse
-	// writes during the first, because its own limit began when the pending writes had finished.
+	// transferPauseTimeouts is the pause after a failed attempt, in election timeouts. Raft may still refuse writes
+	// during the first of them, because its own timeout for the transfer began only when the pending writes had
+	// finished.
 	transferPauseTimeouts = 4
 	// maxLag is how many entries a transfer target may lack. Writes are refused until it catches
 	// up, so this stays below maxInflight. Safety does not depend on the value.

@@ -62,7 +62,8 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 	return true, fmt.Errorf("it has committed entry %d, which its leader lacks because another store's disk has lost synced writes", hard.Commit)
 }
 
-// heeds is false if Step drops the message, or caps its commit index because the replica was removed.
+// heeds reports whether Step would pass the message to Raft unchanged. It is false if Step drops the message, or
+// caps its commit index because the replica was removed.
 func (r *Replica) heeds(generation uint32, m *raftpb.Message) bool {
 	return generation == r.generation && m.To == uint64(r.id) && !r.retired && !r.removed && !r.conf.Left(ident.PeerID(m.From))
 }

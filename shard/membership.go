@@ -32,7 +32,7 @@ func (r *Replica) reconfigure(changes []fsm.Reconfiguration) {
 // store keeps sending join requests.
 func (r *Replica) Joined() bool { return r.conf.Has(r.id) }
 
-// Configuration is the applied one.
+// Configuration returns the membership that the replica has applied.
 func (r *Replica) Configuration() fsm.Configuration { return r.conf }
 
 // Join proposes to replace a store's former replica ID, which is dead by construction, with a
@@ -77,7 +77,7 @@ func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChang
 // success shows only in the applied configuration.
 func (r *Replica) propose(change raftpb.ConfChangeV2) {
 	if r.Ended() {
-		return // it would have no effect (S12)
+		return // the shard has ended in a split, so the change would have no effect (S12)
 	}
 	r.changeHold = r.changeHoldTicks
 	// A dropped proposal is requested again.

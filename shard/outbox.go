@@ -35,8 +35,8 @@ type Outbox struct {
 	Discarded []*Staged
 }
 
-// Message is a Raft message with what its receiver checks before Raft sees it
-// (R5).
+// Message is a Raft message, together with the fields that its receiver checks before it passes the message to
+// Raft (R5).
 type Message struct {
 	Shard      ident.ShardID
 	Generation uint32

@@ -21,8 +21,8 @@ type ReadPoint struct {
 	Voters []uint64
 }
 
-// ReadPoint returns the replica's present term and commit index. There is none before it has committed
-// an entry of its term (P-17), or while the members change.
+// ReadPoint returns the replica's present term and commit index. There is no read point before the replica has
+// committed an entry of its term (P-17), or while the members change.
 func (r *Replica) ReadPoint() (ReadPoint, bool) {
 	if r.leaderTerm == 0 || r.changing() || r.conf.Joint() || !r.conf.Votes(r.id) {
 		return ReadPoint{}, false

@@ -42,18 +42,19 @@ func (q *QuickestStores) note(followers [2]ident.PeerID, first ident.PeerID) {
 // roundReceivers decides which followers get the read round in flight.
 type roundReceivers struct {
 	followers [2]ident.PeerID // zero unless the group has three voters
-	// silent marks those that have not responded since a round was last sent to them. A replica may be
+	// silent marks the followers that have not responded since a round was last sent to them. A replica may be
 	// silent while its store is the quickest for other shards.
 	silent [2]bool
 	// racing is set until the first response to a round that went to both.
 	racing bool
-	// spared is the follower whose heartbeat is still to be held, or zero.
+	// spared is the follower that this round skips, until its heartbeat has been moved to held. It is zero
+	// otherwise.
 	spared ident.PeerID
 	held   raftpb.Message // its Type is MsgHeartbeat while there is one
 	due    bool
 }
 
-// begin precedes a round.
+// begin chooses the receivers of a new round: only the quickest follower if that is known, and otherwise both.
 func (s *roundReceivers) begin(followers [2]ident.PeerID, quickest *QuickestStores) {
 	if followers != s.followers {
 		*s = roundReceivers{followers: followers}
@@ -104,7 +105,7 @@ func (r *Replica) twoFollowers() (followers [2]ident.PeerID) {
 	return [2]ident.PeerID{ident.PeerID(r.conf.Voters[(own+1)%3]), ident.PeerID(r.conf.Voters[(own+2)%3])}
 }
 
-// noteResponder follows each message.
+// noteResponder is called for each received message. It records which follower answers a read round first.
 func (r *Replica) noteResponder(m *raftpb.Message) {
 	if m.Type != raftpb.MsgHeartbeatResp {
 		return

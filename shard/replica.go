@@ -70,7 +70,7 @@ type Replica struct {
 	reads  reads
 	lease  leasing
 	votes  votes
-	// replies are messages to itself whose entries are persisted, ready to step.
+	// replies are the replica's messages to itself. Their entries are persisted, so they can be stepped.
 	replies       []raftpb.Message
 	commitUpdates commitUpdates
 	heartbeats    heartbeats
@@ -90,7 +90,8 @@ type Replica struct {
 	spill     Spilling
 	catchUps  CatchUps
 
-	// applicable ends the entries that are committed and persisted, and so were passed on to be applied.
+	// applicable is the index of the last entry that is committed and persisted, and so was passed on to be
+	// applied.
 	applicable uint64
 	// applied trails the commit index. Invariant: the machine has committed it to the engine, so
 	// every view includes it.

@@ -8,9 +8,9 @@ import "go.etcd.io/raft/v3/raftpb"
 // snapshot, and zero frees nothing.
 type replicated struct {
 	index uint64
-	// earlier holds its last distinct values at syncs of the state, oldest first. A member that
-	// loses its log resumes from its own last sync, so it needs some entries that it once had.
-	// The values stop changing when a member stops.
+	// earlier holds the last distinct values that the index had when the state was synced, oldest first. A member
+	// that loses its log resumes from its own last sync, so it needs some entries that it once had. The values stop
+	// changing when a member stops.
 	earlier [4]uint64
 }
 

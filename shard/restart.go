@@ -5,8 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// CanRestart reports whether Restart may be called. A vote must be recorded first, because the
-// successor would take it for recorded and might send it (R4).
+// CanRestart reports whether Restart may be called. A pending vote must be synced first, because the successor
+// would assume that it is and might send it (R4).
 func (r *Replica) CanRestart() bool {
 	return !r.votes.waiting() && r.receiving.staged == nil && !r.receiving.switching()
 }

@@ -7,10 +7,10 @@ func (r *Replica) Durable(index uint64) { r.durable = max(r.durable, index) }
 // are not durably applied (R28) or that a snapshot in transit has reserved (R26).
 func (r *Replica) Compact(keep int) { r.spill.compactTo(keep, r.expendable()) }
 
-// CompactUnreserved is Compact without regard for snapshots.
+// CompactUnreserved is like Compact, but also drops the entries that a snapshot in transit has reserved.
 func (r *Replica) CompactUnreserved(keep int) { r.spill.compactTo(keep, r.durable) }
 
-// Shed is Compact up to index at most. It reports whether the log still exceeds keep and
+// Shed is like Compact, but drops no entry after index. It reports whether the log still exceeds keep and
 // syncing the state would free more.
 func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
 	r.spill.compactTo(keep, min(index, r.expendable()))

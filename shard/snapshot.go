@@ -26,13 +26,13 @@ import (
 // Staged is a fully received snapshot that is not installed yet.
 type Staged struct {
 	Generation uint32
-	// Message is MsgSnap. Its metadata is that of the data (R25).
+	// Message is Raft's MsgSnap. Its metadata describes the data that was really received (R25).
 	Message raftpb.Message
 	// Owner is caller data.
 	Owner any
 }
 
-// At is the position of the data.
+// At returns the log position of the snapshot's data.
 func (s *Staged) At() raftlog.Position {
 	m := &s.Message.Snapshot.Metadata
 	return raftlog.Position{Index: m.Index, Term: m.Term}

@@ -35,7 +35,7 @@ func (r *Replica) Spilling() *Spilling { return &r.spill }
 
 func (s *Spilling) accepts() bool { return s.files != nil && !s.abandoned }
 
-// Use makes the replica keep the entries that a lagging member needs.
+// Use gives the replica a Spill, in which it keeps the entries that a lagging member needs.
 func (s *Spilling) Use(files Spill) { s.files = files }
 
 // compactTo is the only way in which entries leave memory, apart from a snapshot.

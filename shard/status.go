@@ -17,7 +17,7 @@ type Status struct {
 	Leader  ident.PeerID // 0 if it knows none
 	Commit  uint64
 	Applied uint64
-	// LastIndex is that of the last entry in the log.
+	// LastIndex is the index of the last entry in the log.
 	LastIndex uint64
 	// Durable is the applied index that survives a power failure.
 	Durable  uint64
@@ -30,7 +30,7 @@ type Status struct {
 	ConfInLog uint64
 	// Removed: it has left the group. Retired: it does not even vote any more.
 	Removed, Retired bool
-	// Followers are the others, as this leader knows them.
+	// Followers are the other members, as this leader knows them.
 	Followers []Follower
 	// NeedsSnapshot are the followers that fell behind the log in memory, and have not caught up yet.
 	NeedsSnapshot []ident.PeerID
@@ -53,7 +53,7 @@ func (r *Replica) Leads() bool { return r.leaderTerm != 0 }
 // Identity returns the replica's shard, generation and ID.
 func (r *Replica) Identity() Identity { return Identity{r.shard, r.generation, r.id} }
 
-// Term is the newest term that it knows of.
+// Term returns the newest term that the replica knows of.
 func (r *Replica) Term() uint64 { return r.node.BasicStatus().Term }
 
 // LogBytes is the memory that the log's entries take.
@@ -113,7 +113,7 @@ func (r *Replica) Status() Status {
 			s.Followers = append(s.Followers, Follower{
 				Peer: ident.PeerID(id), Match: p.Match, Active: p.RecentActive, SlowsWrites: catchesUp && c.pace.slows(),
 			})
-			// Each check of the quorum clears RecentActive, so it must not hide a transfer.
+			// Each check of the quorum clears RecentActive, so a follower that is catching up counts even without it.
 			if catchesUp || p.RecentActive && p.Next <= r.log.Base().Index {
 				s.NeedsSnapshot = append(s.NeedsSnapshot, ident.PeerID(id))
 			}

@@ -29,7 +29,8 @@ type answeredWrites struct{ index, firstMs uint64 }
 const (
 	// answeredStepMs is the precision of the lag. It errs towards a longer one.
 	answeredStepMs = 100
-	// maxAnswered covers over six seconds. Later writes count as old as the last of these.
+	// maxAnswered bounds the list of answered writes, and covers over six seconds. Once the list is full, further
+	// writes count as being as old as its last item.
 	maxAnswered = 64
 )
 
@@ -89,14 +90,16 @@ func isResponseToLeader(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
 }
 
-// send adds one to the index, because zero means that the follower's release reports none.
+// send puts the follower's durable index into a response to its leader. It adds one, because zero stands for a
+// release that reports no index.
 func (l *SyncLag) send(m *raftpb.Message) {
 	if isResponseToLeader(m) {
 		m.Commit = l.replica.durable + 1
 	}
 }
 
-// receive counts a follower of an earlier release as synced, or no write would be accepted during an upgrade.
+// receive notes the durable index in a follower's response. A follower of an earlier release reports none and
+// counts as synced, because otherwise no write would be accepted during an upgrade.
 func (l *SyncLag) receive(m *raftpb.Message) {
 	if !isResponseToLeader(m) {
 		return

@@ -106,8 +106,9 @@ func (r *Replica) transferee() ident.PeerID {
 	return r.departure.transferee
 }
 
-// chooseTransferee prefers a voter without any flaw. A replica that leaves because of its disk accepts no
-// other, so that no leader moves between disks that suffer alike (R50).
+// chooseTransferee returns the voter that should lead next, or zero. It prefers a voter that is fully fit to
+// lead. A replica that gives up the leadership because its disk is slow or hung accepts only such a voter, so
+// that leaders do not move between equally slow disks (R50).
 func (r *Replica) chooseTransferee() ident.PeerID {
 	best := r.bestVoterTo(fitness.Lead)
 	if best != 0 || r.fitness.own.Has(fitness.DiskSlow|fitness.DiskHung) && !r.departure.begun {

@@ -7,13 +7,13 @@ import "go.etcd.io/raft/v3/raftpb"
 type votes struct {
 	recorded raftpb.HardState
 	pending  raftpb.HardState // being recorded
-	// behind are messages that wait for the record, in order.
+	// behind holds the messages that wait until the vote is synced, in order.
 	behind []raftpb.Message
 	// held counts the ticks without any vote after a restart: the previous process may have
 	// confirmed a lease (P-13).
 	held int
-	// promised counts the ticks in which only a transferee gets a vote. Each append or heartbeat
-	// from the leader resets it to silence.
+	// promised counts the remaining ticks in which only the target of a transfer gets a vote. Each append or
+	// heartbeat from the leader resets it to the value of silence.
 	promised, silence int
 	// leased is the part of promised for which the leader has announced a lease (R81).
 	leased int
@@ -32,8 +32,8 @@ func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
 	return hard, true
 }
 
-// waiting reports whether a record is under way. Raft wants the replies of its
-// appends in order, so all later ones queue behind it.
+// waiting reports whether a vote is being synced. Raft wants the replies of its appends in order, so all later
+// ones queue behind it.
 func (v *votes) waiting() bool { return v.pending.Term != 0 }
 
 // release returns the messages that waited for the record.

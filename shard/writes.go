@@ -35,8 +35,8 @@ func newWrites(first uint64, maxRounds int, clock leaderClock) writes {
 	return writes{next: first, maxRounds: maxRounds, clock: clock}
 }
 
-// wantEntry reports whether queued writes may go out. While rounds are in
-// flight the next entry fills.
+// wantEntry reports whether queued writes may go out. While they wait for earlier entries to commit, further
+// writes join them in the next entry.
 func (w *writes) wantEntry(leading uint64) bool {
 	return leading != 0 && len(w.queued) > 0 && len(w.pending) < w.maxRounds && !w.paused
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Cluster sums a cluster up.
+// Cluster is the summary of a cluster's status.
 type Cluster struct {
 	Cluster               string   `json:"cluster"`
 	Phase                 string   `json:"phase"`
@@ -43,7 +43,7 @@ type Router struct {
 // Backup says how far a continuous backup has got.
 type Backup struct {
 	Location string `json:"location"`
-	// AgeSeconds is that of the newest delta.
+	// AgeSeconds is the age of the newest delta.
 	AgeSeconds float64 `json:"age_seconds"`
 	Late       bool    `json:"late"`
 	LacksBase  bool    `json:"lacks_base"`

@@ -21,14 +21,14 @@ type Health struct {
 	Findings []Issue `json:"findings"`
 	// Warnings concern security. They change neither Health nor the exit code.
 	Warnings []Issue `json:"warnings,omitempty"`
-	// Notices concern temporary restrictions, and change neither of them either.
+	// Notices concern temporary restrictions. Like warnings, they change neither Health nor the exit code.
 	Notices []Issue `json:"notices,omitempty"`
 }
 
 // Issue is something that is wrong, and its remedy.
 type Issue struct {
 	What   string `json:"what"`
-	Todo   string `json:"todo"` // empty: nothing, it passes by itself
+	Todo   string `json:"todo"` // empty if the issue resolves itself
 	Outage bool   `json:"outage"`
 
 	Kind      string `json:"kind,omitempty"`

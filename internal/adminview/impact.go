@@ -63,7 +63,7 @@ func (m Impact) Condition(s *pdpb.ShardStatus) Condition {
 	return Whole
 }
 
-// count returns the voters of a shard, those that are present, and whether one of these leads.
+// count returns how many voters a shard has, how many of them are present, and whether the leader is present.
 func (m Impact) count(s *pdpb.ShardStatus) (voters, present int, led bool) {
 	for _, peer := range s.GetRoute().GetPeers() {
 		if peer.Role == metapb.PeerRole_PEER_ROLE_LEARNER {
@@ -90,7 +90,7 @@ func (m Impact) Clients() string {
 	return m.describe(func(*pdpb.ShardStatus) bool { return true })
 }
 
-// describe sums up the shards that match.
+// describe says what clients can expect from the shards for which matches returns true.
 func (m Impact) describe(matches func(*pdpb.ShardStatus) bool) string {
 	shards := map[Condition]int{}
 	atRisk := 0
@@ -131,7 +131,7 @@ type Explanation struct {
 	Clients string `json:"clients,omitempty"`
 	// Cause is the error behind What, if that is too long to be a part of it.
 	Cause string `json:"cause,omitempty"`
-	// Advice continues Todo.
+	// Advice is further help, which follows the remedy in Todo.
 	Advice string `json:"advice,omitempty"`
 }
 

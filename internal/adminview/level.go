@@ -7,10 +7,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Level is the feature level, and what blocks its raise.
+// Level is the cluster's feature level, and what prevents raising it.
 type Level struct {
 	Level level.Level `json:"level"`
-	// Newest is the higher of the leading placement driver's and this program's.
+	// Newest is the highest level that either the leading placement driver or this program supports.
 	Newest       level.Level `json:"newest_level"`
 	CanRollBack  bool        `json:"can_roll_back"`
 	Blockers     []string    `json:"blockers"`
@@ -36,7 +36,7 @@ func LevelOf(status *pdpb.ClusterStatusResponse) Level {
 	return v
 }
 
-// OldDriver says that the leading placement driver blocks the next level.
+// OldDriver returns the message for a leading placement driver that is too old for the next level.
 func OldDriver(status *pdpb.ClusterStatusResponse) string {
 	return fmt.Sprintf("placement driver %s supports only level %d: upgrade it", status.PdLeader, level.Of(status.GetLevel().GetNewestLevel()))
 }

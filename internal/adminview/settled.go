@@ -5,7 +5,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Settled holds the durability that is certain now, and the read mode.
+// Settled holds the durability that every store is known to provide now, and the read mode.
 type Settled struct {
 	RaftLog           string `json:"raft_log"`
 	WALSync           string `json:"wal_sync"`

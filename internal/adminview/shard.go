@@ -51,7 +51,7 @@ type Replica struct {
 type RaftTerm struct {
 	Term     uint64 `json:"term"`
 	TermText uint64 `json:"term_text,string"`
-	// TermInGeneration is the lower half, which tables show.
+	// TermInGeneration is the lower half of the term. Tables show only this number.
 	TermInGeneration uint32 `json:"term_in_generation"`
 }
 

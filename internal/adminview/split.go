@@ -4,7 +4,7 @@ import "github.com/miruvor/miruvor/proto/pdpb"
 
 // Split is the latest attempt to split a shard.
 type Split struct {
-	// State is building, ready, ended, done or void. The children serve from ended on.
+	// State is building, ready, ended, done or void. The children serve once the state is ended or done.
 	State     string   `json:"state"`
 	Attempt   uint64   `json:"attempt"`
 	Children  []uint64 `json:"children"`

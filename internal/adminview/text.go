@@ -2,7 +2,7 @@ package adminview
 
 import "strings"
 
-// enumText makes "needs snapshot" of REPLICA_STATE_NEEDS_SNAPSHOT.
+// enumText turns the name of an enum value into words: REPLICA_STATE_NEEDS_SNAPSHOT becomes "needs snapshot".
 func enumText(name, prefix string) string {
 	text := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, prefix), "_", " "))
 	if text == "unspecified" {

@@ -9,7 +9,7 @@ import (
 
 // Transactions lists the shards with open transactions or recent conflicts.
 type Transactions struct {
-	// Shards has the stuck ones first, and then those where requests meet the most locks.
+	// Shards lists the shards with a stuck transaction first, and then those whose requests meet the most locks.
 	Shards []ShardTransactions `json:"shards"`
 	// Leaderless are the shards whose transactions are unknown.
 	Leaderless []uint64 `json:"shards_without_leader"`
@@ -24,7 +24,7 @@ type ShardTransactions struct {
 	OldestAgeMs uint64 `json:"oldest_age_ms"`
 	// DecidedBy is the shard that decides the oldest open transaction.
 	DecidedBy uint64 `json:"oldest_decided_by,omitempty"`
-	// Stuck is the cause and the remedy.
+	// Stuck gives the cause and the remedy if a transaction is stuck.
 	Stuck     string  `json:"stuck,omitempty"`
 	Decisions uint32  `json:"decisions"`
 	Waiting   uint32  `json:"waiting"`

@@ -45,8 +45,8 @@ func (b *Budget) Join(a *Account) *Budget {
 // not counted even briefly: other callers and the metrics would see them.
 func (b *Budget) TryAcquire(n int) bool { return b.tryAcquire(n, false) }
 
-// TryAcquireSparing is TryAcquire for what is large or lasts long. It leaves an eighth of the
-// budget to the rest.
+// TryAcquireSparing is like TryAcquire, but keeps an eighth of the budget free for other callers. Use it for
+// charges that are large or are held for long.
 func (b *Budget) TryAcquireSparing(n int) bool { return b.tryAcquire(n, true) }
 
 // TryAcquireAlone counts n bytes, even above the limit, if no others are counted.
@@ -94,7 +94,7 @@ func (b *Budget) Used() int64 { return b.used.Load() }
 // Limit returns Max, or less while the other budgets under its ceiling leave less.
 func (b *Budget) Limit() int64 { return b.account.Limit(b.Max) }
 
-// Explain is Account.Explain.
+// Explain returns a remark for the text of a refusal if the ceiling has lowered the limit. See Account.Explain.
 func (b *Budget) Explain() string { return b.account.Explain() }
 
 // Overdrawn reports whether ForceAcquire has counted more than fits.

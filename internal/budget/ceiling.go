@@ -41,7 +41,7 @@ func (c *Ceiling) Open(name string, reserveBytes, unitBytes int64) *Account {
 // MaxBytes returns the size of the ceiling.
 func (c *Ceiling) MaxBytes() int64 { return c.maxBytes }
 
-// Accounts returns those that a budget has joined.
+// Accounts returns the accounts that a budget has joined.
 func (c *Ceiling) Accounts() (joined []*Account) {
 	for _, a := range c.accounts {
 		if a.used != nil {
@@ -73,7 +73,8 @@ func (c *Ceiling) FreeBytes() int64 {
 	return max(0, c.maxBytes-c.sum((*Account).needed))
 }
 
-// raise sets a grant to so many units, if they fit.
+// raise tries to raise an account's grant to units. If the ceiling has no room, it first takes back what the
+// budgets do not use.
 func (c *Ceiling) raise(a *Account, units int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -27,7 +27,8 @@ func (a *Account) Track(used *atomic.Int64, limit int64) {
 	a.grant.Store(a.reserve)
 }
 
-// Allows reports whether the budget may hold so many units in all. The budget enforces its own limit.
+// Allows reports whether the ceiling lets the budget hold a total of units, and raises the grant if necessary.
+// The budget must check its own limit itself.
 func (a *Account) Allows(units int64) bool {
 	return a == nil || units <= a.grant.Load() || a.raise(units)
 }
@@ -40,7 +41,7 @@ func (a *Account) raise(units int64) bool {
 	return false
 }
 
-// Limit lowers the budget's own limit to what it could hold now.
+// Limit returns how much the budget could hold now: its own limit, or less if the ceiling is short of room.
 func (a *Account) Limit(own int64) int64 {
 	if a == nil {
 		return own
@@ -68,11 +69,12 @@ func (a *Account) LimitBytes() int64 { return a.Limit(a.max) * a.unitBytes }
 // Denials counts how often the ceiling had no room for the budget.
 func (a *Account) Denials() int64 { return a.denials.Load() }
 
-// needed is what the ceiling cannot take back. That includes the room which large charges have spared.
+// needed returns the part of the grant that the ceiling must not take back: what is in use plus the headroom
+// that large charges have left free (see Spare), and at least the reserve.
 func (a *Account) needed() int64 {
 	used := a.used.Load()
 	return max(a.reserve, used, min(a.grant.Load(), used+Spare(used)))
 }
 
-// Spare returns the room beside n units at which they take seven eighths of the whole.
+// Spare returns the headroom that must stay free beside n units, so that they take seven eighths of the total.
 func Spare(n int64) int64 { return n / (sparedPart - 1) }

@@ -1,10 +1,11 @@
 package budget
 
-// Exceeds reports whether a request that was refused n bytes in all should not be tried again. It counts
-// as too large from seven eighths of the limit: a caller seldom knows all that is charged for it.
+// Exceeds reports whether a request that needs n bytes in total is too large for the budget, so that a retry is
+// useless. The threshold is seven eighths of the limit, because a caller seldom knows all charges of its
+// request.
 func (b *Budget) Exceeds(n int) bool { return exceeds(n, b.Max) }
 
-// Exceeds reports whether n units are more than an owner gets even while it is alone.
+// Exceeds reports whether n units are more than an owner could acquire even if no other owner held any.
 func (s *Shared) Exceeds(owner string, n int) bool {
 	if owner == "" {
 		return int64(n) > s.Max

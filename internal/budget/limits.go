@@ -4,8 +4,8 @@ import "time"
 
 // For budget.go.
 const (
-	// FreeBytes of each message are not charged. Limits on connections and calls bound
-	// small messages, which so keep flowing and never touch the shared counter.
+	// FreeBytes of each message are not charged. Small messages therefore pass a full budget, and never touch the
+	// shared counter. The limits on connections and calls bound their memory.
 	FreeBytes = 32 << 10
 )
 
@@ -13,8 +13,8 @@ const (
 const (
 	// maxWait leaves half of the usual 10 s for the request itself.
 	maxWait = 5 * time.Second
-	// halfLife is how fast announced bytes stop counting. They are charged as they arrive, so a
-	// client that sends none delays the others only briefly.
+	// halfLife is how fast the sizes that callers of AwaitRoom have announced stop counting. The real bytes are
+	// charged as they arrive, so a client that announces bytes and sends none delays the others only briefly.
 	halfLife = 20 * time.Millisecond
 	// After stallTime without room, the bytes in use are ignored for stallMemory: they belong to
 	// clients that neither finish their requests nor read their responses.
@@ -24,7 +24,7 @@ const (
 
 // For shared.go.
 const (
-	// sparedPart of the room that the other owners leave is out of one owner's reach.
+	// One owner must leave 1/sparedPart of the available room free for the other owners.
 	sparedPart = 8
 )
 

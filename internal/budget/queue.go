@@ -47,7 +47,8 @@ func (b *Budget) AwaitRoom(ctx context.Context, size int) bool {
 	return true
 }
 
-// hasRoom is for the head of the queue.
+// hasRoom reports whether half of the budget is free, counting announced bytes and ignoring those of stalled
+// clients. Only the caller at the head of the queue may call it.
 func (b *Budget) hasRoom() bool {
 	q, used, now := &b.queue, b.Used(), time.Now()
 	if halvings := now.Sub(q.decayedAt) / halfLife; halvings > 0 {

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 )
 
-// Shared is a budget for what clients can hold for long, and of which no user may take all. It is
-// safe for concurrent use.
+// Shared is a budget for resources that clients can hold for a long time. It keeps any one user, called an
+// owner, from taking all of it. It is safe for concurrent use.
 //
 // An owner's share is seven eighths of what the others leave. So it needs no list of owners, and one
 // that is alone gets most of the budget. The owner "" stands for a cluster without users, and has no
@@ -21,10 +21,10 @@ type Shared struct {
 
 	mu   sync.Mutex
 	used atomic.Int64     // the ceiling reads it without mu
-	held map[string]int64 // has no zeros
+	held map[string]int64 // units by owner; an owner that holds none has no entry
 }
 
-// Join is Budget.Join.
+// Join puts the budget under a ceiling, as Budget.Join does.
 func (s *Shared) Join(a *Account) *Shared {
 	a.Track(&s.used, s.Max)
 	s.account = a

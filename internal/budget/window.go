@@ -44,7 +44,8 @@ func (w *Window) Enter(ctx context.Context, bytes int64, servers int, deadline t
 	return nil
 }
 
-// share is at most half of the room, so that one transfer travels while another is applied.
+// share returns how much of the window a transfer takes. That is at most half of the window, so that one
+// transfer can travel while another is applied.
 func (w *Window) share(bytes int64, servers int) int64 {
 	return min(bytes/int64(max(servers, 1)), w.bytesPerServer/2)
 }

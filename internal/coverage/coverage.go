@@ -15,10 +15,11 @@ import (
 type Others struct {
 	// Shard is the shard's current record. Its formation says where the earlier generations ended.
 	Shard *metapb.Shard
-	// Index is how far they are known to hold the current generation durably.
+	// Index is the log index up to which the other copies are known to hold the current generation durably.
 	Index uint64
-	// Continuous says that no store has gone back in time since the copy last acted (R66). A recovery
-	// that reports no loss then has all that the copy has acknowledged, whatever its position.
+	// Continuous says that no store has returned to an older state of its disk since the judged copy last took part
+	// in its group (R66). A recovery that reports no loss then has every write that the copy has acknowledged,
+	// whatever the copy's position.
 	Continuous bool
 }
 
@@ -63,8 +64,8 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 	return Verdict{Covered: true}
 }
 
-// beganElsewhere reports whether the copy's generation was formed twice, as after a restore of the
-// placement driver.
+// beganElsewhere reports whether the copy and the shard's record disagree on where the copy's generation began.
+// Two recoveries have then used the same generation, as can happen after a restore of the placement driver.
 func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
 	own, recorded := c.Base, f.BaseOf(c.Base.GetGeneration())
 	return own != nil && recorded != nil && (own.Index != recorded.Index || own.Term != recorded.Term || own.AtMs != recorded.AtMs)
@@ -74,7 +75,8 @@ func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
 // bases back from the current one, because a forced recovery can skip generations.
 func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	written, base := ident.GenerationOf(c.Term), f.BaseOf(f.GetGeneration())
-	// The two generations differ if the copy has applied nothing since its own base.
+	// The copy's generation differs from that of its last entry if it has applied nothing since its generation
+	// began.
 	continuesCopy := func(b *metapb.Base) bool {
 		return ident.GenerationOf(b.Term) == c.Generation || ident.GenerationOf(b.Term) == written
 	}

@@ -1,4 +1,5 @@
-// Package fitness has the one table that says which replica may lead, host or count (R72).
+// Package fitness has the one table that says which conditions keep a replica from leading, from counting as
+// ready, or its store from receiving replicas (R72).
 //
 // A store and the placement driver observe different things, so each derives the conditions that it
 // can see. Neither decides what follows from them: both ask this package. It is pure, and holds no state.
@@ -40,25 +41,25 @@ const (
 type Purpose uint16
 
 const (
-	// Lead is to be given a leadership.
+	// Lead means receiving the leadership of a shard.
 	Lead Purpose = 1 << iota
-	// LeadUrgently is to be given one that must leave its store.
+	// LeadUrgently means receiving a leadership that cannot stay on its present store.
 	LeadUrgently
-	// KeepLeading is to stay the leader although another replica could lead, and to campaign.
+	// KeepLeading means staying the leader although another replica could lead. It also covers campaigning.
 	KeepLeading
-	// Host is to be given a new replica.
+	// Host means receiving a new replica.
 	Host
-	// Split is to copy a shard for an automatic split.
+	// Split means copying a shard for an automatic split.
 	Split
-	// Count is to count as ready, for health and for the majority that must stay when a store stops.
+	// Count means counting as ready, for health and for the majority that must stay when a store stops.
 	Count
-	// Commit is to acknowledge writes at all, however slowly.
+	// Commit means acknowledging writes at all, however slowly.
 	Commit
-	// Sync is to sync new writes soon, so that a leader has reason to wait for it (R73).
+	// Sync means syncing new writes soon, so that a leader has reason to wait for it (R73).
 	Sync
-	// Upkeep is to propose background work that reads the data: expiry, reclaiming, trimming and counting.
+	// Upkeep means proposing background work that reads the data: expiry, reclaiming, trimming and counting.
 	Upkeep
-	// Heartbeat is to send heartbeats to other stores, so that silence means a broken link.
+	// Heartbeat means sending heartbeats to other stores, so that silence means a broken link.
 	Heartbeat
 )
 
@@ -66,7 +67,7 @@ const (
 type Reason struct {
 	// Filter is the name under which placement lists a store that it has passed over.
 	Filter string
-	// Text continues the words "store 3".
+	// Text describes the condition as the rest of a sentence that begins with a store's name, such as "store 3".
 	Text string
 }
 
@@ -79,7 +80,7 @@ func FromStats(stats *pdpb.StoreStats) Conditions {
 	return c
 }
 
-// If returns c if it holds, and otherwise no condition.
+// If returns c if holds is true, and otherwise the empty set.
 func (c Conditions) If(holds bool) Conditions {
 	if holds {
 		return c

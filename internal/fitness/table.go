@@ -15,13 +15,14 @@ var table = [...]struct {
 	reason    Reason
 }{
 	{Unresponsive, takeOver | copying | Count | Commit | Sync, Reason{"state", "does not report"}},
-	// It works at the moment, so it keeps what it has. Splits have a longer window of their own.
+	// The store works at the moment, so it keeps its leaders and replicas. Splits check for recent trouble
+	// themselves, over a longer time.
 	{Unsteady, takeOver | Host, Reason{"steady", "reconnected or was unresponsive several times lately; it must be stable for a while first"}},
 	{DiskHung, leading | copying | Count | Commit | Heartbeat, Reason{"slow", "has a disk that hangs"}},
 	{LogFull, leading | copying | Count | Commit | Heartbeat, Reason{"log", "cannot write its full Raft log"}},
 	{Failed, takeOver | copying | Count | Commit | Heartbeat, Reason{"writes", "cannot write"}},
 	{DataMissing, takeOver | copying | Count | Commit, Reason{"writes", "cannot write"}},
-	// Its leaders stay, because their refusals slow the writers that cause the stall.
+	// The store keeps its leaders, because their refusals slow the writers that cause the stall.
 	{WritesStalled, takeOver | copying | Count | Commit | Upkeep, Reason{"writes", "cannot write"}},
 	{NotVoting, takeOver | Count | Commit, Reason{"voter", "has no running voter"}},
 	// Upkeep could meet the damage again, and stop an only copy that still serves.
@@ -31,26 +32,29 @@ var table = [...]struct {
 	{CutOff, takeOver | Count | Commit, Reason{"link", "is cut off from the leader"}},
 	{AppliesLate, Lead | Count, Reason{"backlog", "has not applied what was committed seconds ago"}},
 	{DiskSlow, leading | copying | Count, Reason{"slow", "has a slow disk"}},
-	// Whether it should lead or host depends on the shard's size and on its other stores, which placement weighs.
+	// Whether the store should lead or host depends on the shard's size and on the shard's other stores, so
+	// placement decides that.
 	{DiskLow, Count | Sync, Reason{"disk", "has an almost full disk"}},
-	// It is fast enough to serve if another store stops.
+	// The store still counts as ready, because it is fast enough to serve if another store stops.
 	{SlowerThanOthers, leading | copying, Reason{"slow", "is slow: its writes take far longer than those of other stores"}},
-	// It counts, because its log is still in memory, and the remedy may be to restart each store in turn.
+	// The store still counts as ready, because its log is still in memory, and the remedy may be to restart each
+	// store in turn.
 	{LogMissing, leading | copying, Reason{"log", "has lost the files of its Raft log"}},
-	// Only a leader's clock matters, and it still leads if no other store can (R34a).
+	// Only a leader's clock matters. A store with a skewed clock still leads if no other store can (R34a).
 	{ClockSkew, leading, Reason{"clock", "has a clock that differs from those of the other stores"}},
 	// Each request to such a leader would wait for the whole backlog, which can take seconds.
 	{Backlog, Lead, Reason{"backlog", "is still receiving or applying writes that it has missed"}},
-	// It may still be elected, because it can have the only complete log. It then transfers at once (R9).
+	// A stopping replica may still be elected, because it can have the only complete log. It then transfers at once
+	// (R9).
 	{Stopping, takeOver | Upkeep, Reason{"state", "is stopping"}},
-	// A follower tells its leader only that something blocks KeepLeading.
+	// A follower tells its leader that it should not lead, but not which condition is the cause.
 	{Declines, takeOver, Reason{"voter", "avoids leading"}},
 	// One slow write causes a warning (R50), which is too little evidence to rule a store out.
 	{SlowWarning, Lead, Reason{"slow", "may have a slow disk"}},
 	{HangWarning, Lead | Sync, Reason{"slow", "may have a disk that hangs"}},
 }
 
-// ofProblem has the kinds of problems that block something.
+// ofProblem maps the kinds of store problems to conditions. A problem that blocks nothing has no entry.
 var ofProblem = map[string]Conditions{
 	pdpb.ProblemDiskHung:      DiskHung,
 	pdpb.ProblemDiskSlow:      DiskSlow,

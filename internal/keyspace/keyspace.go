@@ -91,7 +91,8 @@ func (r Range) Contains(key []byte) bool {
 
 func withPrefix(prefix []byte) Range { return Range{prefix, kvpb.PrefixEnd(prefix)} }
 
-// without returns all keys but those with the prefixes, which are sorted.
+// without returns the ranges that hold all keys except those with the given prefixes. The prefixes must be
+// sorted.
 func without(prefixes ...string) []Range {
 	ranges := make([]Range, len(prefixes)+1)
 	for i, prefix := range prefixes {

@@ -88,8 +88,9 @@ func Extend(ancestors []*metapb.BootMark, newest *metapb.BootMark) []*metapb.Boo
 	return all[max(0, len(all)-MaxAncestors):]
 }
 
-// WithoutSequences returns ancestors that pass whatever they had synced. They are for a store that
-// has noticed a loss of synced data by itself, and therefore gives up all its replica IDs (R39).
+// WithoutSequences returns a copy of ancestors whose sequence numbers pass the check of any witness. A store
+// uses it after it has noticed a loss of synced data by itself. That is safe, because the store then gives up
+// all its replica IDs (R39).
 func WithoutSequences(ancestors []*metapb.BootMark) []*metapb.BootMark {
 	all := make([]*metapb.BootMark, len(ancestors))
 	for i, a := range ancestors {

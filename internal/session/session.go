@@ -65,8 +65,8 @@ func (w *Write) Stamp() *kvpb.Session {
 	return w.stamped
 }
 
-// Restamp renews the header with a store's time. It is allowed only while all attempts have
-// been refused.
+// Restamp renews the header with a store's time. It is allowed only if all attempts so far were refused, and so
+// had no effect.
 func (w *Write) Restamp(nowMs uint64) {
 	w.session.SyncClock(nowMs)
 	w.stamped = nil

@@ -5,7 +5,7 @@ import "time"
 const (
 	// DiskReads is the target number of concurrent disk reads.
 	DiskReads = 16
-	// One of so many reads, and of so many syncs, is sampled.
+	// One in sampleReadEvery reads and one in sampleSyncEvery syncs is sampled.
 	sampleReadEvery, sampleSyncEvery = 128, 16
 	// slow is set above manyWaits per mille and cleared below fewWaits.
 	manyWaits, fewWaits = 200, 20

@@ -21,8 +21,8 @@ func seek(view engine.View, key []byte) (engine.Iterator, error) {
 	return rows, err
 }
 
-// behindDamage returns where reading can go on, after it has met damage just behind a key. It returns nil
-// if nothing more is readable.
+// behindDamage returns the key at which reading can resume, if the data just after key is damaged. It returns
+// nil if nothing more is readable.
 //
 // An iterator never passes a damaged block, and does not say where that ends. But a seek fails only if it
 // lands in the block. So this takes keys as numbers, doubles its step until a seek succeeds, and then bisects.

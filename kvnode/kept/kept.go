@@ -68,7 +68,8 @@ func (all Sources) read(req *pdpb.ReadKeptCopyRequest) (page *pdpb.ReadKeptCopyR
 	return page, err
 }
 
-// holderOf returns nil unless a source lists the name, so no source sees a name that a caller has made up.
+// holderOf returns the source that lists a copy with this name, or nil. A source therefore never sees a name
+// that a caller has made up.
 func (all Sources) holderOf(name string) Source {
 	for _, s := range all {
 		if slices.ContainsFunc(s.List(), func(c *pdpb.KeptCopy) bool { return c.Name == name }) {

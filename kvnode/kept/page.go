@@ -91,7 +91,8 @@ func (b *pageBuilder) lowest(reached []byte) (lowest *space, err error) {
 	return lowest, nil
 }
 
-// skipDamage moves a space on, if damage has stopped it behind the key that the page has reached.
+// skipDamage moves a space's iterator past a damaged block, if it has stopped at one. It records the gap in the
+// page, under the last key that was read.
 func (b *pageBuilder) skipDamage(s *space, reached []byte) error {
 	if err := s.rows.Err(); !errors.Is(err, engine.ErrDamaged) {
 		return err

@@ -112,7 +112,7 @@ func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot,
 		Ancestors: previous.Ancestors, Suspect: previous.Suspect,
 		Unannounced: l.Identity.Store != 0, // a new store registers before it resumes
 	}
-	// Failed starts are no ancestors, so that a crash loop cannot push the real ones out of the list.
+	// Failed starts are not listed as ancestors, so that a crash loop cannot push the real ones out of the list.
 	if previous.Boot != 0 && !previous.Unannounced {
 		parent := &metapb.BootMark{Boot: previous.Boot, Nonce: previous.Nonce, Sequence: l.engine.Sequence()}
 		next.Ancestors = lineage.Extend(next.Ancestors, parent)

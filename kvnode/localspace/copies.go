@@ -20,9 +20,9 @@ type Copy struct {
 	State *metapb.CopyState
 	Space engine.Space
 	Bytes uint64
-	// Kept says that it belongs to no replica, and waits for an administrator.
+	// Kept says that the copy belongs to no replica, and waits for an administrator.
 	Kept bool
-	// Ended says that its shard has split.
+	// Ended says that the copy's shard has split.
 	Ended bool
 }
 

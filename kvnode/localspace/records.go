@@ -19,8 +19,8 @@ type Records struct {
 
 	Identity *localpb.Identity
 	Boot     *localpb.Boot
-	// Former is the last boot that resumed the logs, nil if none did. A boot that ended earlier
-	// has not recorded the damage of a power loss.
+	// Former is the last boot that resumed the logs, nil if none did. A boot that ended before that step has not
+	// recorded the damage of a power loss.
 	Former *localpb.Boot
 	// Found is the boot record and the sequence number with which this start found the database.
 	Found *metapb.BootMark

@@ -1,21 +1,22 @@
 package lru
 
-// ColdKeys describes the next victims of a sweep, as its last step has found them. Later uses only make
-// keys newer, so a shard that takes no step seems to age until a router asks it for one.
+// ColdKeys describes the keys that a sweep would evict next, as its last step has found them. It does not see
+// later uses of these keys. They therefore seem older and older, until a router asks the shard for another step.
 type ColdKeys struct {
 	// Scanned is false until the sweep has read enough keys to tell.
 	Scanned bool
-	// UsedMs is the time of their last use, unless they are Untracked: the table does not know them.
+	// UsedMs is the time at which the keys were last used. If Untracked is set, the Table has no time for them.
 	UsedMs    uint64
 	Untracked bool
 	// LargestBytes is the size of the largest cold key that the step has read.
 	LargestBytes uint64
 }
 
-// ColdKeys reads no key.
+// ColdKeys returns what the last step has found. It reads no key.
 func (s *Sweep) ColdKeys() ColdKeys { return s.cold }
 
-// coldKeys follows takeVictims, which has sorted the candidates and taken the first ones.
+// coldKeys describes the oldest keys that remain after this step. Call it after takeVictims, which sorts the
+// candidates and takes the first ones.
 func (st *step) coldKeys(victims int) ColdKeys {
 	lastUse := st.nextVictimsUse(victims)
 	cold := ColdKeys{Scanned: true, UsedMs: max(1, lastUse) - 1, Untracked: lastUse == 0}
@@ -25,8 +26,9 @@ func (st *step) coldKeys(victims int) ColdKeys {
 	return cold
 }
 
-// nextVictimsUse is in the unit of Table.lastUse. Other shards wait while this one reports much older keys,
-// so a report of keys that steps do not find must end after a bounded effort.
+// nextVictimsUse estimates when the next victims were last used, in the unit of Table.lastUse. Other shards stop
+// evicting while this one reports much older keys. So if the steps do not find the old keys that the sample
+// promises, the estimate stops relying on the sample after maxEffort.
 func (st *step) nextVictimsUse(victims int) uint64 {
 	rest := st.candidates[victims:]
 	switch {

@@ -4,11 +4,12 @@ import "slices"
 
 const sampleSlots = 256
 
-// sample is a uniform sample of the keys that a sweep has passed. A hash selects a slot, which keeps the
-// lowest one, so no position in the cache is preferred. A key that was deleted leaves it after two laps.
+// sample is a uniform sample of the keys that a sweep has passed. The hash of a key selects a slot, and each
+// slot keeps the key with the lowest hash, so no position in the cache is preferred. A key that was deleted
+// leaves it after two laps.
 type sample [sampleSlots]sampled
 
-// sampled is empty while its version is zero.
+// sampled is one slot of a sample. It is empty while its version is zero.
 type sampled struct{ hash, version, lap uint64 }
 
 func (k *sampled) isCurrent(lap uint64) bool { return k.version != 0 && k.lap+1 >= lap }
@@ -25,7 +26,7 @@ func (s *sample) forget(hash uint64) {
 	}
 }
 
-// threshold returns the rank of the newest key that is cold now. No key is cold by an empty sample.
+// threshold returns the rank of the newest key that is cold now. If the sample is empty, no key counts as cold.
 func (s *sample) threshold(table *Table, lap uint64) rank {
 	ranks := make([]rank, 0, sampleSlots)
 	for i := range s {

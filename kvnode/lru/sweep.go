@@ -19,8 +19,8 @@ const (
 	maxReadBytes = 4 << 20
 	// A key is cold if it is in the oldest 1/coldPart of its cache.
 	coldPart = 4
-	// Effort counts rows, and one more for each effortBytes that they have. After maxEffort without a
-	// victim, a step takes the oldest 1/fallbackPart of its rows, cold or not.
+	// The effort of a sweep is the number of rows that it has read, plus one for each effortBytes of their size.
+	// After maxEffort without a victim, a step takes the oldest 1/fallbackPart of its rows, cold or not.
 	effortBytes  = 4 << 10
 	maxEffort    = 4 * maxRows
 	fallbackPart = 16
@@ -30,7 +30,7 @@ const (
 type Row struct {
 	Key     []byte
 	Version uint64
-	// Bytes is what its eviction frees, and ReadBytes what it has cost to read.
+	// Bytes is what evicting the key frees, and ReadBytes is what it cost to read the key.
 	Bytes     uint64
 	ReadBytes int
 	// Evictable is false for a key that must stay.
@@ -80,7 +80,7 @@ type Sweep struct {
 	sample *sample // nil before the first step, because a cache may never fill
 	// warm is set once the sample has seen a lap, or has reached maxEffort.
 	warm bool
-	// effort is that since the last victim.
+	// effort is the work of reading since the last victim; see effortBytes.
 	effort int
 	cold   ColdKeys
 }
@@ -111,11 +111,12 @@ type step struct {
 	keys            []byte // of the candidates
 	cold            Amount
 	rows, readBytes int
-	stopped         bool // before it had seen every key
+	stopped         bool // the step ended before it had seen every key
 }
 
-// Choose reads the next rows, and returns the victims among them, which free at most about the need. They may
-// be fewer or none. Further calls find victims after a bounded effort, if any evictable key is idle enough.
+// Choose reads the next rows, and returns the keys among them to evict. These free at most about what the goal
+// needs, and there may be none. Repeated calls find victims after a bounded effort, if any evictable key is idle
+// enough.
 func (s *Sweep) Choose(table *Table, rows Rows, goal Goal) ([]Row, error) {
 	if s.sample == nil {
 		s.sample = new(sample)

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// FileName is that of the copy in a data directory.
+	// FileName is the name of the copy's file in a data directory.
 	FileName = "pd-records"
-	// Format is that of the file.
+	// Format is the version of the file's format.
 	Format = 1
 	// maxBytes bounds what a damaged file can make a store read. It is twice a heartbeat's limit.
 	maxBytes = 32 << 20

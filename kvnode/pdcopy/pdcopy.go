@@ -49,9 +49,10 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 	return c
 }
 
-// Apply takes the update of a heartbeat response, which is nil from a driver of an older release. It
-// reports whether the store may follow the response's instructions, and waits for that up to timeout.
-// It waits only once for a hung write, or responses would queue up, with transfers among them.
+// Apply applies the update in a heartbeat response, which is nil from a driver of an older release. The store
+// may follow the response's instructions only once the disk has no older copy. Apply waits up to timeout for
+// that, and reports whether it has happened. It waits only once for a write that hangs, because later responses,
+// which may hold leader transfers, would queue up.
 func (c *Copy) Apply(update *pdpb.RecordsCopy, timeout time.Duration) bool {
 	settled, overdue := c.apply(update)
 	if timeout == 0 || overdue {
@@ -90,8 +91,8 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 	return c.settled, c.overdue
 }
 
-// updated returns was itself if nothing changes. A stream begins with a whole copy, and its updates
-// arrive in order.
+// updated returns the copy that results from an update, or the argument was if nothing changes. A stream begins
+// with a whole copy, and its updates arrive in order.
 func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	switch {
 	case update == nil && was.Version != 0 && !was.Abandoned:
@@ -143,8 +144,8 @@ func (c *Copy) Run(ctx context.Context, saved func()) {
 	}
 }
 
-// save removes the file if it cannot replace it. A store with a full disk must still follow the
-// instructions that empty it, and without a file it claims nothing about what it has followed.
+// save writes the latest copy. If that fails, it removes the file: a store with a full disk must still follow
+// the instructions that empty it, and a missing file, unlike an outdated one, cannot mislead a rebuild.
 func (c *Copy) save() error {
 	c.mu.Lock()
 	latest, settled := c.latest, c.settled

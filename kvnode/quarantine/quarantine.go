@@ -23,7 +23,7 @@ import (
 const (
 	// maxSets is per kind, so that frequent repairs do not displace rare ones.
 	maxSets = 3
-	// reserveBytes stay free, for the store to start.
+	// reserveBytes of the disk stay free, so that the store can still start.
 	reserveBytes = 64 << 20
 
 	incompleteName = "incomplete"

@@ -31,7 +31,7 @@ import "C"
 
 import "time"
 
-// trimArenasEvery keeps the page faults rare that follow each trim.
+// trimArenasEvery is long, because each trim causes page faults afterwards.
 const trimArenasEvery = 30 * time.Second
 
 // trimArenas returns free pages to the kernel. By itself glibc shrinks an arena only from its end. Cached

@@ -10,8 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// batch is a RocksDB batch and the families that it names, each held until the
-// next Reset.
+// batch is a RocksDB batch and the column families that it writes to, each retained until the next Reset.
 type batch struct {
 	engine   *Engine
 	image    *grocksdb.WriteBatch
@@ -56,7 +55,8 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 	}
 }
 
-// note remembers a write for the hot values, the key count and the tombstones.
+// note remembers a write, so that the commit can update the read cache, the key count and the sample of
+// tombstones.
 func (b *batch) note(f *family, key []byte, deleted bool) {
 	b.counted = append(b.counted, b.engine.hot.counter(f.space, key))
 	switch config := &b.engine.config; {
@@ -77,7 +77,7 @@ func (b *batch) sample(among *tombstones, key []byte) {
 	}
 }
 
-// committed passes the notes to the families.
+// committed passes the writes that note has remembered to their families.
 func (b *batch) committed() {
 	for _, f := range b.families {
 		f.reclaimed.Store(false)

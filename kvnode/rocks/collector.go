@@ -88,7 +88,7 @@ func (c *collector) read() []uint64 {
 	return values
 }
 
-// sum adds up a figure of the spaces. The gate is held.
+// sum adds up one statistic over all spaces. The caller holds the gate.
 func (e *Engine) sum(of func(*family) uint64) uint64 {
 	e.mu.RLock()
 	families := slices.Collect(maps.Values(e.spaces))

@@ -40,7 +40,7 @@ type Config struct {
 	// DBWriteBufferBytes bounds the memtables of all families together; zero means 128 MiB.
 	// Reaching it flushes.
 	DBWriteBufferBytes uint64
-	// FamilyWriteBufferBytes bounds one memtable. See withShape for its default and the next.
+	// FamilyWriteBufferBytes bounds one memtable. See withShape for its default, and for that of MaxTotalWALBytes.
 	FamilyWriteBufferBytes uint64
 	// MaxTotalWALBytes bounds the write-ahead log. Reaching it flushes
 	// the families that hold on to its oldest part. A restart after a crash

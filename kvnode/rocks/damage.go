@@ -9,19 +9,21 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Damage in a table file costs only its column family (R47). A compaction that meets it stops all
-// writes of RocksDB until a restart. So the engine lists each family in which a read or a compaction
-// has failed, starts no compaction in it, and opens it without RocksDB's own from then on. Such a
-// family is never reused: it is removed once its space is dropped.
+// Damage in a table file costs only its column family (R47). A compaction that meets it stops all writes of
+// RocksDB until a restart. So the engine lists each family in which a read or a compaction has failed, starts no
+// compaction in it, and opens it without automatic compactions from then on. Such a family is never reused: it
+// is removed once its space is dropped.
 
 // RocksDB's C API returns errors only as text.
 var (
-	// unreadable leaves out failed writes and a lack of descriptors, which say nothing about the stored data.
+	// unreadable matches the errors for stored data that cannot be read. It leaves out failed writes and a lack of
+	// descriptors, which say nothing about the stored data.
 	unreadable = regexp.MustCompile(`Corruption|While pread|While reading|(While open[a-z ]* read|while stat).*(No such file|Input/output error)`)
 	tableName  = regexp.MustCompile(`\d+\.sst`)
 )
 
-// ownFamilies is the number of the two families with the records of the store and the engine.
+// ownFamilies is the number that stands, in the list of damaged families, for the two families with the records
+// of the store and of the engine.
 const ownFamilies = 0
 
 // readFault classifies the error of a read, and lists the family if it is damaged.
@@ -36,7 +38,8 @@ func (f *family) readFault(doing string, cause error) error {
 	return fmt.Errorf("%w: %s: %w", engine.ErrDamaged, doing, cause)
 }
 
-// writeFault classifies the error of a write. That of a compaction arrives here with the next write.
+// writeFault classifies the error of a write. RocksDB also reports a failed compaction in this way, at the next
+// write.
 func (e *Engine) writeFault(doing string, cause error) error {
 	// The tables of an import are numbered from 1, so one can have the name of a live table.
 	if !unreadable.MatchString(cause.Error()) || contains(cause, e.staged()) {
@@ -60,7 +63,7 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	found := damage{Table: tableName.FindString(cause.Error()), Cause: cause.Error()}
 	var readErr error
 	found.Checksum, readErr = e.damaged.checksum(found.Table)
-	// Damage to the own records ends the whole store, so an I/O error counts only if it lasts.
+	// Damage to the store's own records ends the whole store, so an I/O error counts only if it lasts.
 	lasts := found.Table != "" && (readErr != nil || contains(cause, "Corruption"))
 	if number == ownFamilies && !lasts {
 		return
@@ -73,7 +76,8 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	}
 }
 
-// checkOwnFamilies fails if they are damaged, unless the store runs only to have its data saved.
+// checkOwnFamilies fails if the records of the store or the engine are damaged, unless the store runs only to
+// have its data saved.
 func (e *Engine) checkOwnFamilies() error {
 	found, known := e.damaged.of(ownFamilies)
 	if !known || e.config.NoCompactions {
@@ -87,7 +91,7 @@ func (f *family) isDamaged() bool {
 	return known
 }
 
-// mayCompact guards the compactions that a store can do without.
+// mayCompact reports whether optional compactions may run in the family.
 func (f *family) mayCompact() bool { return !f.engine.config.NoCompactions && !f.isDamaged() }
 
 // removeDamaged removes one damaged family whose space was dropped.

@@ -75,7 +75,7 @@ func (d *damageList) add(number uint32, found damage) error {
 	return durable.WriteFile(filepath.Join(d.dir, damagedName), text, 0o600)
 }
 
-// checksum covers as much of a table as can be read.
+// checksum returns the checksum of as much of a table file as can be read.
 func (d *damageList) checksum(table string) (uint32, error) {
 	if table == "" {
 		return 0, nil

@@ -1,5 +1,8 @@
 // Package rocks is the engine of a storage node: shard/engine over one RocksDB.
 //
+// In this package, "family" is short for a RocksDB column family. A family's mark is the record that says which
+// space it holds.
+//
 // A space lies in a column family named s-<number>; Local is the default family.
 // All families share one write-ahead log, so one WriteBatch is atomic across
 // them. A further family, "engine", holds the engine's own records: the format

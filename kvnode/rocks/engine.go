@@ -54,8 +54,8 @@ type Engine struct {
 	closing chan struct{} // ends the loops
 	loop    sync.WaitGroup
 
-	imports        atomic.Uint64 // counts them, for the names of their directories
-	runsCompacted  atomic.Uint64 // of tombstones
+	imports        atomic.Uint64 // numbers the directories of imports
+	runsCompacted  atomic.Uint64 // runs of tombstones that were compacted
 	compactionNeed atomic.Uint64 // see measureCompactions
 
 	held   atomic.Int64          // views, iterators and batches not yet released
@@ -63,9 +63,9 @@ type Engine struct {
 
 	snapshots atomic.Int64 // not yet released
 
-	kept          atomic.Int64  // iterators, of all families
-	keptOver      atomic.Int64  // bytes written while some were kept
-	dataIterators atomic.Uint64 // counts their uses
+	kept          atomic.Int64  // iterators kept for reuse, in all families
+	keptOver      atomic.Int64  // bytes written while iterators were kept
+	dataIterators atomic.Uint64 // counts the uses of iterators over data keys
 	cacheFull     atomic.Bool
 
 	unchecked atomic.Int64 // bytes written since boundMemtables last checked

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// What can be wrong with a store. Open wraps them with the directory and the
-// remedy; a failed write wraps ErrDiskFull where it fits. Package engine has the errors for damage.
+// The errors of a database. Open wraps them with the directory and the remedy; a failed write wraps ErrDiskFull
+// where it fits. Package engine has the errors for damage.
 var (
 	ErrLocked      = errors.New("rocks: the store is in use")
 	ErrNewerFormat = errors.New("rocks: the store was written by a newer version")
@@ -42,7 +42,8 @@ func openError(dir string, err error) error {
 	return fmt.Errorf("rocks: open %s: %w", dir, err)
 }
 
-// unusable names no remedy: the node asks for its replacement, and says what came of that.
+// unusable returns the error for a database that is too damaged to use. It names no remedy, because the node
+// then asks to be replaced, and adds the result of that.
 func unusable(dir string, cause error) error {
 	return fmt.Errorf("%w: %s: %w", engine.ErrUnusable, dir, cause)
 }

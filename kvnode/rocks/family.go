@@ -14,8 +14,8 @@ import (
 // family is a reference-counted column family and the View of its space. Reads need no lock.
 type family struct {
 	engine  *Engine
-	number  uint32       // in its name
-	space   engine.Space // that it holds; Local for a spare, too
+	number  uint32       // the number in the family's name
+	space   engine.Space // the space that it holds; Local for a spare, too
 	handle  *grocksdb.ColumnFamilyHandle
 	refs    atomic.Int64 // includes the engine's own reference
 	dropped atomic.Bool  // its space was dropped; a batch may still hold the family

@@ -17,14 +17,14 @@ import (
 // (R39a). It runs before the database is opened, and describes the gap
 // if there was one.
 //
-// A gap in unsynced commits is an ordinary power cut: the Raft log or the group
-// supplies them again. A gap in synced commits makes the store regressed.
+// A gap in unsynced commits is an ordinary power cut: the Raft log or the group supplies them again. A gap in
+// synced commits is a loss of data, which Engine.Regressed reports.
 func trimLogs(dir string, copies *quarantine.Dir) (gap string, err error) {
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
 		return "", nil
 	}
-	// Whole logs need no lock. Any other result may come from a process that is
-	// writing them, so it counts only when it is repeated under the lock.
+	// If the logs are intact, no lock is needed. Any other result may come from a process that is writing them, so
+	// it counts only when it is repeated under the lock.
 	if prefix, err := wal.Scan(dir); err == nil && prefix.Whole() {
 		return "", nil
 	}

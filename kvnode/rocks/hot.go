@@ -17,7 +17,7 @@ import (
 // since. So once a write is visible, no reader gets the older value. Keys share write counters
 // by hash: a write costs two additions and also invalidates some unrelated entries.
 type hot struct {
-	values *fastcache.Cache // each prefixed with its counter at the time of the read
+	values *fastcache.Cache // each value follows its key's write counter at the time of the read
 	seed   maphash.Seed
 	writes [1 << 16]atomic.Uint64
 }

@@ -20,7 +20,7 @@ type iterator struct {
 	pinner runtime.Pinner // of the bounds, which RocksDB reads until the end
 	lower  []byte
 	upper  []byte
-	empty  bool // no key is within the bounds; RocksDB does not take such bounds
+	empty  bool // no key is within the bounds; RocksDB does not accept such bounds
 	valid  bool
 	row    row // after the last move
 
@@ -37,7 +37,7 @@ func newIterator(f *family, lower, upper []byte) *iterator {
 	return it.open()
 }
 
-// newExport walks all of a family, past the block cache.
+// newExport returns an iterator over a whole family that bypasses the block cache.
 func newExport(f *family) *iterator {
 	it := unopened(f)
 	it.read.SetFillCache(false)
@@ -84,7 +84,7 @@ func (it *iterator) reopen(lower, upper []byte) {
 		it.bound(lower, upper)
 		return
 	}
-	// RocksDB has the addresses, and needs a call only for a new length.
+	// RocksDB reads the bounds from our buffers, so it must be told only if a length changes.
 	if len(lower) != len(it.lower) {
 		it.read.SetIterateLowerBound(it.lower[:len(lower)])
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// countingIterator iterates over a range of a family's keys, past the block cache, and counts the
-// tombstones that it steps over. RocksDB counts them per thread, so the goroutine
-// stays on its thread until Close.
+// countingIterator iterates over a range of a family's keys, bypassing the block cache, and counts the
+// tombstones that it steps over. RocksDB counts them per thread, so the goroutine stays on its thread until
+// Close.
 type countingIterator struct {
 	*iterator
 	perf *grocksdb.PerfContext

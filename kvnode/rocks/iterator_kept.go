@@ -15,7 +15,8 @@ import (
 // keepFor and by boundKept, their number is bounded, and none is kept while the block cache is full. They do not count
 // as holders of the family.
 type keptIterators struct {
-	// commits counts as a counter of hot does.
+	// commits counts the commits that have begun and those in progress, in the same layout as a write counter in
+	// hot.go.
 	commits atomic.Uint64
 
 	mu   sync.Mutex
@@ -106,9 +107,9 @@ func (e *Engine) expireKept() {
 	}
 }
 
-// boundKept precedes a write. It destroys the kept iterators whenever an eighth of the memtables' budget
-// has been written. Flushed memtables that they hold are thus replaced by no more than that. The caller
-// holds the gate.
+// boundKept is called before each write. It destroys the kept iterators whenever an eighth of the memtables'
+// budget has been written. The iterators pin memtables even after a flush, and this bounds the extra memory. The
+// caller holds the gate.
 func (e *Engine) boundKept(bytes int64) {
 	if e.kept.Load() == 0 || e.keptOver.Add(bytes) < int64(e.config.DBWriteBufferBytes/8) {
 		return

@@ -83,7 +83,7 @@ func (x *journalIndex) ReadJournal(s engine.JournalStream, index uint64) ([][]by
 	return nil, failure
 }
 
-// keepOnly leaves exactly one index for each log.
+// keepOnly drops the indexes of logs that are gone, and adds an empty index for each new log.
 func (x *journalIndex) keepOnly(logs []walFile) {
 	next := make(map[string]*logIndex, len(logs))
 	for _, l := range logs {

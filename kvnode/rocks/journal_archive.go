@@ -16,12 +16,12 @@ import (
 // archiveDir is where RocksDB moves the write-ahead logs that it no longer needs.
 const archiveDir = "archive"
 
-// archive deletes those logs once the journal in them is of no more use (R62). RocksDB gives up a log at
-// any time by a flush, and all of them when it opens.
+// archive deletes archived write-ahead logs once the journal in them is of no more use (R62). RocksDB gives up a
+// log at any time by a flush, and all of them when it opens.
 //
-// The logs from before the open are inherited. A recovery reads these, perhaps long after the start and
-// while other shards write. So they have a budget of their own, and age only while the store does not
-// hold them.
+// The logs that existed before the database was opened are called inherited. A recovery reads them, perhaps long
+// after the start and while other shards write. So they have a budget of their own, and do not age while the
+// store asks to keep them with HoldJournal.
 type archive struct {
 	config *Config
 	held   atomic.Bool
@@ -41,7 +41,7 @@ type walFile struct {
 
 // listWALs lists the live and the archived logs, newest first. It skips what it cannot read.
 func listWALs(dir string) (logs []walFile) {
-	for _, sub := range []string{"", archiveDir} { // in the direction in which they move
+	for _, sub := range []string{"", archiveDir} { // logs move in this order, so none is missed
 		entries, _ := os.ReadDir(filepath.Join(dir, sub))
 		for _, entry := range entries {
 			if !strings.HasSuffix(entry.Name(), ".log") {
@@ -59,8 +59,8 @@ func listWALs(dir string) (logs []walFile) {
 	return slices.CompactFunc(logs, func(a, b walFile) bool { return a.name == b.name })
 }
 
-// inherit runs before the database is opened. After a crash of the process, that makes the effects of
-// unsynced batches durable, so their journal must be durable first.
+// inherit notes and syncs the existing logs before the database is opened. After a crash of the process, opening
+// makes the effects of unsynced batches durable, so their journal must be durable first.
 func (a *archive) inherit(c *Config) {
 	a.config, a.inherited = c, map[string]bool{}
 	for _, l := range listWALs(c.Dir) {
@@ -79,11 +79,12 @@ func (a *archive) HoldJournal() { a.held.Store(true) }
 // retention limits the logs of one kind.
 type retention struct {
 	age time.Duration
-	// bytes is how much of the newest logs is enough. The oldest of them may reach beyond it.
+	// bytes is the size of the newest logs to keep. Logs are kept whole, so the oldest one may exceed it.
 	bytes uint64
 }
 
-// retentions follow the free space.
+// retentions returns the limits for the logs of this process and for inherited ones. They shrink as the disk
+// fills.
 func (a *archive) retentions() (own, inherited retention) {
 	c := a.config
 	space, err := c.measure(c.Dir)
@@ -128,7 +129,7 @@ func (a *archive) prune(now time.Time) {
 	}
 }
 
-// warn only logs, because no data depends on the archive.
+// warn logs an error of the archive. The store goes on, because no data depends on the archive.
 func (a *archive) warn(err error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		a.config.Log.Warn("cannot maintain the archive of write-ahead logs; check the disk", "cause", err)

@@ -14,7 +14,7 @@ import (
 type keyScan struct {
 	// Under keyCount.mu.
 	guess   uint64          // the count to report meanwhile
-	deleted map[uint64]bool // during the current step, whose iterator still sees them
+	deleted map[uint64]bool // hashes deleted during the current step, whose iterator still sees the keys
 
 	// The loop owns the rest.
 	first, next []byte // the keys read so far are first <= key < next

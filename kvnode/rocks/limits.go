@@ -10,13 +10,15 @@ const (
 	minBallastBytes = 96 << 20
 	// ballastWriteBytes are added each second if the ballast must be written, which is too little to delay syncs.
 	ballastWriteBytes = 4 << 20
-	// ballastReleaseChecks are a second apart.
+	// ballastReleaseChecks is how many checks in a row, a second apart, must find the reserve breached before the
+	// ballast is released.
 	ballastReleaseChecks = 5
 )
 
 // For batch.go.
 const (
-	// maxReusedBytes is the largest batch whose memory serves the next one. Clear frees none.
+	// maxReusedBytes is the size of the largest batch whose memory is reused. Clearing a RocksDB batch frees no
+	// memory.
 	maxReusedBytes = 8 << 20
 )
 
@@ -24,7 +26,7 @@ const (
 const (
 	// usualBytes is room for most keys and values.
 	usualBytes = 256
-	// largeBytes is the size from which the cache of hot values takes none.
+	// largeBytes is the size from which a value is too large for the read cache.
 	largeBytes = 64 << 10
 )
 
@@ -48,7 +50,7 @@ const (
 	// An iterator takes about 5 KiB beside its blocks.
 	maxKeptOfFamily = 8
 	maxKept         = 1024
-	// maxKeptReadBytes spares the iterators of long reads, whose buffers for reading ahead have grown.
+	// An iterator that has read more than maxKeptReadBytes is not kept, because its read-ahead buffers have grown.
 	maxKeptReadBytes = 32 << 10
 	// checkCacheEvery spreads the cost of a check, which locks each shard of the cache.
 	checkCacheEvery = 64
@@ -119,18 +121,21 @@ const (
 const (
 	// manifestRoomBytes hold the MANIFEST and OPTIONS of 256 families.
 	manifestRoomBytes = 16 << 20
-	// With more free space than this for each compaction, RocksDB stops writes before a level 0 outgrows it.
+	// Compactions are measured only while the disk has less than this multiple of the reserve free for each of
+	// them. With more, RocksDB stops writes before a level 0 outgrows the space.
 	measureBelowReserves = 16
 )
 
 // For shape.go.
 const (
-	// The smallest store has this write-ahead log and this bound on one memtable. Every store's
-	// reserve of disk space covers them.
+	// These are the sizes of the write-ahead log and of one memtable in the smallest store. Every store's reserve
+	// of disk space covers them.
 	smallWALBytes, smallMemtableBytes = 64 << 20, 32 << 20
-	// usualFamilies can use the whole budget. Larger memtables for fewer would slow scans down.
+	// Memtables are sized so that usualFamilies families can use the whole budget. Larger memtables would help a
+	// store with fewer families, but slow scans down.
 	usualFamilies = 16
-	// level0Files start a compaction. Each costs a scan one seek, and a get one look at a filter.
+	// level0Files is the number of files in level 0 that starts a compaction. Each file costs a scan one seek, and
+	// a get one check of a filter.
 	level0Files = 8
 	// capacityPerWALByte keeps level 0 of all families within an eighth of the disk.
 	capacityPerWALByte = 8 * level0Files
@@ -164,8 +169,8 @@ const (
 	suspectEvery = 128
 	maxSuspects  = 256
 
-	// A compaction amid deletions helps for a moment, and one after them for good.
-	// So most of the budget is reserved for spaces whose deletions have ended.
+	// A compaction helps only briefly while deletions go on, but lastingly once they have ended. So most of the
+	// time budget is reserved for spaces whose deletions have ended.
 	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
 )
 
@@ -186,7 +191,8 @@ const (
 	// archiveAge exceeds the 30 s after which Linux writes back what a member has not synced. On a tight
 	// disk it still exceeds the 2 s by which a majority may lag (R52).
 	archiveAge, tightArchiveAge = time.Minute, 3 * time.Second
-	// inheritedAge is for a member whose machine starts later than the others.
+	// inheritedAge is how long the logs from before the start are kept. It allows for a member whose machine starts
+	// later than the others.
 	inheritedAge, tightInheritedAge = 10 * time.Minute, 15 * time.Second
 )
 

@@ -19,8 +19,8 @@ import (
 // the data has a silent hole. The engine therefore records how much of the MANIFEST is durable,
 // with a checksum, and Open compares that before RocksDB changes anything (R47).
 
-// checksumName is the file with that record: length, checksum and name of the MANIFEST, and a
-// checksum of these.
+// checksumName is the file that records the durable part of the MANIFEST: length, checksum and name of the
+// MANIFEST, and a checksum of these.
 const checksumName = "CHECKSUM"
 
 // manifestPrefix describes the beginning of a MANIFEST.
@@ -95,7 +95,8 @@ type manifestRecorder struct {
 	failing  bool
 }
 
-// recordManifest only logs a failure, because an older record is still true.
+// recordManifest updates the record of the MANIFEST's durable part. It only logs a failure, because an older
+// record is still true.
 func (e *Engine) recordManifest() {
 	r := &e.manifest
 	r.mu.Lock()

@@ -20,7 +20,8 @@ import (
 // (R39). So each Sync records the sequence number that it covered in a file beside the
 // database, and Open compares it.
 
-// syncMark is that file. Writes alternate between two slots, so one survives a torn write.
+// syncMark is the file with the last synced sequence number. Writes alternate between two slots, so one survives
+// a torn write.
 type syncMark struct {
 	mu      sync.Mutex // serializes writes
 	file    *os.File
@@ -67,7 +68,7 @@ func openSyncMark(dir string) (*syncMark, error) {
 	return m, nil
 }
 
-// note writes down that all up to the sequence number is synced.
+// note records that all commits up to the sequence number are synced.
 func (m *syncMark) note(sequence uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,7 +92,8 @@ func (m *syncMark) note(sequence uint64) error {
 
 func (m *syncMark) close() { _ = m.file.Close() }
 
-// checkSyncMark compares what the store has with what was noted.
+// checkSyncMark compares the database's sequence number with the one in the sync mark, to detect a loss of
+// synced data.
 func (e *Engine) checkSyncMark() error {
 	m, err := openSyncMark(e.config.Dir)
 	if err != nil {
@@ -113,7 +115,7 @@ func (e *Engine) Sequence() uint64 { return e.db.GetLatestSequenceNumber() }
 // SyncedSequence returns the sequence number that the last Sync of this process has covered.
 func (e *Engine) SyncedSequence() uint64 { return e.mark.highest.Load() }
 
-// ErrRegressed is in what Regressed returns.
+// ErrRegressed is wrapped by the error that Regressed returns.
 var ErrRegressed = errors.New("rocks: the store has lost what was synced")
 
 // Regressed returns an error if data that a Sync had covered is missing. Every Open reports

@@ -58,8 +58,8 @@ func (e *Engine) startFlushes() {
 	}
 }
 
-// startFlush leaves a family that is close to a write stall to RocksDB, which would block the
-// call until that has passed.
+// startFlush starts a flush without waiting for it. It skips a family that is close to a write stall, because
+// RocksDB would block the call until that risk has passed.
 func (f *family) startFlush() {
 	files, _ := strconv.Atoi(f.engine.db.GetPropertyCF("rocksdb.num-files-at-level0", f.handle))
 	if files >= crowdedLevel0 || f.property("rocksdb.num-immutable-mem-table") > 0 {
@@ -81,7 +81,8 @@ func (e *Engine) sumOverSpaces(property string) (sum uint64) {
 	return sum
 }
 
-// eachSpaceUnderGate is for holders of the gate, which must not take the lock of eachSpace.
+// eachSpaceUnderGate visits the family of each space. Callers that hold the gate use it instead of eachSpace,
+// whose lock they must not take.
 func (e *Engine) eachSpaceUnderGate(visit func(*family)) {
 	for _, s := range e.Spaces() {
 		if f, err := e.pin(s); err == nil {

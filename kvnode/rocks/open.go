@@ -42,7 +42,7 @@ func Open(c Config) (*Engine, error) {
 	e.startUpkeep()
 	if e.regressed == nil {
 		e.loop.Go(e.gcLoop)
-	} // else what seems dropped may hold a space whose mark was lost
+	} // after a loss of synced data, a family that seems dropped may hold a space whose mark was lost
 	return e, nil
 }
 
@@ -54,7 +54,7 @@ func openWithoutLoops(c Config) (*Engine, error) {
 	if err := durable.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, openError(c.Dir, err)
 	}
-	c = c.withDefaults() // they depend on the disk of the directory
+	c = c.withDefaults() // the defaults depend on the directory's disk
 	if err := checkRoom(c); err != nil {
 		return nil, err
 	}
@@ -267,7 +267,7 @@ func (e *Engine) classifyFamilies() error {
 	return nil
 }
 
-// familyMark says what a family is for.
+// familyMark is the stored record that says whether a column family holds a space, or awaits recycling.
 type familyMark struct {
 	taken bool // else its space was dropped
 	space engine.Space

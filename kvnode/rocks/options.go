@@ -38,8 +38,8 @@ func newOptions(c Config) *options {
 	return o
 }
 
-// newDBOptions turns preallocation off on a small disk. Each file of the log would take the size
-// of a full memtable, and a flush of several families would use up the reserve.
+// newDBOptions returns the base options of the database. It turns preallocation off on a small disk. Each file
+// of the log would take the size of a full memtable, and a flush of several families would use up the reserve.
 func newDBOptions(c Config) *grocksdb.Options {
 	base := memtable.NewOptions()
 	if uint64(c.reserve) >= usualFamilies*smallMemtableBytes {
@@ -59,7 +59,7 @@ func (o *options) durability(c Config) {
 	o.db.SetManualWALFlush(false)
 	o.db.SetWALRecoveryMode(grocksdb.PointInTimeRecovery)
 	o.db.SetMaxTotalWalSize(c.MaxTotalWALBytes)
-	o.db.SetWALTtlSeconds(math.MaxInt64) // RocksDB moves old logs to the archive, and leaves their deletion to it
+	o.db.SetWALTtlSeconds(math.MaxInt64) // RocksDB only moves old logs to the archive; archive.prune deletes them
 	o.db.SetDbWriteBufferSize(c.DBWriteBufferBytes)
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// CreateSpace assigns a spare family to a new space, by a mark. If no spare is left it makes
-// all that are missing, which blocks the writes of the store.
+// CreateSpace assigns a spare family to a new space and records that in the family's mark. If no spare is left
+// it makes all that are missing, which blocks the writes of the store.
 //
 // The mark needs no sync of its own. It precedes every batch that writes to the space or
 // records its number, and the write-ahead log is recovered in order (R39a).
@@ -110,8 +110,8 @@ func (e *Engine) addSpare(f *family) {
 
 // The functions below need no mu: their callers hold familiesMu, as all writers do.
 
-// nextSerial returns a number that no family and no space has had. A family's is
-// remembered by its name, a space's by its mark.
+// nextSerial returns a number that no family and no space has had. A family's number is stored in its name, and
+// a space's number in the family's mark.
 func (e *Engine) nextSerial() uint32 {
 	e.serial++
 	invariant.True(e.serial != 0, "rocks: out of serial numbers")

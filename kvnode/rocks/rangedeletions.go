@@ -37,7 +37,7 @@ func (f *family) purgeRangeDeletions() error {
 	}
 }
 
-// rangeDeletions counts those in the family's table files. It reads no data block.
+// rangeDeletions counts the range deletions in the family's table files. It reads no data block.
 func (f *family) rangeDeletions() (int, error) {
 	properties := f.engine.db.GetPropertyCF("rocksdb.aggregated-table-properties", f.handle)
 	_, rest, _ := strings.Cut(properties, "# range deletions=")
@@ -49,8 +49,9 @@ func (f *family) rangeDeletions() (int, error) {
 	return n, nil
 }
 
-// explainMissingProperties reads the table files to find the cause, which RocksDB does not report. Damage
-// costs only this family, so it returns nil then. Another cause, such as a denied permission, fails the start.
+// explainMissingProperties reads the table files to find out why their properties are missing, which RocksDB
+// does not report. Damage costs only this family, so it returns nil then. Another cause, such as a denied
+// permission, fails the start.
 func (f *family) explainMissingProperties(missing error) error {
 	var cause error
 	if !f.isDamaged() {

@@ -16,7 +16,7 @@ import (
 // last level are rewritten only where newer ones overlap them.
 type reclaimer struct {
 	engine *Engine
-	// restUntil limits the loop to half of the time.
+	// restUntil is the end of a pause, which keeps the loop from compacting more than half of the time.
 	restUntil time.Time
 }
 
@@ -64,7 +64,8 @@ func (f *family) reclaim() {
 	}
 }
 
-// hasRoomToCompact reports whether the flush fits with which a compaction begins. It cannot be cancelled.
+// hasRoomToCompact reports whether the disk has room for the flush with which a compaction begins. Unlike the
+// compaction, the flush cannot be cancelled.
 func (f *family) hasRoomToCompact() bool {
 	return !f.engine.freeBelow(f.engine.config.reserve.Floor() + f.property("rocksdb.cur-size-all-mem-tables"))
 }

@@ -43,7 +43,7 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, markOf(f.number), []byte(droppedMark)); err != nil {
 		return e.fail("mark a space as dropped", err)
 	}
-	defer f.destroyKept() // once it is marked, so that it keeps no more
+	defer f.destroyKept() // runs after the family is marked as dropped, when it accepts no more iterators
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.spaces, s)
@@ -52,8 +52,8 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	return nil
 }
 
-// recycle turns one pending drop into a spare, and reports whether it found one. It does not
-// block CreateSpace or DropSpace, because emptying is slow while RocksDB is busy.
+// recycle turns the family of one dropped space into a spare family, and reports whether it found one. It does
+// not block CreateSpace or DropSpace, because emptying is slow while RocksDB is busy.
 func (e *Engine) recycle() (bool, error) {
 	e.recycleMu.Lock()
 	defer e.recycleMu.Unlock()
@@ -99,7 +99,7 @@ func (e *Engine) clearEmptied() {
 	e.emptied = nil
 }
 
-// reuse makes a spare of a family that is empty.
+// reuse turns a family that has been emptied into a spare.
 func (e *Engine) reuse(f *family) error {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -119,8 +119,8 @@ func (e *Engine) empty(f *family) (bool, error) {
 	if f.isDamaged() { // it may have been opened without compactions
 		return false, nil
 	}
-	// If damage to the write-ahead log took the mark of the drop, the space would return empty, or
-	// with the data of the family's next space (R47).
+	// Flush the mark of the drop first. If damage to the write-ahead log destroyed it, the space would return
+	// empty, or with the data of the family's next space (R47).
 	if err := e.flushOwnRecords(); err != nil {
 		return false, err
 	}

@@ -13,8 +13,8 @@ func (e *Engine) DiskReserve() diskspace.Reserve {
 	return max(e.config.reserve, diskspace.Reserve(e.compactionNeed.Load()*3/2))
 }
 
-// measureCompactions notes the sum of the largest compactions that can run at once. RocksDB's own
-// cannot be cancelled, and they outgrow the usual reserve when writes are faster than compactions.
+// measureCompactions notes the sum of the largest compactions that can run at once. RocksDB's automatic
+// compactions cannot be cancelled, and they outgrow the usual reserve when writes are faster than compactions.
 func (e *Engine) measureCompactions() {
 	atOnce := max(1, e.config.BackgroundJobs-1)
 	var sizes []uint64

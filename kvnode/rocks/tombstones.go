@@ -14,10 +14,10 @@ import (
 // tombstones is what a family knows of the deleted keys in one range.
 type tombstones struct {
 	within   grocksdb.Range
-	deleting atomic.Bool // since the loop last looked
+	deleting atomic.Bool // keys were deleted since the loop last looked
 
 	mu       sync.Mutex
-	suspects [][]byte // a uniform sample of those offered
+	suspects [][]byte // a uniform sample of the keys passed to suspect
 	offered  int
 
 	// The loop owns the rest. Deletions that go on during a compaction leave a
@@ -26,7 +26,7 @@ type tombstones struct {
 	unfinished  [][]byte // a key of each run that was compacted amid deletions
 }
 
-// suspect notes a key that may lie in a run, and takes ownership of it.
+// suspect notes a key that may lie in a run of tombstones, and takes ownership of it.
 func (t *tombstones) suspect(key []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -65,7 +65,8 @@ func (e *Engine) writtenFamilies() []*family {
 	return slices.Concat([]*family{e.own}, e.pendingDrop, slices.Collect(maps.Values(e.spaces)))
 }
 
-// walBytesIn skips what it cannot read: RocksDB reports that, or has just deleted the file.
+// walBytesIn returns the size of the write-ahead logs in a directory. It skips a file that it cannot read:
+// RocksDB reports that error itself, or has just deleted the file.
 func walBytesIn(dir string) (total uint64) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/quarantine"
 )
 
-// Owner says whose files they are. Files of another owner are never read.
+// Owner identifies the store that has written a set of log files. Files of another owner are never read.
 type Owner struct {
 	Cluster   ident.ClusterID
 	Store     ident.StoreID
@@ -72,7 +72,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// share is the budget of one sequence.
+// share returns the part of BudgetBytes that one worker's files may take.
 func (o Options) share() int64 { return o.BudgetBytes / int64(max(o.Workers, 1)) }
 
 func (o Options) validate() error {

@@ -14,7 +14,7 @@ const (
 	// RefuseCopies reports the logs as lost and in Recovery.Copied, so that the store can stop
 	// before it discards entries.
 	RefuseCopies CopyPolicy = iota
-	// UseCopies takes the files for the originals, and fails if they are incomplete.
+	// UseCopies treats the files as the originals, and fails if they are incomplete.
 	UseCopies
 	// DiscardCopies reports the logs as lost.
 	DiscardCopies

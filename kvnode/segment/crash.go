@@ -42,5 +42,5 @@ func cutPower(path string, draw func(n int) int) error {
 	if draw(2) == 0 { // the length itself is synced only with what comes later
 		binary.LittleEndian.PutUint64(data[publishedAt:], published(0, sum))
 	}
-	return os.WriteFile(path, data, 0o600) // in place: a copy would not be the file
+	return os.WriteFile(path, data, 0o600) // in place, because a new file would have another inode
 }

@@ -1,6 +1,9 @@
 // Package segment stores a store's Raft logs in append-only files, by default on a tmpfs, so
 // that they survive a restart of the process (R29-R31).
 //
+// A sequence is the numbered series of files that one worker writes. A turn is one iteration of the worker's
+// loop. An image is a copy of a replica's whole log, which makes its earlier records obsolete.
+//
 // # Ownership
 //
 // A Dir is the locked directory of one store. Each worker owns one Writer and its sequence of

@@ -95,10 +95,9 @@ func (f *file) write(records []byte) error {
 	return nil
 }
 
-// publish makes the first n bytes of records count, and reports whether the header
-// took the new length. A copy-on-write file system needs a new block for the mapped
-// page after each writeback, and raises SIGBUS if it is full. A log on a disk can
-// ignore that: its published length may lag.
+// publish makes the first n bytes of records valid for a recovery, and reports whether the header took the new
+// length. A copy-on-write file system needs a new block for the mapped page after each writeback, and raises
+// SIGBUS if it is full. A log on a disk can ignore that: its published length may lag.
 func (f *file) publish(n uint32) (ok bool) {
 	f.published = n
 	word := (*uint64)(unsafe.Pointer(&f.page[publishedAt]))
@@ -116,10 +115,11 @@ func (f *file) close() {
 	_ = f.data.Close()
 }
 
-// size is what the file takes.
+// size returns the size of the file in bytes.
 func (f *file) size() int64 { return headerBytes + int64(f.length) }
 
-// littleEndian returns the number whose bytes in memory are v's, least first.
+// littleEndian returns the number that, stored in this machine's byte order, has the little-endian encoding of
+// v.
 func littleEndian(v uint64) uint64 {
 	var b [8]byte
 	binary.LittleEndian.PutUint64(b[:], v)

@@ -39,7 +39,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// header says what a file is.
+// header is the decoded first page, which identifies a file and its owner.
 type header struct {
 	owner    Owner
 	boot     ident.Boot

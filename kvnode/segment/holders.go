@@ -10,7 +10,7 @@ import (
 // Holder is a replica that prevents the removal of the oldest file.
 type Holder struct {
 	Peer ident.PeerID
-	// Last is the last entry that it has there; 0 if only its hard state lies there.
+	// Last is the index of the replica's last entry in the oldest file, or 0 if only its hard state lies there.
 	Last uint64
 }
 
@@ -34,8 +34,8 @@ func (w *Writer) Holders() []Holder {
 	return w.holders[:min(len(w.holders), maxHolders)]
 }
 
-// oldestIsMissing reports whether the oldest file is abandoned, and the current one can take
-// the images.
+// oldestIsMissing reports whether the oldest needed file is abandoned while the current one is not, so that the
+// logs can be written again to the current file.
 func (w *Writer) oldestIsMissing() bool {
 	return w.abandoned(w.oldestNeeded) && !w.abandoned(w.current.name.number)
 }

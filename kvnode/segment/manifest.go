@@ -20,8 +20,8 @@ type Manifest struct {
 // were written when it was made. The zero Span names none.
 type Span struct {
 	Oldest, Newest uint64
-	// Reached is a place that was published when the span was made. Files that
-	// end before it are an older copy.
+	// Reached is a position that had been published when the span was recorded. If the files end before it, they
+	// are an older copy.
 	Reached Mark
 }
 
@@ -34,7 +34,7 @@ type Mark struct {
 // manifestFormat is the version of the encoding.
 const manifestFormat = 1
 
-// None says whether the record names no file.
+// None reports whether the manifest lists no file.
 func (v Manifest) None() bool { return v.Boot == 0 }
 
 // Append appends the encoded record to b.

@@ -77,7 +77,8 @@ func (d *Dir) makeAgain(device uint64) error {
 	if err != nil {
 		return err
 	}
-	// This is the only sync for which a worker waits. No other may use the directory before it.
+	// This is the only sync for which a worker waits. No other worker may use the directory before its name is
+	// durable.
 	if d.options.Disk {
 		if err := durable.SyncParents(path); err != nil {
 			return errors.Join(fmt.Errorf("persist the name of the new raft log directory: %w", err), lock.Close())

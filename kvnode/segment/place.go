@@ -20,8 +20,7 @@ func DefaultPath(cluster ident.ClusterID, store ident.StoreID) string {
 	return filepath.Join("/dev/shm", fmt.Sprintf("miruvor-%d", os.Getuid()), cluster.String(), store.String())
 }
 
-// OSBoot returns the boot id of the operating system: another one means that
-// memory was lost.
+// OSBoot returns the boot ID of the operating system. If it has changed, the logs in memory were lost.
 func OSBoot() (string, error) {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -49,7 +48,7 @@ func CheckDisk(path string) error {
 		ErrInMemory, path, mountOf(place))
 }
 
-// existing is the part of a path that is there, without symbolic links.
+// existing returns the longest part of a path that exists, with symbolic links resolved.
 func existing(path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -104,7 +103,7 @@ func (d *Dir) checkSize() error {
 	return nil
 }
 
-// bytes is what the segment files in the directory take.
+// bytes returns the total size of the segment files in the directory.
 func (d *Dir) bytes() (int64, error) {
 	names, err := d.list()
 	if err != nil {

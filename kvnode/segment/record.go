@@ -32,9 +32,9 @@ const recordBytes = 8 // before the payload
 type kind uint8
 
 const (
-	// appendRecord is raftlog.Append. It states the position before its first
-	// entry (its last one, if it has none) where a reader who begins with this
-	// file could not know it.
+	// appendRecord stores a raftlog.Append. If a replay that begins with this file could not know the position
+	// before the record's first entry, the record states it. A record without entries states the log's last
+	// position instead.
 	appendRecord kind = iota + 1
 	// resetRecord is raftlog.Reset; its position is the base.
 	resetRecord
@@ -99,7 +99,7 @@ func (e *encoder) reserve(frames []raftlog.Frame) {
 	e.buf = slices.Grow(e.buf, bytes)
 }
 
-// begin leaves room for what end fills in.
+// begin starts a record. It leaves room for the checksum and the length, which end fills in.
 func (e *encoder) begin() (at int) {
 	at = len(e.buf)
 	e.buf = append(e.buf, 0, 0, 0, 0, 0, 0, 0, 0)

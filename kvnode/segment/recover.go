@@ -162,7 +162,7 @@ func (s *source) checkUnpublished(from uint64) error {
 	return nil
 }
 
-// wrap says which file an error is about; damage stays damage.
+// wrap adds the file's name to an error. An error that reports damage keeps that type.
 func wrap(err error, n fileName) error {
 	var found *damage
 	if errors.As(err, &found) {

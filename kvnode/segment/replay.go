@@ -23,7 +23,7 @@ type replica struct {
 	// first record found, and an append that overwrites earlier entries may lower it.
 	exact bool
 	hard  bool // a hard state was found
-	// image is one that has begun and not ended.
+	// image is an image of the log whose end has not been read yet.
 	image *raftlog.Persisted
 }
 
@@ -58,8 +58,8 @@ func (r *replay) seal(rec *record, first bool) error {
 	return nil
 }
 
-// torn reports whether the records of a file, none known to be synced, follow a part of the
-// previous file that is missing.
+// torn reports whether a file's unsynced records must be ignored: the first one is damaged, or shows that the
+// end of the previous file is missing.
 func (r *replay) torn(data []byte, sum uint32) bool {
 	payload, err := next(data, sum)
 	if err != nil {

@@ -62,8 +62,8 @@ func (w *Writer) addSpareIfDue() error {
 		return nil
 	}
 	if w.restoreFailure == nil {
-		// A busy worker could otherwise leave the missing files behind without a warning. The
-		// periodic call reports an error.
+		// Check now, or a busy worker could rotate past the missing files without a warning. The periodic call of
+		// Check reports any error.
 		_ = w.Check()
 		w.restoreFailure = w.dir.restore()
 	}

@@ -13,8 +13,8 @@ type track struct {
 
 	base raftlog.Position // no entry up to it is needed
 	last uint64           // the last entry's index, or the base's
-	// extents tell file and term of the entries, ascending in both. The first
-	// may begin at or before the base.
+	// extents give the file and the term of each entry, in ascending order. The first extent may begin at or before
+	// the base.
 	extents  []extent
 	hardFile uint64 // where the newest hard state lies
 	heldFile uint64 // the oldest file that is needed; 0: none yet
@@ -22,7 +22,8 @@ type track struct {
 	// A replay that starts at file knownIn knows this log from index known on. A record that
 	// reaches further back must state its position.
 	knownIn, known uint64
-	// The same for what the turn has encoded and not published.
+	// turn and turnKnown are like knownIn and known, but for the records that the current turn has encoded and not
+	// yet published.
 	turn, turnKnown uint64
 }
 
@@ -136,7 +137,7 @@ func (t *track) trim() {
 	}
 }
 
-// bytes estimates the size of an image.
+// bytes estimates the size of an image of the replica's whole log.
 func (t *track) bytes() int64 {
 	total := int64(0)
 	for i := range t.extents {

@@ -15,12 +15,12 @@ import (
 type Writer struct {
 	dir      *Dir
 	sequence uint64
-	limit    int64 // of all files' bytes
+	limit    int64 // the most bytes that all files may take
 
 	// files are numbered without gaps: obsolete ones, needed ones, the current one, the spare.
 	files   []fileInfo
 	current *file
-	spare   *file // made ahead; nil: none
+	spare   *file // the next file, created in advance; may be nil
 	// On disk only: unsynced are rotated files with unsynced records, and unsyncedDir is the
 	// directory if files were created since its last sync.
 	unsynced    []*file
@@ -47,7 +47,7 @@ type fileInfo struct {
 	number  uint64
 	inode   uint64
 	bytes   int64
-	holders int // replicas whose oldest needed record it holds
+	holders int // replicas whose oldest needed record lies in this file
 }
 
 // Begin starts a sequence with the images of the recovered replicas. It is valid once a synced
@@ -194,8 +194,8 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 	w.records.frame(appendRecord, f, p, stated)
 }
 
-// trackOf returns the track of a replica that a frame may begin. Until that frame
-// is published it is not live and holds nothing.
+// trackOf returns a replica's track, and creates it if necessary. A new track is not live, and holds no file,
+// until its first frame is published.
 func (w *Writer) trackOf(p ident.PeerID) *track {
 	t := w.tracks[p]
 	if t == nil {
@@ -249,8 +249,8 @@ func (w *Writer) unpin(t *track) {
 // fileInfo returns a file by its number.
 func (w *Writer) fileInfo(number uint64) *fileInfo { return &w.files[number-w.files[0].number] }
 
-// Room is how many bytes may still be written before ErrFull. A worker refuses
-// clients while it is scarce: what has entered a log can no longer be refused.
+// Room is how many bytes may still be written before ErrFull. A worker refuses new writes while little room is
+// left, because a write that has entered a log can no longer be refused.
 func (w *Writer) Room() int64 { return max(0, w.limit-w.total) }
 
 // Close releases the files and leaves them where they are.

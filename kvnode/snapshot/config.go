@@ -15,7 +15,7 @@ type Config struct {
 	Open func(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (Stream, error)
 	// Senders limits concurrent snapshots: 2. Further ones are refused, and Raft retries.
 	Senders int
-	// BytesPerSecond bounds what all of them send together: 64 MiB.
+	// BytesPerSecond bounds what all snapshots send together: 64 MiB.
 	BytesPerSecond int64
 	// IdleTimeout bounds the wait to send one chunk, and for the installation: 30 s.
 	IdleTimeout time.Duration

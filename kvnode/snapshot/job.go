@@ -17,8 +17,8 @@ type Header struct {
 	Shard      ident.ShardID
 	Generation uint32
 	From, To   ident.PeerID
-	// Message is MsgSnap. In a header that a Source made, its metadata is that
-	// of the data.
+	// Message is Raft's MsgSnap. In a header from a Source, its metadata describes the data that is really sent,
+	// which may be newer than Raft asked for.
 	Message raftpb.Message
 	// Bytes is what the sender expects to send.
 	Bytes uint64

@@ -35,7 +35,7 @@ func (c Config) validate() error {
 	return nil
 }
 
-// Sender carries jobs over streams, a few at a time.
+// Sender sends snapshots to other stores, a few at a time.
 type Sender struct {
 	config  Config
 	limiter *rate.Limiter // of the bytes of all jobs together
@@ -156,8 +156,8 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 	return err
 }
 
-// pace waits until the rate limit allows so many bytes. It asks for them in parts, because a chunk can be
-// larger than the limiter's burst.
+// pace waits until the rate limit allows the given number of bytes to be sent. It asks for them in parts,
+// because a chunk can be larger than the limiter's burst.
 func (s *Sender) pace(ctx context.Context, bytes int) error {
 	for burst := s.limiter.Burst(); bytes > 0; bytes -= burst {
 		if err := s.limiter.WaitN(ctx, min(bytes, burst)); err != nil {

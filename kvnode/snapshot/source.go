@@ -72,7 +72,7 @@ func (s *Source) describe() error {
 // Header describes the data.
 func (s *Source) Header() Header { return s.header }
 
-// Next returns the next chunk, the last of which holds the end; then io.EOF.
+// Next returns the next chunk. The last chunk marks the end of the snapshot, and after it Next returns io.EOF.
 func (s *Source) Next() (*peerpb.SnapshotChunk, error) {
 	if s.ended {
 		return nil, io.EOF

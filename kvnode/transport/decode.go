@@ -17,7 +17,7 @@ type inbound struct {
 	bytes     int // of the frame
 }
 
-// errLateHello says that a stream introduced itself twice.
+// errLateHello says that a stream has sent a second hello.
 var errLateHello = errors.New("a second hello")
 
 // UnmarshalVT reads a frame. It keeps nothing of the buffer.
@@ -117,8 +117,7 @@ func readMessage(from []byte, m *raftpb.Message) error {
 		case messageEntries:
 			entries++
 		case messageResponses:
-			// They never leave a store, and they nest: a frame made up of
-			// nothing else would overrun the stack.
+			// Nested messages never leave a store. Decoding a frame that nests them deeply would overflow the stack.
 			return errors.New("a message within a message")
 		}
 		return nil

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// lives makes this store a witness of the others (R1): it holds the newest boot that it has
-// accepted from each, and what that boot has synced.
+// lives lets this store recognise old copies of the other stores' directories (R1). It holds the newest boot
+// that it has accepted from each, and what that boot has synced.
 type lives struct {
 	remember func(ident.StoreID, *metapb.BootMark) error
 
@@ -107,7 +107,8 @@ func (k *knownLife) noteHeartbeats(envelopes []Envelope) {
 	}
 }
 
-// checkLineage returns a *Refused with a reason that every release takes for an old copy, or nil.
+// checkLineage returns a *Refused if the peer runs on an old copy of its directory, and otherwise nil. It uses a
+// reason that all releases understand as an old copy.
 func checkLineage(store ident.StoreID, seen *metapb.BootMark, claim lineage.Claim) error {
 	err := lineage.Check(seen, claim)
 	old, ok := errors.AsType[*lineage.OldCopyError](err)

@@ -34,8 +34,7 @@ type meter struct {
 	connected                                       prometheus.Gauge
 }
 
-// dropCounters holds a counter for each reason, so that none is looked up by
-// name on the way of a message.
+// dropCounters holds a counter for each reason, so that none is looked up by name while a message is handled.
 type dropCounters [dropReasons]prometheus.Counter
 
 func (c *dropCounters) of(d drop) prometheus.Counter { return c[d] }

@@ -19,7 +19,7 @@ type queue struct {
 	count, bytes int
 	// idle says that the sender has a stream and is not writing, so it needs only a processor to go on.
 	idle bool
-	// idleEnds counts how often that has ended, and idleEnded announces it.
+	// idleEnds counts how often the sender has stopped being idle, and idleEnded signals each time.
 	idleEnds  uint64
 	idleEnded sync.Cond
 }

@@ -23,7 +23,7 @@ type receiver struct {
 	transport *Transport
 }
 
-// incoming is a stream that was welcomed.
+// incoming is a stream from another store whose handshake has succeeded.
 type incoming struct {
 	from   ident.StoreID
 	life   Life
@@ -40,8 +40,8 @@ type serverStream = grpc.BidiStreamingServer[peerpb.Frame, peerpb.Welcome]
 
 var errStopping = status.Error(codes.Unavailable, "the store is stopping")
 
-// Deliver serves one stream. A reader does the work, so that the stream can be
-// ended while nothing arrives: leaving this function ends the reader's wait.
+// Deliver serves one stream. A separate goroutine reads it, so that the stream can be ended while nothing
+// arrives: leaving this function ends the reader's wait.
 func (r receiver) Deliver(stream serverStream) error {
 	t := r.transport
 	welcomed := make(chan *incoming, 1)
@@ -107,7 +107,8 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 	return t.read(stream, in)
 }
 
-// endStream lets a newer stream of the store begin, and persists what this one has told.
+// endStream lets a newer stream from the same store begin, and persists how far that store has reported to have
+// synced.
 func (t *Transport) endStream(in *incoming) {
 	close(in.done)
 	if err := t.lives.persist(in.from); err != nil {
@@ -137,9 +138,9 @@ func (t *Transport) admitHello(ctx context.Context, h *peerpb.Hello) (*knownLife
 	return known, err
 }
 
-// checkAddress keeps a clone from displacing its original, whose later boot it seems to be (R69). Only
-// this store's placement driver can give another store a new address. The refusal is not final: a store
-// that has really moved or restarted tries again.
+// checkAddress refuses a store that advertises an unexpected address. It may be a clone, which would look like a
+// later boot of its original and displace it (R69). Only this store's placement driver can give another store a
+// new address. The refusal is not final: a store that has really moved or restarted tries again.
 func (t *Transport) checkAddress(h *peerpb.Hello) error {
 	from := ident.StoreID(h.GetStore())
 	s := (*t.senders.Load())[from]

@@ -66,7 +66,7 @@ func (s *sender) run() {
 		retry := s.retry
 		if welcomed {
 			pause.Reset()
-			retry = nil // or two stores whose streams break at once would reconnect without a pause
+			retry = nil // otherwise two stores whose streams break at once would reconnect without a pause
 		}
 		select {
 		case <-time.After(pause.NextBackOff()):

@@ -50,7 +50,7 @@ func (s *sender) session() (welcomed bool, err error) {
 	return true, why
 }
 
-// peers calls the store on a connection that ends with the call.
+// peers returns a client for the other store. Each of its calls opens a connection of its own.
 func (s *sender) peers() peerpb.PeersClient {
 	return peerpb.NewPeersClient(hop.Caller{Address: s.address, Credentials: s.transport.config.Credentials, Dial: s.transport.config.Dial})
 }
@@ -104,7 +104,7 @@ func (s *sender) watch(stream stream) error {
 	return ended(err)
 }
 
-// ended tells a refusal by the peer from a broken stream.
+// ended distinguishes a refusal by the peer from a broken stream.
 func ended(err error) error {
 	if refused, ok := refusedOf(err); ok {
 		return &peerRefusal{refused}

@@ -92,8 +92,7 @@ func (s *SnapshotStream) Close() { s.cancel() }
 // snapshotServerStream is the receiving end.
 type snapshotServerStream = grpc.ClientStreamingServer[peerpb.SnapshotChunk, peerpb.SnapshotReceived]
 
-// Snapshot serves one stream. As in Deliver a reader does the work, and ends
-// when this function does.
+// Snapshot serves one stream. As in Deliver, a separate goroutine reads it, and ends when this function does.
 func (r receiver) Snapshot(stream snapshotServerStream) error {
 	t := r.transport
 	var chunks atomic.Uint64 // so far

@@ -43,13 +43,13 @@ type Envelope struct {
 	Room peerpb.DiskRoom
 	// Want means that From needs an initial snapshot of the generation. There is no message.
 	Want bool
-	// Journal asks, with Want, for the entries after Message's index instead. Without Want, Message has those
-	// entries (R61). It must not change after Send.
+	// Journal together with Want asks for the entries after Message's index instead of a snapshot. Without Want it
+	// marks the answer, whose Message holds those entries (R61) and must not change after Send.
 	Journal *peerpb.Journal
-	// ChecksTerms says that a heartbeat's sender answers term checks.
+	// ChecksTerms says that the sender of a heartbeat can answer a TermCheck.
 	ChecksTerms bool
-	// TermCheck is a question about many replicas or its answer, instead of a message. It must not
-	// change after Send.
+	// TermCheck replaces the message. It asks whether many replicas are still in given terms, or answers that
+	// question. It must not change after Send.
 	TermCheck *peerpb.TermCheck
 }
 

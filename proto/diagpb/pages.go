@@ -9,7 +9,7 @@ const (
 	MaxProfileSeconds = 30
 )
 
-// IsProfile reports whether the page is only for authenticated callers. An unknown page is.
+// IsProfile reports whether the page is only for authenticated callers. It is true for an unknown page.
 func (p Page) IsProfile() bool { return p >= Page_PAGE_GOROUTINE_PROFILE }
 
 // Path returns where the metrics port serves the page, or "" if the request is invalid.

@@ -18,7 +18,7 @@ func Detail(r Reason, format string, args ...any) *ErrorDetail {
 // the detail in it, and that DetailOf reads back on either side.
 func Error(d *ErrorDetail) error { return &failure{d} }
 
-// Errorf is Error of Detail, for the failures that need no more than a message.
+// Errorf is short for Error(Detail(...)), for failures that need only a reason and a message.
 func Errorf(r Reason, format string, args ...any) error {
 	return Error(Detail(r, format, args...))
 }

@@ -14,8 +14,8 @@ import (
 type Retrier string
 
 const (
-	// RouterRetries: within the deadline; a client sees the reason only when
-	// that passed, or when the router itself is busy or stopping.
+	// RouterRetries means that the router retries until the deadline. A client sees the reason only after the
+	// deadline, or when the router itself is busy or stopping.
 	RouterRetries Retrier = "the router, within the deadline"
 	// ClientRetries: the request had no effect and may succeed later.
 	ClientRetries Retrier = "the client, after a pause"

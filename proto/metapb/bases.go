@@ -1,6 +1,7 @@
 package metapb
 
-// maxEarlierBases bounds Formation.Earlier. A replica that has missed more recoveries is kept (R63).
+// maxEarlierBases bounds Formation.Earlier. The data of a replica that has missed more recoveries is never
+// deleted automatically (R63).
 const maxEarlierBases = 16
 
 // Bases lists where the newest generations up to this one began, oldest first. The result is the

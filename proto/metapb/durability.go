@@ -22,7 +22,7 @@ func (d *Durability) SurvivesPowerFailure() bool {
 	return d.LogOnDisk() || d.GetWalSync() == WalSync_WAL_SYNC_ALWAYS
 }
 
-// Weaker returns the durability that promises only what both do.
+// Weaker returns the durability that makes only the promises which both durabilities make.
 func (d *Durability) Weaker(other *Durability) *Durability {
 	weaker, other := d.Settled(), other.Settled()
 	weaker.RaftLog = min(weaker.RaftLog, other.RaftLog)

@@ -2,7 +2,7 @@ package metapb
 
 import "slices"
 
-// Pending reports whether the attempt may still end its parent, which serves meanwhile.
+// Pending reports whether this attempt to split is still under way. The parent serves meanwhile.
 func (s *Split) Pending() bool {
 	return s.GetState() == SplitState_SPLIT_STATE_BUILDING || s.GetState() == SplitState_SPLIT_STATE_READY
 }
@@ -44,7 +44,7 @@ func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
 	child.Generation = s.Generation + 1
 	child.Formation = &Formation{
 		Generation: child.Generation, Members: c.Members, BaseIndex: index, BaseTerm: term,
-		LossyGeneration: s.Formation.NewestLoss(), // S21
+		LossyGeneration: s.Formation.NewestLoss(), // the child continues the parent's history, so it inherits its losses (S21)
 	}
 	for _, m := range c.Members {
 		child.Stores = append(child.Stores, m.Store)
@@ -52,8 +52,8 @@ func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
 	return child
 }
 
-// FormedBySplit reports whether the shard is a child in its first generation. Each later one has
-// a source.
+// FormedBySplit reports whether the shard is a child in its first generation. Each later generation comes from a
+// recovery, and names a source.
 func (s *Shard) FormedBySplit() bool {
 	return s.GetParent() != 0 && s.GetGeneration() > 0 && s.GetFormation().GetSource() == 0
 }

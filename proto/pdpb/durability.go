@@ -22,7 +22,7 @@ type DurabilitySetting struct {
 	Name, Flag, About string
 	// Value returns the setting's part of a durability.
 	Value func(*metapb.Durability) string
-	// Set changes that part. Its error says which values there are.
+	// Set changes the setting's part of a durability. Its error lists the valid values.
 	Set func(d *metapb.Durability, value string) error
 }
 

@@ -4,7 +4,7 @@ package collection
 // takes a few paths of the tree for each of its arguments, or removes whole subtrees.
 func IsOpenEnded(encoded []byte) bool { return isOpenEnded(CodeOf(encoded), firstInt(encoded)) }
 
-// isOpenEnded takes the first integer of the op, which is the count of a pop.
+// isOpenEnded is IsOpenEnded for an op's code and its first integer, which for a pop is the count.
 func isOpenEnded(code Code, count int64) bool {
 	switch code {
 	case HSet, HSetNX, HDel, HIncrBy, HIncrByFloat, HGet, HMGet, HExists, HStrLen, HLen,
@@ -33,7 +33,7 @@ func (op *Op) MayExceedLimits() bool {
 	}
 }
 
-// fewArgs leaves each argument 64 nodes and 128 KiB of work.
+// An op with at most fewArgs arguments can read 64 nodes and do 128 KiB of work for each, within its limits.
 const fewArgs = MaxNodes / 64
 
 // fewElements is the largest count of a pop that is not open-ended.

@@ -1,6 +1,11 @@
 // Package collection is the one implementation of Redis's hashes, sets, sorted sets, lists and
 // streams (C4, docs/internals/collections.md).
 //
+// A collection is stored as a head and, if it is large, as nodes. The head is the record under the user's key.
+// Its body holds the root of a B+tree (package tree), whose other nodes are separate records. An op is one
+// parsed command on one collection, such as HSET. A rank is the position of an element, from 0. A dump lists all
+// elements, in pieces of bounded size.
+//
 // Run executes an Op on the stored form of one key. It returns the reply and what to store, and
 // changes nothing itself. A shard's state machine runs the ops that write, a store's readers run the
 // others, and a router runs those of a script before it commits them. All get the same results,

@@ -36,7 +36,7 @@ func DumpOp(offset uint64, stretches ...uint64) Op {
 // MaxStretches bounds the stretches of one Dump. That many fill a piece.
 const MaxStretches = 2 * maxPieceElements
 
-// maxStretch keeps their sum from overflowing.
+// maxStretch bounds the length of one stretch, so that the sum of all cannot overflow.
 const maxStretch = 1 << 40
 
 // LoadOp returns the op that adds an encoded piece.

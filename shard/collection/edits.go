@@ -8,7 +8,7 @@ import (
 // An op on a large collection can say which of its elements it has changed, by their ranks in a dump (B10).
 // The tree lists its splices, and the type translates those from entries to elements.
 
-// maxEditBytes bounds the edit of one op: some 60,000 scattered elements. It belongs to the feature level.
+// maxEditBytes bounds the edit of one op: some 60,000 scattered elements. Changing it needs a new feature level.
 const maxEditBytes = 256 << 10
 
 // HasEdits reports whether ops on a collection yield edits. A backup reads any other one whole.
@@ -51,7 +51,8 @@ func (c *call) encodeEdit(entriesBefore uint64) []byte {
 	return encoded
 }
 
-// sortedSetSplices keeps the changes of the entries by score, which follow all those by name.
+// sortedSetSplices translates the changes of a sorted set's tree to ranks in its dump. It keeps only the changes
+// of the index by score, which follows the index by name in the tree.
 func sortedSetSplices(all []tree.Splice, entriesBefore uint64) []tree.Splice {
 	names, kept := entriesBefore/2, all[:0]
 	for _, s := range all {
@@ -65,8 +66,9 @@ func sortedSetSplices(all []tree.Splice, entriesBefore uint64) []tree.Splice {
 	return kept
 }
 
-// streamSplices puts the element with the counters first. The index of pending entries is not dumped.
-// It lies behind all elements, so a removal from it that names no key is harmless.
+// streamSplices translates the changes of a stream's tree to ranks in its dump. The dump begins with an element
+// for the counters, which always counts as replaced. The index of pending entries is not dumped. It lies after
+// all elements, so a removal from it that names no key is harmless.
 func streamSplices(all []tree.Splice, _ uint64) []tree.Splice {
 	kept := all[:0]
 	for _, s := range all {

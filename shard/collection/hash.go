@@ -98,7 +98,7 @@ func fieldValue(e tree.Entry) []byte {
 	return e.Value()[max(0, length):]
 }
 
-// setField keeps the place of a field that exists.
+// setField sets the value of a field. An existing field keeps its place in the order of insertion.
 func (c *call) setField(f field, value []byte) {
 	if !f.exists {
 		c.insertMember(f.key, value)

@@ -40,11 +40,12 @@ const (
 const MaxFieldExpiry = 1<<46 - 1
 
 const (
-	// No key of a field begins with so many ones, because its hash has only nameHashBits.
+	// These prefixes sort after all fields: no key of a field begins with so many one bits, because its hash has
+	// only nameHashBits.
 	byExpiry    = "\xff\xff\xff\xff\xff\xff\xff\x00"
 	byField     = "\xff\xff\xff\xff\xff\xff\xff\x01"
 	expiryBytes = 8
-	// reapWork ends one HReap, after about a thousand fields of a large hash.
+	// reapWork bounds the work of one HReap, to about a thousand fields of a large hash.
 	reapWork = 4 << 20
 )
 
@@ -57,7 +58,7 @@ const (
 // NoSuchField is what the ops reply for a field that does not exist.
 const NoSuchField = -2
 
-// What the ops reply for any other field.
+// The replies of the expiry ops for a field that exists.
 const (
 	neverExpires = -1
 	expiryKept   = 0
@@ -116,7 +117,7 @@ func splitExpiryKey(b []byte) (at uint64, key []byte) {
 
 func fieldIndexKey(key []byte) []byte { return slices.Concat([]byte(byField), key) }
 
-// expiryOf returns zero for a field that never expires.
+// expiryOf returns when a field expires, or zero if it never does.
 func (c *call) expiryOf(key []byte) uint64 {
 	if c.expiryEntries() == 0 {
 		return 0
@@ -129,7 +130,7 @@ func (c *call) expiryOf(key []byte) uint64 {
 	return at
 }
 
-// addExpiry takes a field that has none.
+// addExpiry gives an expiry to a field, which must not have one yet.
 func (c *call) addExpiry(key []byte, at uint64) {
 	c.tree.Put(expiryKey(at, key), nil)
 	c.tree.Put(fieldIndexKey(key), binary.AppendUvarint(nil, at))
@@ -139,7 +140,7 @@ func (c *call) addExpiry(key []byte, at uint64) {
 	}
 }
 
-// clearExpiry reports whether the field had one.
+// clearExpiry removes the expiry of a field, and reports whether it had one.
 func (c *call) clearExpiry(key []byte) bool {
 	at := c.expiryOf(key)
 	if at == 0 {
@@ -220,7 +221,7 @@ func hashExpiries(c *call, op *Op) error {
 		case at == 0:
 			return neverExpires
 		case op.Code == HPTTL:
-			return max(at-int64(c.now), 1) // a job may have read the hash before its time
+			return max(at-int64(c.now), 1) // a router may have read the hash before the field expired
 		default:
 			return at
 		}
@@ -242,7 +243,7 @@ func hashReap(c *call, _ *Op) error {
 	return nil
 }
 
-// withExpiry completes the element of a field in a dump.
+// withExpiry adds the field's expiry, if it has one, to its element in a dump.
 func (c *call) withExpiry(e Element, key []byte) Element {
 	if at := c.expiryOf(key); at != 0 {
 		return append(e, strconv.AppendUint(nil, at, 10))
@@ -262,7 +263,8 @@ func (e Element) FieldExpiry() uint64 {
 	return uint64(at)
 }
 
-// loadExpiry also takes a time that has passed. The field is then reaped after the last piece.
+// loadExpiry sets the expiry of a field that is being loaded. The time may have passed already. The field is
+// then removed after the last piece.
 func (c *call) loadExpiry(e Element) error {
 	at := e.FieldExpiry()
 	if at == 0 {

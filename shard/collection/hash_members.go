@@ -27,7 +27,7 @@ func memberKey(name []byte) []byte { return nameKey("", name) }
 
 func memberName(e tree.Entry) []byte { return nameOf("", e.Key) }
 
-// insertionOf also returns the length of the number. It reads no node.
+// insertionOf returns the insertion number of an entry, and the length of its encoding. It reads no node.
 func insertionOf(e tree.Entry) (insertion uint64, length int) { return binary.Uvarint(e.Prefix()) }
 
 // insertMember adds a field or a member that does not exist.

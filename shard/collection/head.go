@@ -16,7 +16,7 @@ var ErrCorrupt = tree.ErrCorrupt
 type header struct {
 	// loadedSoFar is the offset of the next piece while the key is being loaded, otherwise zero.
 	loadedSoFar uint64
-	// counters belong to the type.
+	// counters have a different meaning for each type of collection.
 	counters [8]uint64
 }
 

@@ -31,7 +31,8 @@ func (c *call) matches(value []byte, fromEnd bool, depth uint64) iter.Seq[uint64
 	}
 }
 
-// holds reads a large value only if its length and its beginning fit.
+// holds reports whether an entry has this value. It reads a large value only if the length and the first bytes
+// match.
 func holds(e tree.Entry, value []byte) bool {
 	return e.Size() == len(value) && bytes.HasPrefix(value, e.Prefix()) && bytes.Equal(e.Value(), value)
 }

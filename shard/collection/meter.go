@@ -4,8 +4,8 @@ import "github.com/miruvor/miruvor/shard/collection/tree"
 
 // Meter bounds the memory of an op. A state machine must have none, because all replicas need the same result.
 type Meter interface {
-	// Allow is told, before each read of a node and each growth of the reply, how many bytes the op may
-	// hold by then. An error ends the op, and Run returns it.
+	// Allow is called before each read of a node and each growth of the reply, with the number of bytes that the op
+	// may hold by then. An error ends the op, and Run returns it.
 	Allow(bytes int) error
 }
 

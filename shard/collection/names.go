@@ -10,7 +10,7 @@ import (
 // Fields and members are ordered by a hash of their name (C3). The hash keeps separators short whatever
 // the names have in common, and it is a cursor that needs no state.
 const (
-	// nameHashBits fit into the numbers of Lua and JavaScript.
+	// nameHashBits is small enough that Lua and JavaScript hold a cursor exactly in their numbers.
 	nameHashBits  = 52
 	nameHashBytes = 7
 	// oneStepElements is the largest collection that a scan returns whole, as Redis does.

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// ranks are those that are at least from and below to. from is never above to.
+// ranks is the half-open range of positions [from, to). from is never above to.
 type ranks struct{ from, to uint64 }
 
 func (r ranks) len() uint64 { return r.to - r.from }
@@ -29,7 +29,7 @@ func (r ranks) first(n int64) ranks {
 	return r.window(0, uint64(n), false)
 }
 
-// last is first for the other end.
+// last returns the last n ranks, or all unless n is positive.
 func (r ranks) last(n int64) ranks { return ranks{r.to - r.first(n).len(), r.to} }
 
 func (c *call) walk(r ranks, fromEnd bool) iter.Seq[tree.Entry] {
@@ -79,7 +79,7 @@ func poppedRanks(op *Op, size uint64, fromEnd bool) ranks {
 	return ranks{0, size}.window(0, count, fromEnd)
 }
 
-// magnitude is right for the lowest int64 too.
+// magnitude returns the absolute value of n. It does not overflow for math.MinInt64.
 func magnitude(n int64) uint64 {
 	if n < 0 {
 		return -uint64(n)

@@ -18,7 +18,7 @@ const (
 	Failed
 )
 
-// IsLimit reports whether Redis would have run the op.
+// IsLimit reports whether the refusal is specific to Miruvor, so that Redis would have run the op.
 func (r Reason) IsLimit() bool { return r == TooLarge || r == Loading }
 
 // Refusal is the error of an op that changes nothing.
@@ -55,7 +55,8 @@ func tooMuchWork(remedy string) error {
 		MaxNodes, MaxWork, remedy)
 }
 
-// failed takes the whole text, because Redis's errors begin with various words.
+// failed returns an error that Redis has too. The text includes the first word, such as ERR, because that word
+// varies.
 func failed(text string) error { return &Refusal{Failed, text} }
 
 func invalid(format string, args ...any) error {

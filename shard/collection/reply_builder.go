@@ -110,7 +110,7 @@ func addWord[T string | []byte](b *Builder, k Kind, word T) {
 	b.buf = appendWord(b.buf, word)
 }
 
-// kind begins a value with so many bytes of text.
+// kind begins a value, and makes room for the given number of bytes of text.
 func (b *Builder) kind(k Kind, textBytes int) {
 	needed := len(b.buf) + 1 + binary.MaxVarintLen64 + textBytes
 	if b.bounded && needed > MaxReply {

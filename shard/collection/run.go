@@ -18,9 +18,9 @@ type Stored struct {
 	// Body is the part of a head that belongs to this package, or the value of a string.
 	Body  []byte
 	Nodes Nodes
-	// Now is the shard's time in ms since 1970, for an op without one.
+	// Now is the shard's time in ms since 1970, for an op that has no Time of its own.
 	Now uint64
-	// Meter may be nil.
+	// Meter bounds the op's memory. It may be nil.
 	Meter Meter
 	// WantsEdit asks for Result.Edit.
 	WantsEdit bool
@@ -54,14 +54,15 @@ type Result struct {
 	tree.Changes
 	// Edit, unless nil, is the encoded edit.Edit of an op that has updated a large collection.
 	Edit []byte
-	// Work is that of the tree, and the bytes of the reply that the op has built, even if it was refused.
+	// Work is the tree's Work plus the bytes of the reply that the op has built. It counts even if the op was
+	// refused.
 	Work int
 }
 
 // Run executes an op. The error is one of s.Nodes, unchanged, or wraps ErrCorrupt.
 func Run(op *Op, s Stored) (Result, error) { return run(op, s, &treeLimits) }
 
-// call is the state of one op. Nothing of it outlasts a refusal.
+// call is the state of one op. If the op is refused, all its changes are discarded.
 type call struct {
 	// tree is empty if the key is absent.
 	tree   *tree.Tree

@@ -2,9 +2,9 @@ package collection
 
 import "github.com/miruvor/miruvor/shard/collection/tree"
 
-// Size measures the tree of a collection for a quota of storage, in steps (C27). It begins at the rank
-// Ints[0], and replies with the bytes of some entries and the rank of the next one, or 0 at the end.
-// It also works while the key is loading. It travels only in gets, so no feature level has it.
+// Size measures the tree of a collection for a quota of storage, in steps (C27). It begins at the rank Ints[0],
+// and replies with the bytes of some entries and the rank of the next one, or 0 at the end. It also works while
+// the key is loading. It is sent only in gets and never enters the log, so it needs no feature level.
 const Size Code = 4
 
 const (
@@ -46,8 +46,8 @@ func IsWhole(body []byte) bool {
 	return err == nil && len(children) == 0
 }
 
-// HeadBytes is what a head adds to the size of its key. That of a collection without nodes is its body.
-// HeadBytes and the NodeBytes of any other add up to its Size.
+// HeadBytes returns what a head adds to the size of its key. For a collection without nodes, that is the length
+// of its body. For any other, HeadBytes and the NodeBytes of all nodes add up to the result of the op Size.
 func HeadBytes(body []byte) (uint64, error) {
 	_, state, err := parseHeader(body)
 	if err != nil {
@@ -64,8 +64,8 @@ func HeadBytes(body []byte) (uint64, error) {
 	return sizeOfElements(c), err
 }
 
-// NodeBytes is what a node adds to the size of its key. The leaf of a large value accounts for it, and a
-// node without data does not exist.
+// NodeBytes is what a node adds to the size of its key. A large value adds nothing, because its leaf counts it.
+// Empty data stands for a node that does not exist.
 func NodeBytes(number uint64, data []byte) (uint64, error) {
 	if tree.IsValue(number) || len(data) == 0 {
 		return 0, nil
@@ -83,7 +83,8 @@ func HadNodes(body []byte) bool {
 	return hadNodes
 }
 
-// MaxAdded bounds what an encoded op that Grows adds to the Size of its key.
+// MaxAdded returns an upper bound on what an encoded op adds to the size of its key. It is for ops whose
+// Code.Grows is true.
 func MaxAdded(encoded []byte) int {
 	op, err := ParseOp(encoded)
 	switch {
@@ -99,8 +100,8 @@ func MaxAdded(encoded []byte) int {
 	return len(encoded) + wordBytes*len(op.Args)
 }
 
-// AddedByDelivery bounds what an encoded op that Delivers has added to the Size of its key. Only its
-// reply shows how many entries have become pending.
+// AddedByDelivery bounds what an encoded op that delivers entries to a consumer has added to the size of its
+// key. Only its reply shows how many entries have become pending.
 func AddedByDelivery(encoded []byte, r Reply) int {
 	op, err := ParseOp(encoded)
 	if err != nil {

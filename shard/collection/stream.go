@@ -123,7 +123,7 @@ var streamLayout = layout{
 	check:      streamCheck,
 }
 
-// stream is a call on a stream.
+// stream is the state of one op on a stream.
 type stream struct{ *call }
 
 func (s stream) length() uint64 { return s.counters[streamLength] }

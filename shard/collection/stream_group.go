@@ -17,7 +17,7 @@ const (
 type group struct {
 	stream
 	name      []byte
-	delivered StreamID // the last that was
+	delivered StreamID // the ID of the last delivered entry
 	read      int64    // entries ever added up to that one, or unknownRead
 }
 
@@ -55,7 +55,7 @@ func onGroup(run func(*group, *Op) error) func(*call, *Op) error {
 	}
 }
 
-// group returns nil if there is none of this name.
+// group returns the consumer group with this name, or nil.
 func (s stream) group(name []byte) *group {
 	e, found := s.tree.Get(groupKey(name))
 	if !found {
@@ -76,15 +76,15 @@ func (g *group) save() {
 	g.tree.Put(groupKey(g.name), encodeNumbers(int64(g.delivered.Ms), int64(g.delivered.Seq), g.read))
 }
 
-// prefix begins the group's keys with a tag.
+// prefix returns the prefix of the group's keys that have the given tag.
 func (g *group) prefix(tag byte) []byte { return appendWord([]byte{tag}, g.name) }
 
-// ownedPrefix begins the keys of a consumer's pending entries.
+// ownedPrefix returns the prefix of the keys of a consumer's pending entries.
 func (g *group) ownedPrefix(consumer []byte) []byte { return appendWord(g.prefix(ownedTag), consumer) }
 
 func (g *group) consumerKey(name []byte) []byte { return append(g.prefix(consumerTag), name...) }
 
-// consumer returns a new one, not yet saved, if there is none of this name.
+// consumer returns the consumer with this name. If there is none, it returns a new one that is not yet saved.
 func (g *group) consumer(name []byte) (m consumer, found bool) {
 	e, found := g.tree.Get(g.consumerKey(name))
 	if !found {
@@ -103,7 +103,8 @@ func (g *group) saveConsumer(m consumer) {
 	g.tree.Put(g.consumerKey(m.name), encodeNumbers(m.seen, m.active))
 }
 
-// see notes that a consumer has asked for entries, and whether it got a pending one. It creates the consumer.
+// see updates the time at which a consumer was last seen, and its active time if it got a pending entry. It
+// creates the consumer if necessary.
 func (g *group) see(name []byte, active bool) {
 	m, _ := g.consumer(name)
 	m.seen = int64(g.now)
@@ -233,7 +234,7 @@ func groupRead(g *group, op *Op) error {
 	}
 	entries := g.entriesAfter(g.delivered, op.Int(2), 2*(len(g.name)+len(name)))
 	if len(entries) == 0 {
-		if !op.Has(XRetry) { // or blocked readers would wake each other for ever (C19)
+		if !op.Has(XRetry) { // a retry must not write, or blocked readers would wake each other for ever (C19)
 			g.see(name, false)
 		}
 		g.reply.Null()

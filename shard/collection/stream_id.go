@@ -86,7 +86,7 @@ func (id StreamID) Text() []byte {
 	return strconv.AppendUint(append(text, '-'), id.Seq, 10)
 }
 
-// AppendInts appends the two Ints as which an op carries the ID.
+// AppendInts appends the ID as two integers, which is its form in Op.Ints.
 func (id StreamID) AppendInts(ints []int64) []int64 {
 	return append(ints, int64(id.Ms), int64(id.Seq))
 }

@@ -202,7 +202,8 @@ func (g *group) claim(p pending, op *Op) pending {
 	return p
 }
 
-// claimTime is the delivery time that XClaim sets. One that cannot be true stands for now.
+// claimTime returns the delivery time that XClaim sets. A time that is negative or in the future is replaced by
+// the present.
 func (g *group) claimTime(op *Op) int64 {
 	now, given := int64(g.now), op.Int(1)
 	switch {

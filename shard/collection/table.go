@@ -48,7 +48,7 @@ type layout struct {
 	keepsEmpty bool
 	// dump passes the elements to add, from the one with the given number on, until add returns false.
 	dump func(c *call, from uint64, add func(Element) bool)
-	// load adds an element that any client may have sent.
+	// load adds an element of a dump. It must validate the element, because any client may have sent it.
 	load func(c *call, e Element) error
 	// splices, if set, translates the changes of an op from the ranks of the tree to those of dump.
 	splices func(ofTree []tree.Splice, entriesBefore uint64) []tree.Splice
@@ -70,12 +70,13 @@ type spec struct {
 	does  actions
 	// also lists further types on which an op that only reads works.
 	also []Type
-	// ints and args are the fewest that the op needs. valid, if set, checks the rest.
+	// ints and args are the minimum numbers of Ints and Args that the op needs. valid, if set, checks the rest.
 	ints, args int
 	valid      func(op *Op) error
 	// run writes exactly one value to the reply, or returns a *Refusal.
 	run func(c *call, op *Op) error
-	// remedy is the advice for an op that exceeds the limit on work (C11), unless it is smallerReply.
+	// remedy is the advice for an op that exceeds the limit on work (C11), if it differs from the default,
+	// smallerReply.
 	remedy string
 
 	typ Type // set by newTable; String if the op works on all collections

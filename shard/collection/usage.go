@@ -25,7 +25,7 @@ func estimateFootprint(c *call, op *Op) error {
 	return estimateUsage(c, op)
 }
 
-// footprintOfString needs no call, because a string has no tree.
+// footprintOfString answers Footprint for a string, which has no tree to open.
 func footprintOfString(value []byte) Result {
 	var reply Builder
 	reply.Count(uint64(len(value)))

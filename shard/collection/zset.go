@@ -28,7 +28,7 @@ const (
 	// ZPopMin and ZPopMax return a member and its score, or if there is Ints[0] up to so many pairs.
 	ZPopMin Code = 124
 	ZPopMax Code = 125
-	// ZRandMember returns one member, or if there is Ints[0] so many. It takes ZWithScores.
+	// ZRandMember returns one random member, or as many as Ints[0] says if that is given. It takes ZWithScores.
 	ZRandMember Code = 126
 	// ZScan returns the next cursor and about Ints[1] members and scores, from the cursor Ints[0] on.
 	ZScan Code = 127

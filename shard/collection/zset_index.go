@@ -92,7 +92,7 @@ func (z zset) removeRanks(r ranks) {
 // seconds.
 const maxRewrittenMembers = 1 << 18
 
-// scoreKeys takes ranks of the tree.
+// scoreKeys returns the keys of the entries [from, to). These are ranks in the tree, not in the sorted set.
 func (z zset) scoreKeys(from, to uint64) [][]byte {
 	var keys [][]byte
 	for e := range z.tree.Ascend(from, to) {
@@ -159,7 +159,7 @@ func memberInKey(key []byte) []byte { return key[len(byScore)+scoreBytes:] }
 
 const signBit = 1 << 63
 
-// sortable maps scores to integers in the same order. The two zeros are one score.
+// sortable maps scores to integers in the same order. It treats -0 and +0 as the same score.
 func sortable(score float64) uint64 {
 	if score < 0 {
 		return ^math.Float64bits(score)

@@ -108,7 +108,8 @@ func (z zset) belowScore(score float64, orEqual bool) uint64 {
 	return z.below(sortable(score), nil)
 }
 
-// belowLexBound counts the members before a bound, and the bound's own if it begins with orEqual.
+// belowLexBound counts the members before a bound. It includes the member that the bound names if the bound's
+// first byte is orEqual.
 func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 	switch {
 	case bound[0] == '-', z.len() == 0:

@@ -31,7 +31,7 @@ func (c *Command) checkOp() error {
 	return CheckKey(c.Key)
 }
 
-// yieldSource adds the key from which a rename takes its collection to Accesses.
+// yieldSource yields the source key of a rename, for Accesses. It returns false if the iteration should stop.
 func (c *Command) yieldSource(yield func(key []byte, changes bool) bool) bool {
 	if c.Kind != Collection {
 		return true

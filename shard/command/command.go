@@ -89,7 +89,7 @@ type Session struct {
 	Sequence uint64
 	// AnsweredBelow: the client will not retry lower sequences.
 	AnsweredBelow uint64
-	// FirstSent is when it was sent first, in ms since 1970.
+	// FirstSent is when the write was first sent, in ms since 1970.
 	FirstSent uint64
 }
 
@@ -114,8 +114,8 @@ type Command struct {
 	Step           *Step // of the steps of a transaction over shards; nil for all other kinds
 }
 
-// Reads reports whether the outcome depends on what the key held before, or
-// the index of expiries does.
+// Reads reports whether the command needs the key's previous record, for its outcome or to update the index of
+// expiries.
 func (c *Command) Reads() bool {
 	return c.Kind != Put || c.Condition.Guard != Unguarded || c.ReturnPrevious || c.Expiry.Lifetime != Forever
 }

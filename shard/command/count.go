@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// MaxCountBytes bounds the step of a Count.
+	// MaxCountBytes bounds the bytes of records that one Count command counts.
 	MaxCountBytes = 16 << 20
 	// MaxCountedNamespaces bounds the namespaces in one read of counters.
 	MaxCountedNamespaces = 1024

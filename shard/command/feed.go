@@ -2,8 +2,8 @@ package command
 
 import "fmt"
 
-// HeldUntil returns the shard's time up to which a FeedSet holds the history for a backup (B8), or zero.
-// Its numbers 0 and 1 only switch the recording.
+// HeldUntil returns the shard's time up to which a FeedSet holds the history for a backup (B8), or zero. A
+// FeedSet with the Number 0 or 1 holds nothing, and only turns the recording off or on.
 func (c *Command) HeldUntil() uint64 {
 	if c.Kind != FeedSet || c.Number <= 1 {
 		return 0

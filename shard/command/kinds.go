@@ -33,8 +33,8 @@ const (
 	// DeleteRange removes the first Number keys from Key on, below Value. Either
 	// bound is open if it is empty.
 	DeleteRange
-	// Reap removes what Key holds, if it has expired and is of the version of
-	// the Condition: what a leader found in the index of expiries.
+	// Reap removes the record under Key if it has expired and still has the version in the Condition. A leader
+	// proposes it for the records that it finds in the index of expiries.
 	Reap
 	// Tick only advances the time of the shard.
 	Tick
@@ -61,11 +61,13 @@ const (
 	FeedSet
 	// FeedTrim deletes the oldest records of the history, those below Number (F4).
 	FeedTrim
-	// LargeTxn is a Txn with the limits of X16, which may be Quiet.
+	// LargeTxn is a Txn with higher limits, such as MaxTxnOps (X16). It may be Quiet.
 	LargeTxn
-	// TxnPrepare locks the keys of a part, whose Writes are as in a Txn, and stores it (X3).
+	// TxnPrepare stores one shard's part of a transaction over several shards, and locks its keys (X3). Its Writes
+	// are as in a Txn.
 	TxnPrepare
-	// TxnDecide commits an attempt together with the home's part, or aborts it (X4).
+	// TxnDecide commits or aborts an attempt at a transaction. It runs in the deciding shard, the home, and a
+	// commit also executes that shard's part (X4).
 	TxnDecide
 	// TxnFinish executes or drops a prepared part (X5).
 	TxnFinish
@@ -84,8 +86,8 @@ const (
 	// SetMode gives the shard the Mode in Value, and raises its version to at least Number (B12). Without a
 	// Value it only reports the mode. It has no key.
 	SetMode
-	// CompareRange tests the live records from Key to Value, both included, inside a LargeTxn. They must be
-	// Number, and their versions must add up to that of the Condition (X30).
+	// CompareRange tests the live records from Key to Value, both included, inside a LargeTxn. Their count must
+	// equal Number, and their versions must add up to the version in the Condition (X30).
 	CompareRange
 	// Verify is the entry at which the stores hash a range of the shard (R49). Value describes the range to
 	// them. It has no key, and changes no record.

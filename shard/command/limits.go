@@ -50,11 +50,11 @@ const (
 	MaxTxnOps = 65536
 	// MaxTxnKeys bounds the different keys of a transaction, and so its parts. Routers check it.
 	MaxTxnKeys = 16384
-	// MaxWideOps replaces both for a LargeTxn, from level.WideTxns on (X30).
+	// MaxWideOps replaces MaxTxnOps and MaxTxnKeys for a LargeTxn, from level.WideTxns on (X30).
 	MaxWideOps = 160 << 10
-	// MaxWideWork replaces MaxOutput for one that compares a range. It allows 10,000 changes of a long list.
+	// MaxWideWork replaces MaxOutput for a LargeTxn that compares a range. It allows 10,000 changes of a long list.
 	MaxWideWork = 2 * MaxOutput
-	// MaxRangeRecords bounds the records in all ranges that it compares.
+	// MaxRangeRecords bounds the records in all ranges that a LargeTxn compares.
 	MaxRangeRecords = 256 << 10
 	// MaxTxnRead bounds the value bytes that one branch reads, and so how long it occupies an applier.
 	// A Txn cannot exceed it.
@@ -63,7 +63,8 @@ const (
 	MaxForget = 4096
 	// MaxOthersBytes bounds Others.Results.
 	MaxOthersBytes = 64 << 10
-	// MaxTxnAhead bounds how far the limit of an attempt may be ahead of a leader's clock, in ms (X1).
+	// MaxTxnAhead bounds how far the deadline of a transaction (Attempt.Limit) may be ahead of a leader's clock, in
+	// ms (X1).
 	MaxTxnAhead = 30_000
 )
 
@@ -76,6 +77,6 @@ const (
 const (
 	// MaxModeNote bounds Mode.Note, which each batch of the applier stores again.
 	MaxModeNote = 512
-	// maxVersionFloor leaves room for all later versions.
+	// maxVersionFloor bounds the version that SetMode may ask for, so that later versions cannot overflow.
 	maxVersionFloor = 1 << 62
 )

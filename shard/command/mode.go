@@ -12,9 +12,9 @@ type ModeKind uint8
 const (
 	// ReadWrite accepts the writes of clients.
 	ReadWrite ModeKind = iota
-	// ReadOnly accepts none.
+	// ReadOnly accepts no writes.
 	ReadOnly
-	// Standby accepts only those whose StandbyEpoch is the mode's epoch.
+	// Standby accepts only the writes whose StandbyEpoch is the mode's epoch.
 	Standby
 )
 
@@ -27,8 +27,8 @@ type Mode struct {
 	Note string
 }
 
-// MayFollow reports whether a shard accepts the mode in place of its own. One that was promoted still has a
-// note, and never becomes a standby again: clients may have written to it.
+// MayFollow reports whether a shard in mode old accepts m. A promoted standby, which is recognised by its note,
+// never becomes a standby again, because clients may have written to it.
 func (m Mode) MayFollow(old Mode) bool {
 	promoted := old.Kind != Standby && old.Note != ""
 	return m.Epoch > old.Epoch && (m.Kind != Standby || !promoted)

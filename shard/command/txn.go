@@ -60,7 +60,8 @@ func (c *Command) checkTxn() error {
 	return CheckTxn(len(c.Writes), c.Kind.maxWrites(), size)
 }
 
-// checkRanges allows ranges only as the last comparisons of a LargeTxn. A part could not lock them.
+// checkRanges allows ranges only as the last comparisons of a LargeTxn. A transaction over several shards would
+// have to lock them, and only keys can be locked.
 func (c *Command) checkRanges(compares []Command) error {
 	records := int64(0)
 	for i := range compares {

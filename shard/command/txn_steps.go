@@ -19,7 +19,8 @@ func (id TxnID) String() string { return hex.EncodeToString(id[:]) }
 // Attempt is all that is needed to learn whether an attempt has committed (X1).
 type Attempt struct {
 	ID TxnID
-	// Home is a hash of the shard that decides.
+	// Home is a hash in the range of the shard that decides whether the attempt commits. That shard is called the
+	// home.
 	Home partition.Hash
 	// Limit is the home's time, in ms since 1970, from which the attempt cannot commit.
 	Limit uint64
@@ -30,25 +31,25 @@ type Attempt struct {
 type Step struct {
 	Attempt // all but TxnForget
 
-	// TxnFinish.
-	Hash   partition.Hash // by which it was routed
+	// The operands of TxnFinish.
+	Hash   partition.Hash // the hash by which the step was routed
 	Commit bool
 	// Else selects the branch of a TxnFinish. In a TxnDecide it says that a comparison of another
 	// part has failed, on a key with Hash.
 	Else bool
 
-	// TxnDecide.
-	Participants           []partition.Hash // one of each other part
+	// The operands of TxnDecide.
+	Participants           []partition.Hash // one hash of each other part
 	ThenOthers, ElseOthers Others
 
-	// TxnForget.
+	// The operand of TxnForget.
 	Forget []Attempt
 }
 
-// Others is what one branch does in all parts but the home's.
+// Others describes what one branch of a transaction does in all shards except the deciding one.
 type Others struct {
 	Refused bool
-	// HasOps is set if one of them has a Collection (C12).
+	// HasOps is set if one of these parts writes to a collection (C12).
 	HasOps        bool
 	ReturnedBytes uint32
 	// Results is stored with the outcome, and only routers read it. If it is empty, no outcome is
@@ -64,7 +65,8 @@ func (s *Step) OthersOf(otherwise bool) *Others {
 	return &s.ThenOthers
 }
 
-// Hashes returns the hashes besides those of its keys that a command's shard must have (X11).
+// Hashes returns the hashes that must lie in the range of the command's shard, in addition to the hashes of its
+// keys (X11).
 func (c *Command) Hashes() (hashes []partition.Hash) {
 	switch c.Kind {
 	case TxnDecide, TxnAbort:

@@ -1,5 +1,6 @@
-// Package delta finds what differs between two cuts (B9, B10). It says which pages to ask for, and joins
-// their edits. The caller sends the requests, so miructl and the simulator run the same code.
+// Package delta finds what differs between two cuts, which are consistent snapshots of a cluster, for continuous
+// backups (B9, B10). It says which pages to ask for, and joins their edits. The caller sends the requests, so
+// miructl and the simulator run the same code.
 package delta
 
 import (
@@ -21,7 +22,7 @@ type Span struct {
 	edits map[string]*edits
 }
 
-// edits are those of one collection, from one of its versions to another.
+// edits collects the edits of one collection, from one of its versions to another.
 type edits struct {
 	from, to uint64
 	series   edit.Series
@@ -54,7 +55,7 @@ func Spans(earlier, later []*kvpb.CutPosition) (spans []*Span, err error) {
 	return spans, nil
 }
 
-// Check fails unless positions ascend and have every hash.
+// Check returns an error unless the positions are in ascending order and cover every hash.
 func Check(positions []*kvpb.CutPosition) error {
 	next := uint64(0)
 	for _, p := range positions {
@@ -69,8 +70,8 @@ func Check(positions []*kvpb.CutPosition) error {
 	return nil
 }
 
-// Accept takes the answer to Next. It gives an Edit to each record of a collection that the earlier cut has,
-// if edits lead from there to the record without a gap.
+// Accept processes the response to the request in Next. If the edits of a collection lead without a gap from the
+// earlier cut to a record in the page, it attaches them to that record as its Edit.
 func (s *Span) Accept(page *kvpb.CutChangesResponse) error {
 	if page.Reached != nil && page.Reached.Version <= s.Next.Position.Version {
 		return errors.New("a page of changes has not advanced")

@@ -41,8 +41,9 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 	return e.rollBackBatch(out)
 }
 
-// previousValues drops the values that a batch cannot return. Its writes could otherwise hold gigabytes
-// of them. Those of failed writes also count by themselves, because a rollback leaves only them.
+// previousValues drops the previous values that exceed what a batch may return. The outcomes of its writes could
+// otherwise hold gigabytes. The values of failed writes are also counted separately, because only they are
+// returned after a rollback.
 type previousValues struct{ allBytes, failedBytes int }
 
 func (p *previousValues) add(out *Outcome) {

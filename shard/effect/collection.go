@@ -20,7 +20,7 @@ type OpChange struct {
 	Reply   collection.Reply
 	// Changes are empty if the op deletes the collection.
 	tree.Changes
-	// Edit is that of collection.Result.
+	// Edit says which elements have changed; see collection.Result.
 	Edit []byte
 	// From is the key whose head a rename has taken, and nil for any other op.
 	From []byte
@@ -70,7 +70,7 @@ func (o *Outcome) takeReply(c *command.Command, result *collection.Result) bool 
 	switch expected := uint64(c.Number); {
 	case expected == 0:
 		o.Reply = string(result.Reply)
-	case expected != result.Reply.Checksum(): // C15
+	case expected != result.Reply.Checksum(): // the router computed with another reply (C15)
 		o.Refusal = ReplyDiffers
 		return false
 	}
@@ -116,8 +116,8 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	return out, nil
 }
 
-// runOp runs an op on a live record, or on nil. The store's time has decided which, never the op's:
-// an op with an older time would otherwise revive an expired key (C5).
+// runOp runs an op on a live record, or on nil. Whether the record has expired was decided by the store's time,
+// never by the op's: an op with an older time would otherwise revive an expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
 	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, NoFieldExpiry: e.Store.Level() < level.FieldExpiry}
 	if r != nil {
@@ -127,7 +127,7 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 		s.Nodes = e.Store.Nodes(c.Key, r, c.Value)
 	}
 	result, err := collection.Run(op, s)
-	e.Work += result.Work // C11
+	e.Work += result.Work // counts towards the limit of the batch or branch (C11)
 	e.OpRefusal = result.Refused
 	return result, err
 }
@@ -142,7 +142,8 @@ func needsValue(c *command.Command) bool {
 	}
 }
 
-// visible returns a record, or nil, as a failed condition reports it: a head without its body.
+// visible returns a record, which may be nil, in the form in which a failed condition reports it. The head of a
+// collection loses its body.
 func visible(r *keys.Record) *keys.Record {
 	if !r.IsHead() {
 		return r
@@ -150,8 +151,8 @@ func visible(r *keys.Record) *keys.Record {
 	return &keys.Record{Type: r.Type, Version: r.Version, Expiry: r.Expiry}
 }
 
-// trialNodes are the nodes of one key in a trial. A collection that the trial has created has no ID,
-// and needs none: it writes each node before it reads it.
+// trialNodes are the nodes of one key in a dry run (see trial). A collection that the trial has created has no
+// ID, and needs none: it writes each node before it reads it.
 type trialNodes struct {
 	written map[uint64][]byte
 	stored  collection.Nodes

@@ -12,7 +12,8 @@ import (
 // ErrExpiredFields ends a command that has met a hash with expired fields; see Evaluator.StopsAtExpiredFields.
 var ErrExpiredFields = errors.New("a hash has expired fields")
 
-// maxReapWork is the work from which a batch leaves its further Reaps undone. It belongs to the feature level.
+// maxReapWork bounds the work of a batch of Reaps. Once it is reached, the remaining Reaps are skipped. Changing
+// it needs a new feature level.
 const maxReapWork = 16 << 20
 
 // reapFields removes some expired fields, as an op that gives the hash a new version (C29). The outcome is
@@ -32,7 +33,8 @@ func (e *Evaluator) reapFields(key []byte, stored *keys.Record) (Outcome, error)
 // ReapedKey reports whether a Reap has removed an expired key, and not fields of a live one.
 func (o *Outcome) ReapedKey() bool { return o.Applied && !o.Existed }
 
-// LeftFields reports whether a batch of Reaps has left expired fields for another.
+// LeftFields reports whether a batch of Reaps has run out of budget, so that expired fields remain for a later
+// batch.
 func (o *Outcome) LeftFields() bool {
 	for i := range o.Writes {
 		if o.Writes[i].Refusal == EntryBudgetExceeded {
@@ -42,8 +44,8 @@ func (o *Outcome) LeftFields() bool {
 	return false
 }
 
-// lacksOp reports whether an op is unknown at the store's level. An older leader may have proposed it, and
-// all replicas must refuse it as that one does.
+// lacksOp reports whether an op is unknown at the store's level. An older leader may have proposed it, and all
+// replicas must refuse it as that leader does.
 func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
 	return e.Store.Level() < level.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)
 }

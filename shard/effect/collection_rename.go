@@ -37,7 +37,7 @@ func (e *Evaluator) rename(c *command.Command, op *collection.Op, stored *keys.R
 	return err
 }
 
-// renameNodes lets the nodes that a trial has written follow their head.
+// renameNodes moves the nodes that a dry run has written to the new key of their collection.
 func (t *trial) renameNodes(from, to []byte) {
 	if t.nodes != nil {
 		t.nodes[string(to)] = t.nodes[string(from)]

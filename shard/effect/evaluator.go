@@ -24,7 +24,7 @@ type Store interface {
 	AllowsBlindWrites(key []byte) bool
 	// Write stores a change and returns its version, or zero if versions come only with a commit.
 	Write(Change) (version uint64, err error)
-	// Version is that of the newest write.
+	// Version returns the version of the newest write.
 	Version() uint64
 	// Now is the time from which TTLs count, in ms since 1970. It is read after the Get of a key.
 	Now() uint64
@@ -74,8 +74,8 @@ type Evaluator struct {
 	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
 	// were rolled back.
 	Work int
-	// Copied is the part of Work for string values, and Created what they have grown by beyond the
-	// commands' own values. No outcome depends on either.
+	// Copied is the part of Work that comes from string values. Created is by how much these strings have grown
+	// beyond the bytes that the commands carried. No outcome depends on either.
 	Copied, Created int
 	// OpRefusal is why the last op was refused, or zero. The outcome of an op that reads has only the text.
 	OpRefusal collection.Reason
@@ -155,7 +155,8 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	return out, err
 }
 
-// namesOwnVersion reports whether a condition asks for a version that the running part gives (X5).
+// namesOwnVersion reports whether a condition asks for a version that the running part of a transaction assigns
+// itself. Such a condition never holds; see RunPart (X5).
 func (e *Evaluator) namesOwnVersion(c *command.Condition) bool {
 	return c.Guard == command.IfVersion && e.firstOwnVersion != 0 && c.Version >= e.firstOwnVersion
 }
@@ -192,7 +193,7 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	}
 	switch action {
 	case reject:
-		// operate has said why.
+		// operate has already recorded the reason in the outcome.
 	case succeed:
 		// Nothing changes, and no version is returned.
 	case keep:
@@ -227,7 +228,8 @@ func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
 	e.Created += max(0, len(next.Value)-given)
 }
 
-// read returns a head like a value. Package write decides what the response shows of it.
+// read executes a Read. It returns the head of a collection like any value, and package write decides what the
+// response shows of it.
 func (e *Evaluator) read(c *command.Command) (Outcome, error) {
 	if c.Kind == command.CollectionRead {
 		return e.readOp(c)
@@ -252,7 +254,7 @@ func (e *Evaluator) live(key []byte) (*keys.Record, error) {
 	return r, nil
 }
 
-// get is Store.Get, and counts the value.
+// get calls Store.Get, and adds the size of the value to bytesRead.
 func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
 	r, expired, err = e.Store.Get(key)
 	if r == nil {

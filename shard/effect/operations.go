@@ -19,8 +19,9 @@ const (
 	store
 )
 
-// operate computes the record that a write makes of before, which is nil for an absent key. It
-// sets the operation's own fields of out, or its Refusal. Without an Editor, the old value is never modified.
+// operate computes the record that results from a write. before is the previous record, or nil for an absent
+// key. It sets the operation's own fields of out, or its Refusal. Without an Editor, the old value is never
+// modified.
 func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
 	var r keys.Record
 	exists := before != nil

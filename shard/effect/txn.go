@@ -23,7 +23,7 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	e.Store.Savepoint()
 	workBefore := e.Work
 	out, err := e.runBranch(branch, c.Atomic, maxWork(compares))
-	if err == nil && !out.Applied { // T3
+	if err == nil && !out.Applied { // a branch takes effect wholly or not at all (T3)
 		out, err = e.rollBack(branch, out, workBefore)
 	}
 	out.Else, out.FailedHash = compared.Else, compared.FailedHash
@@ -32,7 +32,8 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	return out, err
 }
 
-// maxWork bounds the work of a branch that follows these comparisons, of which ranges are the last.
+// maxWork returns the limit on the work of a transaction's branch. It is higher if the transaction compares a
+// range. Ranges are always the last comparisons.
 func maxWork(compares []command.Command) int {
 	if n := len(compares); n > 0 && compares[n-1].Kind == command.CompareRange {
 		return command.MaxWideWork
@@ -40,7 +41,8 @@ func maxWork(compares []command.Command) int {
 	return command.MaxOutput
 }
 
-// isUnknownComparison includes a comparison without a condition, which would always hold.
+// isUnknownComparison reports whether the evaluator must refuse a comparison as unsupported. That includes one
+// without a condition, which would always hold.
 func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 	_, known := holds(&c.Condition, nil)
 	return !known || c.Condition.Guard == command.Unguarded || c.Kind == command.CompareRange && e.RangesHold == nil
@@ -50,7 +52,7 @@ func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 	compares, _, _ := c.Parts()
 	for i := range compares {
-		if compares[i].Kind == command.CompareRange { // so are all that follow
+		if compares[i].Kind == command.CompareRange { // all further comparisons are ranges too
 			return e.compareRanges(compares[i:])
 		}
 		r, err := e.live(compares[i].Key)
@@ -59,7 +61,7 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 		}
 		if held, _ := holds(&compares[i].Condition, r); !held {
 			out := Outcome{Else: true}
-			if c.Kind != command.Txn { // whose stored outcome has no place for it
+			if c.Kind != command.Txn { // the stored outcome of a plain Txn has no place for the hash
 				out.FailedHash = partition.Of(compares[i].Key)
 			}
 			return out, nil

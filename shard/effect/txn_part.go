@@ -9,14 +9,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A part is what a transaction over shards does in one shard. Its comparisons do not choose its
-// branch alone, and another part may roll it back. This file evaluates parts; package fsm keeps
-// their locks and decisions.
+// A part is what a transaction over shards does in one shard. The comparisons of all parts together choose the
+// branch, and another part may roll it back. This file evaluates parts; package fsm keeps their locks and
+// decisions.
 
 // FailedElsewhere is the FailedOp of a part that another part has rolled back.
 const FailedElsewhere = math.MaxUint32
 
-// StepOutcome is the outcome of a step of a transaction over shards, or of a command at a lock.
+// StepOutcome is the outcome of a step of a transaction over shards, or of a command that has met a lock.
 type StepOutcome struct {
 	// Lock is the one that the command has met.
 	Lock *Lock
@@ -28,8 +28,8 @@ type StepOutcome struct {
 	Committed, Else bool
 	Participants    []partition.Hash
 	SessionExpired  bool
-	// Result is the outcome of the transaction at its home, or nil. The attempt ResultOf had it. That
-	// ID is zero if the transaction ran in one shard.
+	// Result is the outcome of the transaction in the deciding shard, or nil. ResultOf is the ID of the attempt
+	// that produced it, or zero if the transaction ran in one shard.
 	Result   *Outcome
 	ResultOf command.TxnID
 	// Others is what was stored of the other parts' results.
@@ -47,8 +47,8 @@ type Lock struct {
 // Branch is the outcome that one branch of a part will have. Its writes have no versions yet.
 type Branch struct {
 	Outcome
-	// Unchanged has the results that reads have instead if another part rolls the branch back, by
-	// their index in Writes. It lacks those that stay the same.
+	// Unchanged holds the results that the reads return if another part rolls the branch back, by their index in
+	// Writes. It omits the reads whose results are the same in both cases.
 	Unchanged map[int]Outcome
 }
 
@@ -62,7 +62,7 @@ func (b *Branch) bytesReturned() (bytes int) {
 	return bytes + b.BytesReturned()
 }
 
-// Prepare compares and tries the branches of a part, and changes nothing (X3).
+// Prepare tests the comparisons of a part, and makes a dry run of its branches. It changes nothing (X3).
 func (e *Evaluator) Prepare(c *command.Command) (Outcome, error) {
 	out, err := e.Compare(c)
 	if err != nil {
@@ -90,7 +90,7 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	}
 	returned, ops := 0, out.Operations(c)
 	for i := range ops {
-		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 { // a version shows that it saw no write
+		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 { // a read with a version saw no write of this dry run
 			continue
 		}
 		read, err := e.read(&ops[i])
@@ -185,7 +185,8 @@ func onlyReads(ops []command.Command) []command.Command {
 	})
 }
 
-// trial is a Store that keeps its writes to itself, and gives them no versions.
+// trial is a Store for a dry run. It keeps writes in memory instead of passing them on, and gives them no
+// versions.
 type trial struct {
 	Store
 	written map[string]*keys.Record      // nil for a deleted key

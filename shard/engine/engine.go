@@ -128,8 +128,8 @@ type View interface {
 	Iterate(lower, upper []byte) (Iterator, error)
 	// Export iterates over a snapshot of the whole space without filling the cache.
 	Export() (Iterator, error)
-	// CheckFiles reads from the disk, past all caches, each file of the space whose first key is within
-	// the bounds, and tests its checksums. That includes overwritten and deleted values. It may take seconds.
+	// CheckFiles reads from the disk, bypassing all caches, each file of the space whose first key is within the
+	// bounds, and tests its checksums. That includes overwritten and deleted values. It may take seconds.
 	CheckFiles(lower, upper []byte) error
 	// Size estimates what the space holds now.
 	Size() Size

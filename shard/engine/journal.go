@@ -1,7 +1,8 @@
 package engine
 
-// The journal holds what recent batches have said about their causes (R60). A record is as durable as
-// its batch, but belongs to no space, and the engine forgets it after a while.
+// The journal holds records that recent batches have written beside their keys. A shard uses it for the log
+// entries that it has applied (R60). A record is as durable as its batch, but belongs to no space, and the
+// engine forgets it after a while.
 
 // JournalStream names one series of records.
 type JournalStream struct {

@@ -83,9 +83,9 @@ func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	return out, nil
 }
 
-// unkept says why a command that has just run must be rolled back, or returns zero. The effects of ops stay
-// only if the session can keep the outcome: a retry could otherwise not return what was popped (C12). The
-// outcome must not change afterwards.
+// unkept returns the reason to roll back a command that has just run, or zero. A write to a collection may stay
+// only if the session can store its outcome, because a retry could otherwise not return what was popped (C12).
+// The outcome must not change afterwards.
 //
 // The rule also holds without a session, and so bounds the size of responses.
 func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal {

@@ -13,7 +13,8 @@ import (
 // A machine without a cache, or whose records have left it, has the same results. With the cache and some
 // smaller changes, an HSET takes 92 us of CPU instead of 123 (miruload collections).
 //
-// The oldest record leaves first. Those of a closed machine are never found again, and leave likewise.
+// The oldest record is evicted first. The records of a closed machine are never found again, and are evicted in
+// the same way.
 //
 // Invariant: a record that is not gone equals what the engine holds after the machine's last Flush.
 type Cache struct {
@@ -30,7 +31,7 @@ type cached struct {
 	user   uint64
 	key    []byte // in the engine
 	record keys.Record
-	gone   bool // it keeps its place, because a queue that was emptied soon returns
+	gone   bool // forgotten; the entry stays, because an emptied queue is soon written again
 	next   *cached
 }
 
@@ -73,7 +74,8 @@ func (c *Cache) shrink() {
 // cacheUser is one machine's part of a Cache. The zero value keeps nothing.
 type cacheUser struct {
 	cache *Cache
-	// number is zero until the first record is kept, so that a shard of strings looks nothing up.
+	// number identifies the machine in the cache. It is zero until the first record is kept, so that a shard with
+	// only strings looks nothing up.
 	number uint64
 }
 
@@ -97,7 +99,7 @@ func (u *cacheUser) get(key []byte) (r keys.Record, found bool) {
 	return e.record, true
 }
 
-// keep takes a record whose value is a slice of its own, not a part of an entry.
+// keep caches a record. Its value must be a separate allocation, not a part of a log entry.
 func (u *cacheUser) keep(key []byte, r keys.Record) {
 	c := u.cache
 	if c == nil || cap(r.Value) > c.limit/maxShare {
@@ -116,7 +118,7 @@ func (u *cacheUser) keep(key []byte, r keys.Record) {
 	c.shrink()
 }
 
-// forget follows every write of a key or a node that is not kept.
+// forget invalidates a cached record. Call it after every write of a key or a node that is not passed to keep.
 func (u *cacheUser) forget(key []byte) {
 	if u.number == 0 {
 		return

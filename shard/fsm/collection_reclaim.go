@@ -17,7 +17,7 @@ import (
 //
 // No head leads to garbage, so Reclaim needs no lock, takes no version and is no change for watches.
 
-// discard makes garbage of subtrees of a collection, for the write that has the newest version.
+// discard lists subtrees of a collection as garbage, under the version of the newest write.
 func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
 	if len(numbers) == 0 {
 		return

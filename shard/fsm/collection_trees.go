@@ -101,7 +101,8 @@ func (m *Machine) readTree(key keys.TreeKey, keep bool) (data []byte, found bool
 	return data, true, err
 }
 
-// worthKeeping is false for a large value. Few ops read one, and it may be a part of an entry.
+// worthKeeping reports whether a node should be cached. A large value should not: few ops read one, and its
+// bytes may be part of a log entry.
 func worthKeeping(number uint64) bool { return !tree.IsValue(number) }
 
 // flushTrees writes the last change of each node and garbage record.

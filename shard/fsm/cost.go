@@ -3,19 +3,20 @@ package fsm
 // Cost is what applying a command took. It is no part of the outcome: a retry that its session answers
 // costs nothing.
 type Cost struct {
-	// Work is that of C11, in which string values count 1/copyDiscount.
+	// Work is the command's share of effect.Evaluator.Work (C11), but with the bytes of string values divided by
+	// copyDiscount.
 	Work uint32
 	// CreatedBytes is what strings have grown by, beyond the values in the command.
 	CreatedBytes uint32
 }
 
-// beginCost precedes a command. It returns the argument of cost.
+// beginCost starts to measure a command. Pass its result to cost.
 func (m *Machine) beginCost() (workBefore int) {
 	m.evaluator.Copied, m.evaluator.Created = 0, 0
 	return m.evaluator.Work
 }
 
-// cost follows a command.
+// cost returns the cost of the command that has run since beginCost.
 func (m *Machine) cost(workBefore int) Cost {
 	e := &m.evaluator
 	return Cost{Work: uint32(e.Work - workBefore - e.Copied + e.Copied/copyDiscount), CreatedBytes: uint32(e.Created)}
@@ -25,7 +26,7 @@ func (m *Machine) cost(workBefore int) Cost {
 // machine that calls it. Its error ends the run.
 type Pauser interface{ Pause() error }
 
-// pauses spaces the pauses of one run.
+// pauses decides when a run of entries calls its Pauser.
 type pauses struct {
 	pauser                Pauser
 	everyBytes, readBytes int

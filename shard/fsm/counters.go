@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// counters keeps the keys and bytes of each database of each namespace (R54).
+// counters counts the keys and bytes of each database of each namespace (R54).
 //
 // The space has one record for each namespace with keys in this shard, and none for any other. So the
 // records are never more than the keys, and a removed namespace leaves nothing behind. Only those in use
@@ -22,12 +22,12 @@ import (
 //   - A NodeSum has the bytes of the collection's stored nodes below the cursor. A trim does not read
 //     the subtrees that it cuts off (C8), so their bytes stay until Reclaim deletes them.
 //
-// counters_write.go keeps them through writes, counters_cursor.go while the cursor advances, and
+// counters_write.go maintains these invariants during writes, counters_cursor.go while the cursor advances, and
 // split_counters.go in the children of a split.
 type counters struct {
 	cursor, storedCursor keys.Cursor
 	byNamespace          map[string]*namespaceCounters
-	// changes are those since the last Flush, for a rollback and for the track of a split.
+	// changes are the changes of counters since the last Flush. A rollback and the Track of a split need them.
 	changes []counterChange
 }
 
@@ -104,7 +104,7 @@ func (c *counters) flush(b engine.Batch, space engine.Space) {
 	}
 }
 
-// shrink bounds the memory. It follows a commit, when the engine has all counters.
+// shrink bounds the counters that stay in memory. Call it after a commit, when the engine has all of them.
 func (c *counters) shrink() {
 	if len(c.byNamespace) > usualNamespaces {
 		c.byNamespace = nil

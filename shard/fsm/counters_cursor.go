@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A shard that had data before it had counters gets them while it serves (R55). Its leader proposes Count,
-// which advances a cursor over a bounded number of records: first the keys of namespaces, then the nodes of
-// their collections. A write changes the counters only for records below the cursor.
+// A shard whose data is older than the counters counts that data while it serves (R55). Its leader proposes
+// Count, which advances a cursor over a bounded number of records: first the keys of namespaces, then the nodes
+// of their collections. A write changes the counters only for records below the cursor.
 //
 // Only records that exist decide where a step ends, so all replicas end it at the same key (R38).
 
@@ -83,7 +83,8 @@ func (t counting) countKey(engineKey []byte) (cost int, next []byte, err error) 
 	return cost, next, err
 }
 
-// countNode skips the rest of a collection that is not counted.
+// countNode is the countFunc for nodes. If the node's collection is not counted, it skips all further nodes of
+// that collection.
 func (t counting) countNode(engineKey []byte) (cost int, next []byte, err error) {
 	node, _ := keys.ParseTreeKey(engineKey)
 	size, cost, err := t.readNodeBytes(node)
@@ -171,7 +172,7 @@ func (m *Machine) walkKeys(lower, upper []byte) (*keyWalk, error) {
 	return w, nil
 }
 
-// seek returns the first key that is not below from, or nil. Its argument must not fall between calls.
+// seek returns the first key that is not below from, or nil. Its argument must not decrease between calls.
 func (w *keyWalk) seek(from []byte) []byte {
 	it := w.stored
 	isBehind := func() bool { return it.Valid() && bytes.Compare(it.Key(), from) < 0 }

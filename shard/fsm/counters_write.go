@@ -52,7 +52,8 @@ func (t counting) add(to keys.Counter, hash partition.Hash, a keys.Amount) error
 	return t.m.counters.add(t.m.view, to, hash, a)
 }
 
-// omitted counts the removal of a string's bytes that the change of its key does not show.
+// omitted subtracts the length of a deleted string from its counter. A range deletion needs it, because it
+// leaves the value out of the record that write sees.
 func (t counting) omitted(key []byte, bytes int) error {
 	counter, counted := t.m.counters.cursor.CounterOf(key)
 	if !counted {
@@ -98,7 +99,7 @@ func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64
 	return after - before, cmp.Or(err, badBefore, badAfter)
 }
 
-// rename lets the NodeSum follow the head of its collection.
+// rename moves the NodeSum of a renamed collection to the counter of its new key.
 func (t counting) rename(c *effect.Change) (err error) {
 	cursor := t.m.counters.cursor
 	key := keys.NodeSumKey(partition.Of(c.Key), c.Record.Collection)
@@ -117,7 +118,8 @@ func (t counting) rename(c *effect.Change) (err error) {
 	return t.createSum(key, keys.NodeSum{Counter: counter, Bytes: bytes})
 }
 
-// reclaimed counts the deletion of garbage. The NodeSum is gone if the whole collection is.
+// reclaimed subtracts the bytes of deleted garbage from a collection's NodeSum. If the whole collection was
+// deleted, its NodeSum is gone already.
 func (t counting) reclaimed(hash partition.Hash, id, bytes uint64) error {
 	return t.addToSum(keys.NodeSumKey(hash, id), -bytes)
 }
@@ -135,7 +137,7 @@ func (t counting) createSum(key keys.TreeKey, s keys.NodeSum) error {
 	return t.stageSum(key, s, s.Bytes)
 }
 
-// addToSum does nothing for a collection without a NodeSum.
+// addToSum adds bytes to a NodeSum and to its counter. It does nothing for a collection without a NodeSum.
 func (t counting) addToSum(key keys.TreeKey, bytes uint64) error {
 	if bytes == 0 {
 		return nil

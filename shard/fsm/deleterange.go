@@ -76,7 +76,7 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 			return nil, err
 		}
 		omitted := 0
-		if !r.IsHead() { // whose children become garbage (C8)
+		if !r.IsHead() { // a head keeps its value, which names the nodes that become garbage (C8)
 			omitted, r.Value = len(r.Value), nil
 		}
 		r.Value = bytes.Clone(r.Value) // it is invalid once the iterator moves

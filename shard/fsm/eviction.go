@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Evict returns the command that removes a key of a cache, if it still has a version (R58).
+// Evict returns the command that removes a key of a cache, if the key still has the given version (R58).
 func Evict(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Evict, Key: key, Condition: command.Condition{Guard: command.IfVersion, Version: version}}
 }
@@ -72,7 +72,8 @@ func countedBytes(view engine.View, key []byte, r *keys.Record) (uint64, error) 
 	return amount.Bytes + sum.Bytes, err
 }
 
-// SizeOf returns what the namespace with a prefix has in the shard. The machine must be loaded, and have no open batch.
+// SizeOf returns the keys and bytes that the shard holds of the namespace with the given prefix. The machine
+// must be loaded, and have no open batch.
 func (m *Machine) SizeOf(prefix []byte) (keys.Amount, error) {
 	counters, err := readCounters(m.view, keys.CountersKey(prefix))
 	return counters.Total(), err

@@ -25,8 +25,9 @@ type expiries struct {
 	// indexed is the number of its entries, the current batch included. While it
 	// is 0, a Put need not look for one to remove.
 	indexed uint64
-	stored  uint64 // the number that the space holds
-	// due is no later than the first entry; no replica's state depends on it.
+	stored  uint64 // the count that was last written to the engine
+	// due is a lower bound on the first expiry in the index. It is only a hint, on which no replicated state
+	// depends.
 	due uint64
 }
 
@@ -143,7 +144,7 @@ func (m *Machine) Due(now uint64) (*command.Command, error) {
 	if len(c.Writes) == 0 {
 		return nil, it.Err()
 	}
-	// They are in the index until they have been reaped.
+	// The records stay in the index until the Reap is applied.
 	m.expiry.due = first
 	return c, it.Err()
 }

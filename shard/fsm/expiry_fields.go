@@ -8,11 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// A field of a hash expires by a write: a Reap removes it and gives the hash a new version (C29). So the
-// version still stands for all that any client has seen of the hash, and an expired field cannot return.
-// The leader proposes these Reaps as it does those of keys. A command that comes first runs them itself.
+// A field of a hash expires by a write: a Reap removes it and gives the hash a new version (C29). So the version
+// still stands for all that any client has seen of the hash, and an expired field cannot return. The leader
+// proposes these Reaps as it does those of keys. A command that meets expired fields before then removes them
+// itself.
 
-// evaluate runs a command on hashes without expired fields. It looks for those only once it has met one.
+// evaluate runs a command so that it sees no expired fields of hashes. If the first try meets one, evaluate
+// removes the expired fields and runs the command again.
 func (m *Machine) evaluate(c *command.Command) (effect.Outcome, error) {
 	m.evaluator.StopsAtExpiredFields = true
 	out, err := m.evaluateAsStored(c)
@@ -38,9 +40,10 @@ func (m *Machine) evaluateAsStored(c *command.Command) (effect.Outcome, error) {
 // reapFieldsOf removes the expired fields of the hashes that a command uses, and reports false if some remain.
 // The command must have met no lock, and so none of these hashes has one (findLocks).
 //
-// A comparison of the version removes nothing, and neither does the commit of a job. It holds only if no
-// client has seen a field expire, and so counts as earlier than the expiry. A script would otherwise never
-// commit on a hash whose fields expire all the time.
+// A comparison of a hash's version removes no fields, and neither does the commit of a script or another
+// optimistic transaction. The version still matches only if no client has seen a field expire, so the command
+// can count as earlier than the expiry. A script would otherwise never commit on a hash whose fields expire all
+// the time.
 func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	parts := c.Writes
 	if c.Kind.IsWrite() {
@@ -70,9 +73,10 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 		return false, nil
 	}
 	out, err := m.evaluator.Apply(&command.Command{Kind: command.Batch, Writes: reaps})
-	m.overlay.accept() // they stay if the command is rolled back
+	m.overlay.accept() // the removals stay even if the command is rolled back
 	return err == nil && out.Applied && !out.LeftFields(), err
 }
 
-// isOpOfJob reports whether an op has the checksum of C15.
+// isOpOfJob reports whether an op belongs to a router's optimistic transaction, such as a script. Such an op
+// carries the checksum of the reply that the router expects (C15).
 func isOpOfJob(c command.Command) bool { return c.Kind == command.Collection && c.Number != 0 }

@@ -42,12 +42,12 @@ type History struct {
 	Recording bool
 	// The records have the numbers from First up to, but without, Next.
 	First, Next uint64
-	// Floor is the version after which no change is missing, and Version that of the shard. Both
-	// are current only while it records.
+	// Floor is the version after which no change is missing, and Version is the shard's version. Both are current
+	// only while the shard records changes.
 	Floor, Version uint64
 	// HeldUntilMs is the shard's time before which it goes on recording for a backup (B8).
 	HeldUntilMs uint64
-	// The sums of the changes that were ever recorded, and of those that were trimmed.
+	// The total sizes of the changes that were ever recorded, and of those that were trimmed.
 	recordedBytes, trimmedBytes uint64
 
 	recent recent
@@ -134,7 +134,7 @@ func reuse(b []byte, usualBytes int) []byte {
 	return b[:0]
 }
 
-// setFeed applies FeedSet. A hold only ever grows, and keeps the recording on.
+// setFeed applies FeedSet. A backup's hold on the history can only be extended, and keeps the recording on.
 func (m *Machine) setFeed(c *command.Command) {
 	f := &m.feed
 	if until := c.HeldUntil(); until > f.HeldUntilMs {
@@ -284,8 +284,8 @@ type Trim struct {
 	OldestMs uint64
 }
 
-// PlanTrim finds the records that were closed before a time, or exceed a size. If the shard does
-// not record, these are all. It must not be called while a batch is open.
+// PlanTrim finds the records that were closed before a time, or exceed a size. If the shard no longer records
+// changes, it trims all records. It must not be called while a batch is open.
 func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
 	if err := m.Load(); err != nil {
 		return Trim{}, err

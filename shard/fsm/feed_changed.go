@@ -38,9 +38,9 @@ type Pinned struct {
 	TimeMs uint64
 }
 
-// ReadChanged returns a page of the records that were written after a version (B9): the history names
-// the keys, and the snapshot has their state. A record goes with its last change, so that a key which is
-// written all the time is sent once. room is asked for the bytes of each record.
+// ReadChanged returns a page of the records that were written after a version (B9): the history names the keys,
+// and the snapshot has their state. A record is returned only with its last change, so that a key which is
+// written all the time is sent once. room must grant the bytes of each record.
 func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
 	if !p.History.Recording || q.After < p.History.Floor {
 		return nil, ErrHistoryGone
@@ -94,7 +94,7 @@ type versionedChange struct {
 	version uint64
 }
 
-// parseChanges also returns the version of each key's last change among them.
+// parseChanges decodes changes, and also returns the version of each key's last change among them.
 func parseChanges(encoded []byte) (changes []versionedChange, last map[string]uint64, err error) {
 	last = map[string]uint64{}
 	for page := (keys.Page{Bytes: encoded}); len(page.Bytes) > 0; {
@@ -136,7 +136,8 @@ func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, erro
 	return record, nil
 }
 
-// composeEdits returns one edit for each collection. It starts over where a change had none.
+// composeEdits combines the edits in the changes into one for each collection. After a change without an edit,
+// it starts over.
 func composeEdits(changes []versionedChange) ([]*kvpb.CollectionEdit, error) {
 	type composed struct {
 		message *kvpb.CollectionEdit

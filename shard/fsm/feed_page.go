@@ -76,8 +76,8 @@ func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, er
 	return out, err
 }
 
-// findRecord returns a record before which no change is above q.After, as late as it cheaply can.
-// The number is h.Next if there is no such change at all.
+// findRecord returns the record at which a page begins: no earlier record has a change above q.After. It tries
+// q.Hint, and then a binary search. The number is h.Next if there is no such change at all.
 func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, error) {
 	if h.First <= q.Hint && q.Hint < h.Next {
 		r, err := readHistoryRecord(view, q.Hint)

@@ -5,8 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// recent is a leader's copy of its newest changes. Routers that keep up ask for no others, so
-// their pages need neither the engine nor a reader. It holds larger values than the history does.
+// recent is a leader's copy of its newest changes. Routers that keep up ask only for these changes, so their
+// pages need neither the engine nor a reader. It holds larger values than the history does.
 //
 // The versions are consecutive from the start of older to the end of newer. A buffer is only
 // appended to and never reused, so a copy of recent stays valid while the machine goes on.

@@ -18,14 +18,14 @@ import (
 // effects (R60). So a state that survives a power failure comes with the entries that led to it, and
 // a recovery sends those instead of the state.
 //
-// A record holds one Excerpt: u8 format; uvarints for the index, term and time of its joint, the count
-// and IDs of its voters, the count of its entries, and the term, type and length of each; their data.
+// A record holds one Excerpt: u8 format; uvarints for the index, term and time of the state that it continues,
+// the count and IDs of its voters, the count of its entries, and the term, type and length of each; their data.
 // The first record of a generation also covers all lower indexes, so that index 0 finds it.
 const journalFormat = 1
 
 // Excerpt is a series of committed entries of one generation.
 type Excerpt struct {
-	// After and Time are the joint: the position and time of the state that the entries continue.
+	// After and Time are the position and time of the state that the entries continue.
 	After raftlog.Position
 	Time  uint64
 	// Voters are those with which the generation began. They are set if the entries are its first.
@@ -52,7 +52,8 @@ func (j *journal) add(e *raftpb.Entry, s *State, c *Configuration) {
 	x.Entries = append(x.Entries, *e)
 }
 
-// flush follows the writes of the entries, so that the engine can store their values only once.
+// flush adds the journal's record to the batch. Call it after the writes of the entries, so that the engine can
+// store their values only once.
 func (j *journal) flush(b engine.Batch, shard ident.ShardID) {
 	x := &j.pending
 	if len(x.Entries) == 0 {
@@ -136,7 +137,7 @@ func (x *Excerpt) end() raftlog.Position {
 	return raftlog.Position{Index: last.Index, Term: last.Term}
 }
 
-// skipTo moves the joint forward to an index.
+// skipTo drops the entries up to index, and advances After and Time to match.
 func (x *Excerpt) skipTo(index uint64) {
 	for len(x.Entries) > 0 && x.After.Index < index {
 		e := &x.Entries[0]
@@ -147,11 +148,11 @@ func (x *Excerpt) skipTo(index uint64) {
 	}
 }
 
-// Join returns the state and configuration to which the entries apply, or why they do not lead from s
-// towards goal (R61). The results differ from s and c if the entries begin a generation that s has not.
+// Join checks that the entries continue the state s and lead towards goal (R61). It returns the state and
+// configuration to apply them to. These differ from s and c if the entries begin a later generation.
 //
-// Index and term identify an entry within one history. A cluster that was restored from copies of its
-// directories uses them a second time, but at another time.
+// Join compares the time too, because index and term identify an entry only within one history. A cluster that
+// was restored from copies of its directories uses them again, but at another time.
 func (x *Excerpt) Join(s State, c Configuration, goal raftlog.Position) (State, Configuration, error) {
 	end, generation := x.end(), ident.GenerationOf(x.end().Term)
 	switch {

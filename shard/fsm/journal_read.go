@@ -29,8 +29,8 @@ func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Posi
 	return x, nil
 }
 
-// nextGoal returns how far the way to goal follows the first generation that has entries after a position,
-// or zero if the journal cannot tell.
+// nextGoal returns the position up to which to read next: goal, or the end of an earlier generation that lies
+// between after and goal. It returns zero if the journal cannot tell.
 //
 // A journal may have entries that a recovery has left out. So the way is found backwards: the first
 // record of each generation says where the one before it ended.

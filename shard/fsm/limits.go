@@ -12,8 +12,8 @@ const (
 
 // For collection_reclaim.go.
 const (
-	// fewValues is the most large values that a write deletes at once instead of listing them. A queue whose
-	// jobs are taken as they come then needs no Reclaim. It belongs to the feature level.
+	// fewValues is the most large values that a write deletes at once instead of listing them. A queue whose jobs
+	// are taken as they come then needs no Reclaim. Changing it needs a new feature level.
 	fewValues = 8
 )
 
@@ -28,7 +28,7 @@ const (
 const (
 	// copyDiscount is about how much faster a byte is copied than an op reads and decodes it.
 	copyDiscount = 16
-	// minNodeBytes is what a short node counts, because it takes a read too.
+	// minNodeBytes is the least that reading a node counts, because even a short node takes a read.
 	minNodeBytes = 1 << 10
 )
 
@@ -36,7 +36,8 @@ const (
 const (
 	// usualNamespaces bounds the counters that stay in memory between batches, at about 600 bytes each.
 	usualNamespaces = 128
-	// minCountedBytes is what a short record takes of the budget of a Count. It belongs to the feature level.
+	// minCountedBytes is the least that a record takes from the budget of a Count. Changing it needs a new feature
+	// level.
 	minCountedBytes = 2 << 10
 	// maxTalliedNamespaces bounds the counters that the copy of a split holds in memory. A cluster has at most
 	// 1,000 namespaces, but clients of gRPC can write any prefix. Further ones cost a second pass.
@@ -87,9 +88,9 @@ const (
 
 // For feed.go.
 const (
-	// Both sizes belong to the feature level.
-	// fullTailBytes is the size from which the next entry begins a new record. A leader writes
-	// the tail for almost every entry, so a larger one would cost it more than followers save.
+	// Changing either size needs a new feature level. fullTailBytes is the size from which the next entry begins a
+	// new record. A leader writes the tail for almost every entry, so a larger one would cost it more than
+	// followers save.
 	fullTailBytes = 256
 	// maxRecordBytes is the size at which a record ends within an entry.
 	maxRecordBytes = 64 << 10
@@ -99,7 +100,7 @@ const (
 const (
 	// changedHistoryBytes of changes are read for a page of changed records: some 10,000 changes.
 	changedHistoryBytes = 256 << 10
-	// changedRecordBytes closes such a page.
+	// changedRecordBytes is the size at which a page of changed records ends.
 	changedRecordBytes = 2 << 20
 )
 

@@ -46,7 +46,7 @@ type Machine struct {
 	shard ident.ShardID
 	peer  ident.PeerID
 	view  engine.View
-	// observer is nil unless the view is one.
+	// observer is set only if the view implements Observer.
 	observer Observer
 	// committedState and committedConf are what the engine holds.
 	committedState State
@@ -93,7 +93,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 // State is what the machine has applied, the current batch included.
 func (m *Machine) State() State { return m.state }
 
-// Configuration is the one that the machine has applied.
+// Configuration returns the membership that the machine has applied.
 func (m *Machine) Configuration() Configuration { return m.conf }
 
 // Space is where the machine writes.
@@ -190,8 +190,8 @@ func (m *Machine) Flush(b engine.Batch) error {
 	return nil
 }
 
-// Load reads what the machine keeps in memory, unless it has done so. That waits for the first use,
-// because only the applier may block on the engine.
+// Load reads what the machine keeps in memory, unless it has done so. It runs at the first use and not in
+// NewMachine, because only the applier may block on the engine.
 func (m *Machine) Load() error {
 	if m.loaded || m.stopped != nil {
 		return m.stopped
@@ -285,7 +285,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	var c command.Command
 	n := 0
 	for ; err == nil && d.Next(&c); n++ {
-		if h.Level > m.state.Level && c.Kind != command.RaiseLevel { // L3
+		if h.Level > m.state.Level && c.Kind != command.RaiseLevel { // the entry needs a level that the shard has not reached (L3)
 			if n < len(proposals) {
 				proposals[n].Outcome = effect.Outcome{Refusal: effect.AboveLevel}
 			}

@@ -32,9 +32,11 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	if out.Applied {
 		floor := uint64(c.Number)
 		if m.state.Mode.Kind == command.Standby && next.Kind != command.Standby {
-			// As after a recovery, writes may be lost whose versions clients know (B14).
+			// Skip ahead, as after a recovery: clients may know the versions of writes that never reached this standby
+			// (B14).
 			floor = max(floor+minGenerationGap, versionAt(m.state.Time))
-			// The sessions of the primary were not copied, so a retry could apply a write that a delta had.
+			// The sessions of the primary were not copied, so a retry could repeat a write that the standby has already
+			// received.
 			m.sessions.forgetBefore(m.state.Time)
 		}
 		m.state.Mode = next
@@ -44,8 +46,8 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	return out, nil
 }
 
-// raiseVersion moves the base. The history numbers the writes of an entry consecutively, so the command must
-// be alone in its entry.
+// raiseVersion raises the shard's version to at least floor, by moving its version base. The history numbers the
+// writes of an entry consecutively, so the command must be alone in its entry.
 func (m *Machine) raiseVersion(floor uint64) {
 	if floor <= m.state.Version() {
 		return
@@ -57,7 +59,8 @@ func (m *Machine) raiseVersion(floor uint64) {
 	}
 }
 
-// forgetBefore makes the outcome of a write unknown if it was first sent before a time, and has none stored.
+// forgetBefore treats all writes that were first sent before a time as possibly applied. Unless its outcome is
+// stored, such a write is answered as unknown.
 func (s *sessions) forgetBefore(ms uint64) {
 	if ms > s.floor+1 {
 		s.floor, s.floorChanged = ms-1, true

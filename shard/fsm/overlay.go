@@ -21,7 +21,7 @@ type overlay struct {
 
 // write is one change to one key. Each consumes a version.
 type write struct {
-	key     []byte // in the entry
+	key     []byte // points into the log entry
 	record  keys.Record
 	deleted bool
 	cause   cause

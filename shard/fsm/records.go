@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// records is the machine as the Store of its evaluator. Writes stay in the overlay until Flush,
-// so that an atomic command can roll them back.
+// records adapts the machine to effect.Store, for its evaluator. Writes stay in the overlay until Flush, so that
+// an atomic command can roll them back.
 type records struct{ m *Machine }
 
 // savepoint is what the writes of a command change in the machine.

@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// removals gives a key without a record its stamp: a version since which it has not been removed (X12).
+// removals provides a version for an absent key: one since which the key has not been removed (X12). A read over
+// several shards uses it to tell whether the key has changed.
 //
 // One version for the whole shard would be right too, but then each expiry would make all
 // concurrent reads of absent keys start over. So keys are hashed into groups with a version each.
@@ -18,7 +19,7 @@ type removals struct {
 
 func groupOf(key []byte) uint32 { return crc32.ChecksumIEEE(key) % removalGroups }
 
-// note must precede the commit of the removal.
+// note records that a key is removed at a version. Call it before the removal is committed to the engine.
 func (r *removals) note(key []byte, version uint64) {
 	if r.groups.Load() == nil {
 		r.groups.Store(new([removalGroups]atomic.Uint64))

@@ -138,7 +138,7 @@ func prefixSize(b []byte, from int) []byte {
 	return slices.Insert(b, from, size[:binary.PutUvarint(size[:], uint64(len(b)-from))]...)
 }
 
-// timeField is the one time of an outcome that is stored.
+// timeField selects the one field with a time that is stored for an outcome: its expiry, or the time of a Txn.
 func timeField(kind command.Kind, o *effect.Outcome) *uint64 {
 	if kind.HasBranches() {
 		return &o.Time
@@ -191,7 +191,7 @@ func appendSized[T string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// parser reads what a machine wrote; short is set when it ends too early.
+// parser decodes a stored record. It sets short if the data ends too early.
 type parser struct {
 	rest  []byte
 	short bool

@@ -9,7 +9,7 @@ import (
 // Children is the number of shards that replace a parent.
 const Children = 2
 
-// Cut is the last hash of the first child.
+// Cut is the point at which a split divides a shard: the last hash of the first child.
 type Cut partition.Hash
 
 // childOf returns which child gets an engine key, if the key is hashed.
@@ -37,11 +37,10 @@ func (c Cut) recipientsOf(key []byte) (recipients [Children]bool) {
 	return recipients
 }
 
-// CopySummary describes the records that a child got. Replicas that copy at one index get the same
-// (S9).
+// CopySummary describes the records that a child got. Replicas that copy at one index get equal summaries (S9).
 type CopySummary struct {
 	Records, Expiries uint64
-	Sum               uint64 // of a hash of each record
+	Sum               uint64 // the sum of the hashes of all records
 }
 
 // Copy passes the hashed records and the history of an exported space to the importers of its
@@ -57,7 +56,7 @@ type Copy struct {
 	// Keys counts the user keys that were read.
 	Keys  uint64
 	begun bool
-	// cursor is that of the parent's counters, and tallies are the counters of the children.
+	// cursor says how far the parent has counted its records. tallies are the counters of the children.
 	cursor  keys.Cursor
 	tallies [Children]tally
 	excess  excessNamespaces
@@ -83,7 +82,7 @@ func (c *Copy) Step(limit int) (bytes int, done bool, err error) {
 	return bytes, !it.Valid(), it.Err()
 }
 
-// visit handles the record at the iterator, and moves that on.
+// visit handles the record at the iterator, and advances the iterator.
 func (c *Copy) visit(key, value []byte) error {
 	switch {
 	case c.excess.counting:

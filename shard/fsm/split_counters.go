@@ -29,7 +29,7 @@ func (t *tally) of(key []byte) *keys.Counters {
 	return c
 }
 
-// contributionOf returns what a record of a parent with a cursor adds to its counters.
+// contributionOf returns what a record adds to the parent's counters, given how far the parent has counted.
 func contributionOf(key, value []byte, cursor keys.Cursor) (keys.Counter, keys.Amount, error) {
 	if node, inTree := keys.ParseTreeKey(key); inTree && node.IsNodeSum() {
 		_, data, err := keys.ParseNode(value)

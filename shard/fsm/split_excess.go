@@ -6,13 +6,14 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// excessNamespaces are those for which the tallies of a Copy have no room (R56).
+// excessNamespaces handles the namespaces beyond maxTalliedNamespaces, whose counters a Copy does not hold in
+// memory (R56).
 //
 // The keys of a namespace are adjacent, and namespaces have the same order as their counters. So when the
 // copy reaches the place of the counters, it reads the keys of these namespaces again, and imports the
 // counters of one after the other.
 type excessNamespaces struct {
-	// met counts the namespaces of the first pass, and first is the prefix of the first one too many.
+	// met counts the namespaces of the first pass, and first is the prefix of the first one beyond the limit.
 	met   int
 	first []byte
 	// counting is set during the second pass.
@@ -44,7 +45,8 @@ func (c *Copy) beginExcess() {
 	c.Export.SeekGE(keys.AppendData(nil, c.excess.first))
 }
 
-// countExcess is visit for the second pass. After the last user key, the first pass goes on.
+// countExcess handles one record in the second pass, as visit does in the first. After the last user key, the
+// first pass goes on.
 func (c *Copy) countExcess(key, value []byte) error {
 	if !keys.Data.Has(key) {
 		c.excess.counting = false

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A part is stored as a log entry of its TxnPrepare without the session, whose header has the
-// shard's time and level. It is cut into pieces, because a record must fit a message of a snapshot.
+// A prepared part of a transaction is stored as a log entry of its TxnPrepare without the session, whose header
+// has the shard's time and level. It is cut into pieces, because a record must fit a message of a snapshot.
 //
 // A decision: format u8, flags u8 (1 committed, 2 else), the limit and the shard's time (uvarints),
 // and until the end the participants (u32).

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// hasParts reports whether a command could meet a lock.
+// hasParts reports whether the shard has prepared parts of transactions. Without them no command can meet a
+// lock.
 func (m *Machine) hasParts() bool { return len(m.txns.table.prepared) > 0 }
 
 // conflict returns a lock that keeps a command from running, or nil. The keys of both branches

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// rangeSum is what the commit of a wide job compares of a range of keys (X30).
+// rangeSum summarises a range of keys, so that a commit can check that the range is unchanged since a script
+// read it (X30).
 //
 // The number of a range's live records and the sum of their versions show any change. Each write has a
 // version above all earlier ones, so if as many records have come as have gone, the sum has grown. A key that
@@ -47,7 +48,8 @@ func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
 	return true, nil
 }
 
-// sumStored adds up the records that the open batch has not written. It stops at the first one too many.
+// sumStored adds up the records that the open batch has not written. It stops once it has found more records
+// than the command expects.
 func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
 	it, err := m.view.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
 	if err != nil {

@@ -40,10 +40,10 @@ type txns struct {
 	flushed []*Part
 }
 
-// txnLimits bound the table of a shard (X3). They decide outcomes, so they belong to the feature level.
+// txnLimits bound the table of a shard (X3). They decide outcomes, so changing one needs a new feature level.
 //
-// Decisions to abort do not count. They cannot be refused and lapse within seconds, and each
-// TxnDecide that they kept out would add another.
+// Decisions to abort do not count. They cannot be refused, and expire within seconds. If they filled the table,
+// each TxnDecide that was refused for lack of room would add another.
 type txnLimits struct{ parts, partBytes, commits int }
 
 var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, commits: 65536}
@@ -73,7 +73,7 @@ func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcom
 	}
 	m.overlay.accept()
 	m.bytesReturned += out.BytesReturned()
-	if c.Kind == command.TxnFinish { // the router has the values since the prepare
+	if c.Kind == command.TxnFinish { // the router already got the values from the prepare
 		for i := range out.Writes {
 			out.Writes[i].OmitValue()
 		}
@@ -115,8 +115,9 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	return m.try(c)
 }
 
-// try evaluates a new part. That changes nothing but the entry's budget, so a replica that answers no
-// router omits it where it can. The trial of plain writes does not count: their size bounds it.
+// try makes a dry run of a new part. That changes nothing but the entry's budget, so a replica that answers no
+// router skips it unless a later command depends on that budget. A dry run of plain writes is not charged,
+// because their size bounds its work.
 func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 	counts := c.PartMayAmplify()
 	if m.outcomeUnused && (m.lastCommand || !counts) {
@@ -190,9 +191,8 @@ func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 	return result, nil
 }
 
-// recall returns what the session and the records say of the attempt of a TxnDecide or TxnAbort,
-// and whether they say anything. A commit that is forgotten already is found in the session alone
-// (X10).
+// recall looks up the attempt of a TxnDecide or TxnAbort in the session and among the stored decisions, and
+// reports whether either knows it. After TxnForget, only the session still knows of a commit (X10).
 func (m *Machine) recall(c *command.Command) (decided *effect.StepOutcome, known bool) {
 	stored, known := m.lookupStep(c)
 	decided = stored.Step
@@ -258,7 +258,7 @@ func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Com
 	return out, err
 }
 
-// recordsAt is records with an earlier time and level.
+// recordsAt is like records, but reports the time and the level at which a part was prepared.
 type recordsAt struct {
 	records
 	nowMs uint64
@@ -313,8 +313,8 @@ func (m *Machine) removeDecision(d *Decision) {
 	m.txns.decisions = append(m.txns.decisions, decisionChange{Decision: d, removed: true})
 }
 
-// releaseParts publishes the releases of a batch that has been committed. Records that expired
-// under a lock are then due again (X6).
+// releaseParts unlocks the keys of the parts that a committed batch has finished. Records that expired under a
+// lock are then due again (X6).
 func (m *Machine) releaseParts() {
 	t := &m.txns
 	t.table.release(t.flushed)
@@ -326,7 +326,8 @@ func (m *Machine) releaseParts() {
 	}
 }
 
-// skipsLocked reports whether Due must leave out an expired key, and remembers it for the release.
+// skipsLocked reports whether Due must skip an expired key because it is locked. It remembers the expiry, so
+// that the key is due again once its lock is released.
 func (m *Machine) skipsLocked(key []byte, expiry uint64) bool {
 	if m.lockOn(key, true) == nil {
 		return false

@@ -33,7 +33,7 @@ type Txns struct {
 	loaded   atomic.Bool
 	locked   atomic.Bool // parts is not empty
 	removals removals
-	// lastWrite is the shard's version, ahead of the engine like the locks.
+	// lastWrite is the shard's version. Like the locks, it is updated before the engine commits the batch.
 	lastWrite atomic.Uint64
 
 	mu        sync.RWMutex
@@ -50,7 +50,7 @@ type Part struct {
 	command.Attempt
 	// PreparedMs is the shard's time at the prepare.
 	PreparedMs uint64
-	// Hash is that of one of its keys.
+	// Hash is the hash of one of the part's keys.
 	Hash partition.Hash
 
 	data     []byte // as it is stored
@@ -89,7 +89,7 @@ func (p *Part) Released() bool { return p.released.Load() }
 // Keys is the number of keys that the part locks.
 func (p *Part) Keys() int { return len(p.locks) }
 
-// lockBytes is about the memory of one lock. It belongs to the feature level, like txnLimits.
+// lockBytes is about the memory of one lock. As with txnLimits, changing it needs a new feature level.
 const lockBytes = 128
 
 // Bytes is about the memory that the part holds.
@@ -130,11 +130,11 @@ func (t *Txns) Loaded() bool { return t.loaded.Load() }
 // Locked reports whether any key is locked. It costs one atomic load.
 func (t *Txns) Locked() bool { return t.locked.Load() }
 
-// LastRemoval is a version since which a key has not been removed. It is the key's stamp if it has no
-// record, and must be read after the record (X12).
+// LastRemoval is a version since which a key has not been removed. It stands in for the version of an absent
+// key, and must be read after the record (X12).
 func (t *Txns) LastRemoval(key []byte) uint64 { return t.removals.last(key) }
 
-// LastWrite is a version that no readable write is above (X12).
+// LastWrite returns an upper bound on the versions of all readable writes (X12).
 func (t *Txns) LastWrite() uint64 { return t.lastWrite.Load() }
 
 // BlockingRead appends the parts for which a read of a key must wait, at a time of the shard.
@@ -170,7 +170,8 @@ func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []
 // below reports whether a key precedes an upper bound, which is open if it is empty.
 func below(key, end string) bool { return end == "" || key < end }
 
-// Part returns the part of an attempt. It is nil if a command proposed now will not meet that part.
+// Part returns the prepared part of an attempt, or nil if there is none or it has been finished. A finished part
+// blocks no new command.
 func (t *Txns) Part(id command.TxnID) *Part {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -233,7 +234,7 @@ func (t *Txns) List(shard ident.ShardID, nowMs uint64, r *kvpb.OpenTxnsRequest) 
 	return list
 }
 
-// listed is a part or a commit.
+// listed is an item in the answer of List: a prepared part, or a decision to commit.
 type listed struct {
 	sinceMs uint64
 	part    *Part

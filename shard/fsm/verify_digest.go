@@ -10,7 +10,7 @@ import (
 )
 
 // digestRecordBytes is what a record adds to its part besides its key and value, so that parts of small and of
-// large records take a similar time. Like the hash, it belongs to the feature level.
+// large records take a similar time. Changing it, or the hash, needs a new feature level.
 const digestRecordBytes = 64
 
 // Digest describes a range of a space (R49). Where its parts end depends on the compared records alone,

@@ -40,7 +40,7 @@ func (s State) InGeneration(generation uint32) State {
 	return s
 }
 
-// Version is that of the newest write.
+// Version returns the version of the newest write.
 func (s *State) Version() uint64 {
 	if s.VersionBase == 0 {
 		return uint64(s.Generation)<<48 | s.Sequence

@@ -19,7 +19,7 @@ import (
 // maxFetchedBytes bounds the nodes that a FetchNodes returns besides the one that it names.
 const maxFetchedBytes = 4 << 20
 
-// fetchNodes serves a FetchNodes. At a lock it fails at once.
+// fetchNodes serves a FetchNodes. If the key is locked, it fails instead of waiting.
 func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Response {
 	if s.machine.State().Level < level.Collections {
 		return write.Response(&command.Command{}, &effect.Outcome{Refusal: effect.AboveLevel}, s.id)
@@ -70,7 +70,7 @@ func (n *collectedNodes) Node(number uint64) ([]byte, error) {
 	return data, err
 }
 
-// wait answers a Wait at once, whatever its time.
+// wait answers a Wait at once, whatever its timeout.
 func (s *Shard) wait(r *kvpb.WaitRequest, nowMs uint64) *kvpb.Response {
 	got := &kvpb.WaitResponse{}
 	if record := s.record(r.Key); record != nil && !record.Expired(max(nowMs, s.machine.State().Time)) {
@@ -113,7 +113,7 @@ func (s *Store) Reclaim() {
 	s.shard.Reclaim()
 }
 
-// Check is that of the store's shard.
+// Check runs Shard.Check on the store's shard.
 func (s *Store) Check() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -45,7 +45,7 @@ func CheckCollections(space engine.Snapshot) error {
 	return nil
 }
 
-// collections is what a space holds of them.
+// collections holds the records of all collections in a space.
 type collections struct {
 	heads    []storedHead
 	garbage  []storedGarbage
@@ -161,7 +161,7 @@ func (c *collections) checkGarbage(g *storedGarbage) error {
 	return nil
 }
 
-// reach returns a node that must exist, and that nothing has led to before.
+// reach visits a node. The node must exist, and must not have been visited before.
 func (c *collections) reach(of owner, number uint64) (*storedNode, error) {
 	node := c.nodes[keys.NodeKey(of.hash, of.id, number)]
 	switch {

@@ -44,7 +44,7 @@ func CheckCounters(space engine.Snapshot) error {
 	return nil
 }
 
-// counterScan compares what a space says with what it holds. Its maps have engine keys.
+// counterScan compares the stored counters of a space with its records. Its maps have engine keys.
 type counterScan struct {
 	*collections
 	cursor        keys.Cursor

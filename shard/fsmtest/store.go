@@ -50,7 +50,7 @@ type Store struct {
 	pins     map[uint64]pin // by cut
 }
 
-// attempt is the same for all attempts at one write.
+// attempt identifies a write. All its retries have the same value.
 type attempt struct{ client, sequence uint64 }
 
 // NewStore returns an empty store.

@@ -58,7 +58,7 @@ func (k *TreeKey) Owner() (hash partition.Hash, id uint64) {
 // Number returns the number of a node.
 func (k *TreeKey) Number() uint64 { return binary.BigEndian.Uint64(k[13:]) }
 
-// The values of both begin with a format (u8) and a number (u64, little endian).
+// The values of nodes and of garbage begin with a format (u8) and a number (u64, little endian).
 //
 //	a node    the version of its last write, and what package collection has encoded
 //	garbage   the shard's time at the write, and the numbers of subtrees as unsigned varints
@@ -87,7 +87,7 @@ func ParseNode(value []byte) (version uint64, data []byte, err error) {
 type GarbageList struct {
 	// SinceMs is the shard's time at which they became unreachable.
 	SinceMs uint64
-	// Numbers are those of their top nodes. The last is reclaimed first.
+	// Numbers are the node numbers of the subtrees' roots. The last is reclaimed first.
 	Numbers []uint64
 }
 

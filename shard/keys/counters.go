@@ -44,7 +44,7 @@ func CounterOf(key []byte) (c Counter, ok bool) {
 // Amount describes some keys, expired or not. It also serves as a difference, modulo 2^64.
 type Amount struct {
 	Keys uint64
-	// Bytes is as in a quota of storage.
+	// Bytes is the size of the keys, measured as for a storage quota.
 	Bytes uint64
 	// Expiring counts the keys with an expiry, and ExpirySum adds up these times.
 	Expiring, ExpirySum uint64
@@ -180,7 +180,7 @@ type Cursor string
 // CountedAll is the cursor of a shard whose counters are complete.
 const CountedAll = Cursor(rune(Nodes + 1))
 
-// CounterOf is the function CounterOf for the user keys that the cursor has passed.
+// CounterOf returns the counter of a user key, if the key has one and the cursor has passed it.
 func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	if c == "" || Prefix(c[0]) == Data && Cursor(key) >= c[1:] {
 		return Counter{}, false

@@ -10,10 +10,10 @@ import (
 // The largest values that a Change holds, in bytes. A router reads a larger one when it delivers
 // the change (F1).
 const (
-	// MaxStoredValue holds in the history, and belongs to the feature level. Every replica writes the
-	// history to disk, so values of 100 B would make each put cost a fifth more (F13).
+	// MaxStoredValue applies to the stored history, and changing it needs a new feature level. Every replica writes
+	// the history to disk, so values of 100 B would make each put cost a fifth more (F13).
 	MaxStoredValue = 32
-	// MaxChangeValue holds in a leader's memory, from which routers get the newest changes.
+	// MaxChangeValue applies to a leader's memory, from which routers get the newest changes.
 	MaxChangeValue = 256
 )
 
@@ -32,8 +32,9 @@ type Change struct {
 	// value here. Op is the code of the op that made the change, if one did (C21).
 	Type collection.Type
 	Op   collection.Code
-	// Edit says which elements of a large collection have changed (B10), since the version that is
-	// EditAge below that of the change. A change without an edit has the age zero.
+	// Edit says which elements of a large collection have changed (B10). It describes the difference from an
+	// earlier version of the collection: the change's version minus EditAge. A change without an edit has the age
+	// zero.
 	Edit    []byte
 	EditAge uint64
 }

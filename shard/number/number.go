@@ -55,8 +55,8 @@ const (
 	floatDigits      = 17    // after the decimal point
 	maxFloatExponent = 16384 // a finite float is below 2 to this power
 	maxFloatPower    = 5000  // of ten, in a text
-	// maxFloatText is more than formatFloat ever writes, so that whatever was
-	// written can be added to.
+	// maxFloatText bounds the text of a float. It exceeds the longest result of formatFloat, so every stored sum
+	// can be parsed again.
 	maxFloatText = 5 << 10
 )
 

@@ -27,8 +27,8 @@ type Log struct {
 
 	base    Position       // the entry before entries[0]
 	entries []raftpb.Entry // entries[i].Index == base.Index+1+i
-	bytes   int            // of the entries kept
-	dead    int            // of entries dropped, whose backing array is still held
+	bytes   int            // the size of the entries
+	dead    int            // the size of dropped entries that the backing array still holds
 	hard    raftpb.HardState
 
 	applied Position
@@ -214,7 +214,8 @@ func (l *Log) Compact(index uint64) {
 		l.dead += s
 	}
 	l.base, l.entries = base, l.entries[n:]
-	// The array keeps dropped entries reachable. Copy the live headers once that frees a fifth.
+	// The array keeps dropped entries reachable. Copy the remaining entries to a new array once that frees a fifth
+	// of the memory.
 	if l.dead > max(l.bytes/4, 64<<10) {
 		l.entries = append([]raftpb.Entry(nil), l.entries...)
 		l.dead = 0
@@ -274,7 +275,7 @@ func (l *Log) Bytes() int { return l.bytes }
 // Base is the position before the first kept entry.
 func (l *Log) Base() Position { return l.base }
 
-// HardState is the newest appended one.
+// HardState returns the hard state that was appended last.
 func (l *Log) HardState() raftpb.HardState { return l.hard }
 
 // Last is the position of the last entry, or the base.

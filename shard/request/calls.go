@@ -38,7 +38,7 @@ var calls = map[string]Call{
 	"collection":      {"collection_write", ClientWrite},
 	"batch_write":     {"batch_write", ClientWrite},
 	"delete_page":     {"delete_range", ClientWrite},
-	"txn":             {"txn", ClientWrite}, // routers count those that only read once more, by themselves
+	"txn":             {"txn", ClientWrite}, // routers also count the read-only transactions separately
 
 	"feed_page":   {"watch", Internal},
 	"wait":        {"blocking_read", Internal},

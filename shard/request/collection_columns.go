@@ -9,13 +9,15 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file has the columns of collections: their ops in gets and writes, and their own kinds.
+// This file has the functions that the table in kinds.go uses for collections: for their ops in gets and writes,
+// and for the kinds of requests that only collections need.
 
 // opReadName is the Name of a get with an op.
 const opReadName = "collection_read"
 
-// hasInternals reports whether a request of a public kind has an op or asks for a head. Their formats
-// belong to the feature level, and are no interface for clients (C23). Nor are unconfirmed reads (X23).
+// hasInternals reports whether a request of a public kind uses something that only routers may send: an encoded
+// op, the read of a collection's head, or an unconfirmed read (X23). The formats of ops and heads can change
+// with the feature level, so they are no interface for clients (C23).
 func hasInternals(r *kvpb.Request) bool {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:
@@ -60,15 +62,15 @@ func deletesOrExpires(call write.Call) bool {
 	return addsNoData(call) || w.Op == command.Expire || w.Growth() == write.AddsMetadata
 }
 
-// FetchNodes.
+// The functions for requests of the kind FetchNodes.
 
 func fetchNodesKey(r *kvpb.Request) []byte { return r.GetFetchNodes().GetKey() }
 func nodesValueBytes(r *kvpb.Response) int { return r.GetFetchNodes().SizeVT() }
 
-// Wait.
+// The functions for requests of the kind Wait.
 
 func waitKey(r *kvpb.Request) []byte { return r.GetWait().GetKey() }
 
-// PinGet.
+// The functions for requests of the kind PinGet.
 
 func pinGetValueBytes(r *kvpb.Response) int { return len(r.GetPinGet().GetValue()) }

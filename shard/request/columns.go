@@ -26,14 +26,14 @@ func failRead(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 	r.Answer = &kvpb.Response_Error{Error: why()}
 }
 
-// Get.
+// The functions for requests of the kind Get.
 
 func checkGet(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckGet(r.GetGet()) }
 func getKey(r *kvpb.Request) []byte              { return r.GetGet().GetKey() }
 func getStale(r *kvpb.Request) *kvpb.Stale       { return r.GetGet().GetStale() }
 func getValueBytes(r *kvpb.Response) int         { return len(r.GetGet().GetValue()) }
 
-// Write.
+// The functions for requests of the kind Write.
 
 func checkWrite(r *kvpb.Request) *kvpb.ErrorDetail {
 	w := write.Of(r)
@@ -53,7 +53,7 @@ func omitPrevious(r *kvpb.Response, _ func() *kvpb.ErrorDetail) {
 	write.ResultOf(r).Previous.OmitValue()
 }
 
-// BatchWrite.
+// The functions for requests of the kind BatchWrite.
 
 func checkBatch(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckBatch(r.GetBatchWrite()) }
 
@@ -83,7 +83,7 @@ func omitBatchValues(r *kvpb.Response, _ func() *kvpb.ErrorDetail) {
 	}
 }
 
-// Txn.
+// The functions for requests of the kind Txn.
 
 func checkTxn(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckTxn(r.GetTxn()) }
 func txnKey(r *kvpb.Request) []byte              { return write.TxnKey(TxnOf(r)) }
@@ -118,20 +118,20 @@ func omitTxnValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 	write.OmitValues(txnResponseOf(r), why())
 }
 
-// ScanPage.
+// The functions for requests of the kind ScanPage.
 
 func pageStale(r *kvpb.Request) *kvpb.Stale { return r.GetScanPage().GetStale() }
 func pageValueBytes(r *kvpb.Response) int   { return r.GetScanPage().SizeVT() }
 
-// PinPage.
+// The functions for requests of the kind PinPage.
 
 func pinValueBytes(r *kvpb.Response) int { return r.GetPinPage().SizeVT() }
 
-// FeedPage.
+// The functions for requests of the kind FeedPage.
 
 func feedValueBytes(r *kvpb.Response) int { return len(r.GetFeedPage().GetChanges()) }
 
-// Counters.
+// The functions for requests of the kind Counters.
 
 func countersMatch(r *kvpb.Request, got *kvpb.Response) bool {
 	counters := got.GetCounters()

@@ -45,7 +45,7 @@ func callsOf(r *kvpb.Request, ops []*kvpb.TxnOp) (calls []write.Call) {
 	return calls
 }
 
-// answersOf is callsOf for a response.
+// answersOf returns the answers in the response to a batch or a Txn, or else the response itself.
 func answersOf(r *kvpb.Response) (answers []write.Answer) {
 	for _, a := range r.GetBatchWrite().GetAnswers() {
 		answers = append(answers, a)

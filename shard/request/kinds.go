@@ -37,7 +37,7 @@ const (
 	DeletePage
 	// FeedPage reads the next changes of one shard, for watches.
 	FeedPage
-	// LargeTxn is a Txn on any keys of one shard, with the limits of X16.
+	// LargeTxn is a Txn on any keys of one shard, with higher limits on its size (X16).
 	LargeTxn
 	// TxnPrepare locks and stores one shard's part of a transaction (X3).
 	TxnPrepare
@@ -49,13 +49,14 @@ const (
 	TxnAbort
 	// TxnForget deletes decisions whose parts are all finished (X8).
 	TxnForget
-	// Fetch reads keys of one shard, with what shows later whether they have changed (X12).
+	// Fetch reads keys of one shard, together with versions that show later whether they have changed (X12).
 	Fetch
 	// OpenTxns lists the prepared parts and the commits of one shard.
 	OpenTxns
 	// CutStep is one shard's step in making, keeping or releasing a cut.
 	CutStep
-	// PinPage is ScanPage of a shard as it was at a cut.
+	// PinPage is like ScanPage, but reads the shard as it was at a cut, which is a consistent snapshot of the
+	// cluster.
 	PinPage
 	// PinGet is Get from a shard as it was at a cut.
 	PinGet

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file has the columns of transactions, in one shard and over several.
+// This file has the functions that the table in kinds.go uses for transactions, in one shard and over several.
 
 // Hash returns the hash whose shard serves a request that has no key (X11).
 func Hash(r *kvpb.Request) (hash partition.Hash, ok bool) {
@@ -23,8 +23,8 @@ func Hash(r *kvpb.Request) (hash partition.Hash, ok bool) {
 	return 0, false
 }
 
-// Resolves reports whether a request completes an open transaction. It passes the bounds that
-// requests waiting for that transaction may have filled (X8).
+// Resolves reports whether a request completes an open transaction. Such a request is exempt from the limits on
+// requests in flight, which the requests that wait for that transaction may have used up (X8).
 func Resolves(r *kvpb.Request) bool { return kinds[KindOf(r)].resolves }
 
 // NeedsSync reports whether a store answers a request only once its entry is durable (X22).
@@ -46,12 +46,12 @@ func TxnOf(r *kvpb.Request) *kvpb.TxnRequest {
 	return nil
 }
 
-// LargeTxn.
+// The functions for requests of the kind LargeTxn.
 
 func checkLargeTxn(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckLargeTxn(r.GetLargeTxn()) }
 
 func largeTxnKey(r *kvpb.Request) []byte {
-	if ranges := r.GetLargeTxn().GetRanges(); len(ranges) > 0 { // they may be all that it has
+	if ranges := r.GetLargeTxn().GetRanges(); len(ranges) > 0 { // a transaction may consist only of ranges
 		return ranges[0].GetFirst()
 	}
 	return txnKey(r)
@@ -74,7 +74,7 @@ func txnResponseOf(r *kvpb.Response) *kvpb.TxnResponse {
 	return r.GetTxn()
 }
 
-// TxnPrepare, TxnDecide and TxnAbort.
+// The functions for requests of the kinds TxnPrepare, TxnDecide and TxnAbort.
 
 func prepareValueBytes(r *kvpb.Response) int {
 	return branchValueBytes(r.GetTxnPrepare().GetThenBranch()) + branchValueBytes(r.GetTxnPrepare().GetElseBranch())
@@ -102,7 +102,7 @@ func omitDecisionValues(r *kvpb.Response, _ func() *kvpb.ErrorDetail) {
 	}
 }
 
-// Fetch.
+// The functions for requests of the kind Fetch.
 
 func fetchParts(r *kvpb.Request) (all, run int) {
 	n := len(r.GetFetch().GetKeys())

@@ -30,5 +30,5 @@
 //	compact 1                         forget the log below the applied index
 //	status 1, log 1, members 1, conf 1, flight   look
 //
-// The package may use what a test may. Nothing but tests imports it.
+// Only tests import this package, so it may import whatever tests may.
 package shardtest

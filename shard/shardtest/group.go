@@ -37,8 +37,8 @@ type Group struct {
 // link is one direction between two members.
 type link struct{ from, to int }
 
-// hold names what does not move: messages of a link, or turns, applies or
-// votes of a member.
+// hold names something that the scene has paused: the messages of a link, or the turns, applies or votes of a
+// member.
 type hold struct {
 	what string
 	link

@@ -44,7 +44,7 @@ func (g *Group) tellStatus(m *member) {
 	g.say("%s", text)
 }
 
-// tellMembers tells the configuration that a member has applied.
+// tellMembers prints the configuration that a member has applied.
 func (g *Group) tellMembers(m *member) error {
 	if err := g.run(); err != nil {
 		return err
@@ -61,7 +61,7 @@ func (g *Group) tellMembers(m *member) error {
 	return nil
 }
 
-// log tells what the member's segments hold.
+// log prints what the member's segments hold.
 func (g *Group) log(m *member) error {
 	if err := g.run(); err != nil {
 		return err

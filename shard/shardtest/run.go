@@ -138,7 +138,7 @@ func (g *Group) deliver() bool {
 	return moved
 }
 
-// tick lets time pass for some, one tick at a time.
+// tick advances the time of the given members, one tick at a time.
 func (g *Group) tick(members []*member) error {
 	g.clock += 50
 	for _, m := range members {

@@ -36,7 +36,7 @@ func lines(d *datadriven.TestData) []string {
 	return append([]string{first}, strings.Split(d.Input, "\n")...)
 }
 
-// scene is a play in progress.
+// scene is the state of a test file that is being run.
 type scene struct{ group *Group }
 
 // play runs a block and returns its output.
@@ -108,7 +108,7 @@ func (s *scene) begin(words []string) error {
 	return err
 }
 
-// each does a verb to every member named.
+// each applies a verb to every member that the line names.
 func (g *Group) each(verb string, names []string) error {
 	members, err := g.some(names)
 	if err != nil {

@@ -55,8 +55,8 @@ func WrongType() *kvpb.ErrorDetail {
 	return d
 }
 
-// ScanMetCollection ends a scan of values. Its client knows no types, and would take the collection for
-// an empty string (C23).
+// ScanMetCollection is the error that ends a scan of values at a collection. The scan's client knows no types,
+// and would take the collection for an empty string (C23).
 func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	d := WrongType()
 	d.Message = fmt.Sprintf("the scan has reached the key %.64q, which holds a %v and so has no value: "+
@@ -129,7 +129,8 @@ func AnswerGet(c *command.Command, out *effect.Outcome, nowMs uint64) *kvpb.Resp
 	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}
 }
 
-// getAnswer is AnswerGet for a response of ReadResponse in a transaction.
+// getAnswer turns the result of ReadResponse into the answer to a get within a transaction, with the same checks
+// as AnswerGet.
 func getAnswer(c *command.Command, got *kvpb.GetResponse) *kvpb.TxnAnswer {
 	if !shapeGet(c, got) {
 		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: WrongType()}}
@@ -137,8 +138,8 @@ func getAnswer(c *command.Command, got *kvpb.GetResponse) *kvpb.TxnAnswer {
 	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got}}
 }
 
-// shapeGet gives the response to a read what its command may see of a collection. It reports false if
-// the read must fail instead.
+// shapeGet reduces the response to a read to what its command may see of a collection. It reports false if the
+// read must fail instead.
 func shapeGet(c *command.Command, got *kvpb.GetResponse) bool {
 	got.IsReply = c.Kind == command.CollectionRead
 	if got.IsReply || got.Type == kvpb.ValueType_VALUE_TYPE_STRING || c.Heads == command.ReturnHeads {

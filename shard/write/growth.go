@@ -50,8 +50,8 @@ func growthOfOp(code collection.Code) Growth {
 	return AddsNothing
 }
 
-// MaxAdded bounds the bytes that a write which grows adds, without the zeros before its Offset. A
-// delivery adds more; see collection.AddedByDelivery.
+// MaxAdded returns an upper bound on the bytes that the write adds, not counting the zeros before its Offset. A
+// delivery of stream entries adds more; see collection.AddedByDelivery.
 func (w *Write) MaxAdded() int {
 	switch w.Op {
 	case command.Collection:

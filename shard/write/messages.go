@@ -249,8 +249,8 @@ func (r *Result) BatchItem() *kvpb.WriteAnswer {
 	return out
 }
 
-// genericOp is zero for an unknown kind, an internal one such as RaiseLevel, and
-// one that has its own message.
+// genericOp returns the kind that a GenericWrite names. It is zero for an unknown kind, an internal one such as
+// RaiseLevel, and one that has its own message.
 func genericOp(op uint32) command.Kind {
 	if kind := command.Kind(op); uint32(kind) == op && kind.IsWrite() && kind.Level() > level.First {
 		return kind

@@ -18,7 +18,7 @@ import (
 // Operations on different keys do not depend on each other. Parts therefore need to agree on only
 // two things: which branch runs, and whether it is rolled back.
 type Division struct {
-	// Parts has the home first.
+	// Parts has one part for each shard. The first is that of the home, the shard that decides.
 	Parts []*Part
 
 	request *kvpb.Request
@@ -30,7 +30,7 @@ type Division struct {
 // Part is what a transaction does in one shard.
 type Part struct {
 	Shard ident.ShardID
-	// Hash addresses the part after a split. That of the home is the attempt's home.
+	// Hash finds the part's shard, even after a split. The Hash of the first part is the Home of the attempt.
 	Hash    partition.Hash
 	Message *kvpb.TxnPart
 
@@ -39,7 +39,7 @@ type Part struct {
 	Prepared *kvpb.TxnPrepareResponse
 	Finished *kvpb.TxnFinishResponse
 
-	// then and otherwise are the index of each of its operations in the whole branch.
+	// then and otherwise give, for each operation of the part, its index in the whole transaction's branch.
 	then, otherwise []uint32
 }
 

@@ -106,7 +106,7 @@ func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint3
 		return failed
 	}
 	if d.whole.Quiet {
-		// Writes have no stored positions. These are the same unless the home has split since.
+		// The positions of writes are not stored. Those of this attempt are the same, unless the home has split since.
 		atHome = d.Parts[0].positions(outcome.Succeeded)
 	}
 	if int(failed) >= len(atHome) {

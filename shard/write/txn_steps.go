@@ -100,8 +100,9 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 // maxPreparedBytes bounds the results of both branches of a part, so that they fit a message.
 const maxPreparedBytes = 15 << 20
 
-// prepareMessage reports a branch as too large if its results do not fit. The home then refuses the
-// transaction if it takes that branch. The first has priority, because this part's comparisons held.
+// prepareMessage builds the response to a TxnPrepare. It reports a branch as too large if its results do not
+// fit, and the home then refuses the transaction if it takes that branch. The then branch gets its room first,
+// because this part's comparisons held.
 func prepareMessage(out *effect.Outcome) *kvpb.TxnPrepareResponse {
 	then := limitBranch(branchMessage(out.Step.Then), maxPreparedBytes)
 	otherwise := limitBranch(branchMessage(out.Step.Otherwise), maxPreparedBytes-then.SizeVT())
@@ -203,7 +204,8 @@ func LockedError(l *effect.Lock, nowMs uint64, shard ident.ShardID) *kvpb.ErrorD
 	return d
 }
 
-// CheckLargeTxn refuses a transaction that is incomplete or exceeds a limit of X16.
+// CheckLargeTxn refuses a transaction that is incomplete or exceeds a limit of a LargeTxn, such as
+// command.MaxTxnOps (X16).
 func CheckLargeTxn(r *kvpb.LargeTxnRequest) *kvpb.ErrorDetail {
 	txn := r.GetTxn()
 	if err := command.CheckTxn(countParts(txn), command.MaxTxnOps, txn.SizeVT()); err != nil {
@@ -222,7 +224,8 @@ func CheckLargeTxn(r *kvpb.LargeTxnRequest) *kvpb.ErrorDetail {
 	return nil
 }
 
-// CheckWideTxn is CheckLargeTxn with the limits of X30, for a transaction of one hash.
+// CheckWideTxn is like CheckLargeTxn, but with the higher limits for a transaction whose keys all have one hash
+// (X30).
 func CheckWideTxn(txn *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	if err := command.CheckTxn(countParts(txn), command.MaxWideOps, txn.SizeVT()); err != nil {
 		return Refusal(err)

@@ -40,8 +40,8 @@ type Write struct {
 	// Op defines the meaning of Value and Number. Zero means no write.
 	Op             command.Kind
 	ReturnPrevious bool
-	heads          command.Heads   // Read only
-	When           kvpb.ExpireWhen // Expire only
+	heads          command.Heads   // only for a Read
+	When           kvpb.ExpireWhen // only for an Expire
 	Key            []byte
 	Value          []byte
 	Number         int64

@@ -15,7 +15,8 @@ func ReserveOf(disk Space) Reserve { return Reserve(min(max(disk.CapacityBytes/1
 // Tight is the mark below which a store compacts to free space.
 func (r Reserve) Tight() uint64 { return uint64(r) * 2 }
 
-// Resume is the mark that ends a low disk. It lies above Low, because free space swings with each compaction.
+// Resume is the mark above which a disk no longer counts as low. It lies above Low, because free space swings
+// with each compaction.
 func (r Reserve) Resume() uint64 { return uint64(r) / 4 * 5 }
 
 // Low is the mark below which a store's leaders refuse new data.

@@ -30,9 +30,9 @@ type Detector struct {
 type Wait struct {
 	// Call is "read", "write" or "sync".
 	Call, File string
-	// Checks is how often Check has found it again.
+	// Checks counts the calls of Check that have found the thread still in this sleep.
 	Checks int64
-	// sleeps is the kernel's count for the thread, which tells one sleep from the next.
+	// sleeps is the kernel's count of the thread's sleeps. If it changes, the thread has woken in between.
 	sleeps string
 }
 

@@ -177,8 +177,8 @@ func (k *Keyspace) removeFromPrevious(w writeResponse) {
 	}
 }
 
-// FullWatch returns the request for the full keys. It does not change its argument. The watch must
-// leave out the keys of other databases, as Divide says.
+// FullWatch returns a copy of a watch request with full keys. If the range includes keys of other databases (see
+// Divide), the caller must filter those out.
 func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *kvpb.ErrorDetail) {
 	if k == nil {
 		return r, nil

@@ -38,7 +38,7 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 // DeleteFunc runs a range deletion.
 type DeleteFunc func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error
 
-// DeleteRange is Scan for a range deletion.
+// DeleteRange serves a deletion of a range of plain keys with deletions of full keys. It may change r.
 func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error, remove DeleteFunc) error {
 	if k == nil {
 		return remove(r, report)

@@ -13,15 +13,15 @@ import (
 
 // Answers queues the responses of one stream and limits its calls in flight.
 //
-// Invariant: used counts the calls read whose answers were not sent, bytes
-// their sizes and those of their answers.
+// Invariant: used counts the calls that have been read and whose answers have not been sent. bytes is the size
+// of these calls and of their answers.
 type Answers struct {
 	ctx    context.Context
 	server *Serving
 	wake   chan struct{}
 
 	mu     sync.Mutex
-	room   *sync.Cond // for the reader: used or bytes shrank
+	room   *sync.Cond // wakes the reader when used or bytes shrinks
 	used   int
 	bytes  int
 	slots  backlog
@@ -33,7 +33,7 @@ type Answers struct {
 	// Owned by the writer.
 	sender   []answer
 	stopping <-chan struct{}  // nil after the GoAway
-	quiet    <-chan time.Time // nil before it
+	quiet    <-chan time.Time // nil before the GoAway
 }
 
 type answer struct {
@@ -209,7 +209,7 @@ func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
 	}
 }
 
-// fill puts the first of from into m and returns how many.
+// fill puts as many of the answers into m as fit in one message, and returns their number.
 func fill(m *kvpb.Responses, from []answer) int {
 	m.Responses = m.Responses[:0]
 	size := 0

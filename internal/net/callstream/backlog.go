@@ -3,20 +3,21 @@ package callstream
 import "github.com/miruvor/miruvor/internal/budget"
 
 const (
-	// backlogStep is how many slots a stream has without a charge, and how many more it pays for at a time.
+	// backlogStep is how many slots a stream gets for free. Further slots are charged in steps of the same size.
 	backlogStep = 64
 	// slotBytes covers a call and the largest response that has no Serving.Cost.
 	slotBytes = 2560
 )
 
-// backlog pays for the slots of one stream. Each holds little, but a caller that does not read fills thousands.
-// Answers.mu guards it.
+// backlog charges a budget for the slots of one stream. Each call takes a slot until its answer is sent. A slot
+// holds little memory, but a caller that does not read fills thousands. Answers.mu guards the backlog.
 type backlog struct {
 	budget *budget.Budget // nil if slots are free
 	paid   int
 }
 
-// grow reports whether the stream may use so many slots, which is at most one more than before.
+// grow reports whether the stream may use this number of slots, and charges the budget if necessary. The number
+// must be at most one more than before.
 func (b *backlog) grow(slots int) bool {
 	if b.budget == nil || slots <= backlogStep+b.paid {
 		return true
@@ -28,7 +29,7 @@ func (b *backlog) grow(slots int) bool {
 	return true
 }
 
-// shrink releases what so many slots do not need.
+// shrink releases the part of the charge that this number of slots does not need.
 func (b *backlog) shrink(slots int) {
 	needed := min(b.paid, slots/backlogStep*backlogStep)
 	b.budget.Release((b.paid - needed) * slotBytes)

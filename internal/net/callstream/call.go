@@ -31,10 +31,11 @@ type Call struct {
 	Request  kvpb.Request
 	Deadline time.Time
 	Owner    Owner
-	// Urgent passes the bounds on calls in flight and on the queue's delay. The caller bounds such calls.
+	// Urgent exempts the call from the limits on calls in flight and on the queue's delay. The caller must limit
+	// such calls itself.
 	Urgent bool
-	// Parked marks a call that the server holds until something happens. It passes the same bounds, and
-	// takes no slot from other calls. The caller bounds such calls.
+	// Parked marks a call that the server holds until something happens. It is exempt from the same limits as an
+	// Urgent one, and takes no slot from other calls. The caller bounds such calls.
 	Parked bool
 	// Delay, if positive, leaves the call in the queue until Flush or the next call without one. The caller
 	// must flush within that time. A call with a near deadline leaves at once.
@@ -43,8 +44,8 @@ type Call struct {
 	// Set before Settled.
 	Fate       Fate
 	Response   *kvpb.Response // if Answered
-	AnsweredAt time.Time      // likewise
-	Cause      error          // if not
+	AnsweredAt time.Time      // if Answered
+	Cause      error          // unless Answered
 
 	// SentAt is when the call was put into a message, zero if it never was. Read
 	// it in Settled.

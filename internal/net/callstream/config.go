@@ -59,7 +59,7 @@ type Config struct {
 	MaxQueueDelay time.Duration
 	// MaxBatch bounds the calls of one message. Default 1,024.
 	MaxBatch int
-	// MaxBatchBytes closes a message. Default 4 MiB; one larger call stands alone.
+	// MaxBatchBytes bounds the size of a message. Default 4 MiB. A larger call is sent alone.
 	MaxBatchBytes int
 	// MaxBackoff bounds the pause between attempts to open a wire. Default 500 ms.
 	MaxBackoff time.Duration
@@ -169,7 +169,8 @@ const (
 
 // For serve.go.
 const (
-	// linger is how long a stopping server still refuses calls that crossed its GoAway.
+	// linger is how long a stopping server goes on answering with refusals, for calls that were sent before its
+	// GoAway arrived.
 	linger = 100 * time.Millisecond
 )
 

@@ -2,8 +2,8 @@ package callstream
 
 import "runtime"
 
-// Gather lets the runnable goroutines add to the next message, for as long as they do. waiting
-// counts what it holds so far.
+// Gather yields to the other goroutines for as long as they keep adding to the next message. waiting returns how
+// much the message holds so far.
 //
 // A message to a store costs several system calls and a round of Raft, whatever its size. Gathering
 // waits only for work that the process has to do anyway, so a lone call leaves after one yield.

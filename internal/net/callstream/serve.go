@@ -23,8 +23,8 @@ type Serving struct {
 	// response before it calls Respond; the stream releases it.
 	Budget *budget.Budget
 	Cost   func(*kvpb.Response) int
-	// Backlog, if not nil, is charged for those of MaxInflight beyond the first few. Without room the
-	// stream waits for its own answers to leave.
+	// Backlog, if not nil, is charged for the stream's unanswered calls beyond the first few. While it is full, the
+	// stream reads further calls only as its own answers are sent.
 	Backlog *budget.Budget
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}

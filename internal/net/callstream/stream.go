@@ -78,7 +78,7 @@ func (s *Stream) Send(c *Call) error {
 		return ErrDeadline
 	}
 	if left < 4*c.Delay {
-		c.Delay = 0 // it needs its time
+		c.Delay = 0 // the deadline is too near to wait
 	}
 	c.Request.TimeoutMs = timeout(left - c.Delay)
 	c.bytes = c.Request.SizeVT()
@@ -243,8 +243,8 @@ func notifyOwners(calls []*Call) {
 	}
 }
 
-// sweepBy makes sure of a sweep soon after the deadline. One timer serves all
-// calls: almost every call is answered long before. The lock is held.
+// sweepBy schedules a sweep soon after the deadline. One timer serves all calls: almost every call is answered
+// long before. The lock is held.
 func (s *Stream) sweepBy(deadline time.Time) {
 	if !s.sweepAt.IsZero() && !deadline.Before(s.sweepAt) {
 		return

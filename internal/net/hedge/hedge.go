@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// The pause before a spare channel is the age of the search, within these bounds. So there are at
-	// most seven, after 0.25, 0.5, 1, 2, 4, 6 and 8 s, and a server that is only slow gets few.
+	// Before it opens the next spare channel, a search waits as long as it has already run, within these bounds. So
+	// it opens at most seven, after 0.25, 0.5, 1, 2, 4, 6 and 8 s, and a server that is only slow gets few.
 	minPause = 250 * time.Millisecond
 	maxPause = 2 * time.Second
 	// connectWait bounds Acquire, whose caller may have another address to try. The search goes on.
@@ -66,7 +66,7 @@ func New(target string, options ...grpc.DialOption) (*Conn, error) {
 	return c, nil
 }
 
-// Acquire returns a channel that stays open until ctx ends, which it must. The channel is ready, or
+// Acquire returns a channel that stays open until ctx ends. The caller must end ctx. The channel is ready, or
 // else its calls fail at once with the cause.
 func (c *Conn) Acquire(ctx context.Context) (*grpc.ClientConn, error) {
 	waiting, cancel := context.WithTimeout(ctx, connectWait)
@@ -141,7 +141,7 @@ func (c *Conn) WaitForStateChange(ctx context.Context, from connectivity.State) 
 	defer c.release(ch)
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if from != connectivity.Shutdown { // nothing follows it
+	if from != connectivity.Shutdown { // no state follows Shutdown
 		stop := context.AfterFunc(ch.isCurrent, cancel)
 		defer stop()
 	}
@@ -154,7 +154,7 @@ func (c *Conn) Connect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ch := c.current
-	ch.Connect() // a search that is just ending would not
+	ch.Connect() // a search that is just ending would not connect the channel
 	if c.closed || ch.searching {
 		return
 	}
@@ -237,7 +237,7 @@ func (c *Conn) replace(old, next *grpc.ClientConn) {
 	c.release(ch)
 }
 
-// install needs mu. The Conn counts as a user of its current channel.
+// install makes conn the current channel. The Conn itself counts as one of its users. The caller holds mu.
 func (c *Conn) install(conn *grpc.ClientConn) {
 	isCurrent, retire := context.WithCancel(context.Background())
 	c.current = &channel{ClientConn: conn, isCurrent: isCurrent, retire: retire, users: 1}

@@ -19,7 +19,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/invariant"
 )
 
-// options of both ends.
+// options configures DRPC, for both the caller and the server.
 func options() drpcmanager.Options {
 	return drpcmanager.Options{
 		Reader: drpcwire.ReaderOptions{MaximumBufferSize: callstream.MaxMessageBytes},

@@ -64,7 +64,7 @@ func sendHeartbeats(s drpc.Stream) {
 type watchedConn struct {
 	net.Conn
 
-	missed atomic.Int32 // in the present Read, below zero outside of one
+	missed atomic.Int32 // ticks that the present Read has waited; negative outside a Read
 }
 
 func (h *watchedConn) Read(to []byte) (int, error) {
@@ -94,7 +94,7 @@ func (h *watchedConn) watch(until <-chan struct{}) {
 	}
 }
 
-// setUserTimeout makes the kernel close the connection of such a caller.
+// setUserTimeout makes the kernel close the connection if sent data stays unacknowledged for userTimeout.
 func setUserTimeout(c net.Conn) error {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok { // in tests

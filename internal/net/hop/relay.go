@@ -79,7 +79,8 @@ func (s *Server) relay(caller net.Conn) {
 	default:
 		return
 	}
-	// A timer, because gRPC clears the connection's deadline after it has handed it over.
+	// This needs a timer instead of a deadline, because gRPC clears the connection's deadline after it has handed
+	// the connection over.
 	late := time.AfterFunc(idleTimeout, cancel)
 	address := s.readTarget(caller)
 	late.Stop()

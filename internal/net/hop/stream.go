@@ -51,7 +51,7 @@ type clientStream struct {
 
 	ctx    context.Context
 	close  func()
-	latest frame // that was received
+	latest frame // the frame that was received last
 }
 
 var _ grpc.ClientStream = &clientStream{}

@@ -88,8 +88,8 @@ func (g *countedConn) CloseWrite() error {
 	return nil
 }
 
-// RemoteAddr leads to the connection's slot. The address is the one property that every server
-// passes on, also through TLS.
+// RemoteAddr returns an address that also carries the connection's slot, for SlotOf. The address is the one
+// property that every server passes on, also through TLS.
 func (g *countedConn) RemoteAddr() net.Addr { return g.remote }
 
 type remoteAddr struct {

@@ -12,9 +12,10 @@ const (
 
 // For shares.go.
 const (
-	// A tenant with neighbours leaves them one part in sparedPart, as in budget.Shared.
+	// If there are several tenants, each must leave 1/sparedPart of the available slots to the others, as in
+	// budget.Shared.
 	sparedPart = 8
-	// Administrators have one connection in adminPart to themselves, and at most maxAdminRoom.
+	// 1/adminPart of the connections are reserved for administrators, but at most maxAdminRoom.
 	adminPart, maxAdminRoom = 32, 8
 	// loginTime is how long a new connection is safe from eviction. It covers a handshake and a password hash.
 	loginTime = 2 * time.Second

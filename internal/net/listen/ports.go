@@ -45,8 +45,7 @@ func FreePorts(n int) ([]int, error) {
 	return found, nil
 }
 
-// firstOutgoing is the least port of outgoing connections, Linux's default if
-// the system does not say.
+// firstOutgoing returns the lowest ephemeral port, or Linux's default if the system does not report it.
 func firstOutgoing() int {
 	first := 32_768
 	if text, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range"); err == nil {

@@ -25,7 +25,7 @@ import (
 type Shares struct {
 	// Max is constant, as are the next three fields.
 	Max int
-	// Flag sets Max, for messages.
+	// Flag is the name of the flag that sets Max, for error messages.
 	Flag string
 	// MayEvict reports whether clients are expected to claim their slots. Nil means never.
 	MayEvict func() bool
@@ -37,11 +37,11 @@ type Shares struct {
 	mu        sync.Mutex
 	open      atomic.Int64     // the ceiling reads it without mu
 	unclaimed list.List        // of *Slot, oldest first
-	held      map[claimant]int // has no zeros
+	held      map[claimant]int // a claimant without slots has no entry
 	ofTenants int              // the sum of held over all tenants
 }
 
-// claimant is what a claimed slot counts for.
+// claimant identifies the party against whose share a claimed slot counts.
 type claimant struct {
 	kind   claimantKind
 	tenant uint64
@@ -59,7 +59,7 @@ const (
 type Tenant struct {
 	ID            uint64
 	Administrator bool
-	// HasNeighbours says that other tenants may come, although none has a connection.
+	// HasNeighbours says that other tenants may connect, even if none is connected now.
 	HasNeighbours bool
 }
 
@@ -84,7 +84,7 @@ func (s *Shares) Join(a *budget.Account) *Shares {
 	return s
 }
 
-// Explain is budget.Account.Explain.
+// Explain returns a remark for the text of a refusal if the memory ceiling has lowered the limit.
 func (s *Shares) Explain() string { return s.account.Explain() }
 
 // Admit returns the slot of a new connection, or nil if the port is full. Closing conn must not block.
@@ -111,7 +111,7 @@ func (s *Shares) Admit(conn io.Closer) *Slot {
 // Open counts the connections.
 func (s *Shares) Open() int { return int(s.open.Load()) }
 
-// Shares returns the port of the slot.
+// Shares returns the Shares that the slot belongs to.
 func (t *Slot) Shares() *Shares { return t.shares }
 
 // Claimed reports whether the connection counts for a tenant, or for the routers.

@@ -31,17 +31,17 @@ type transport interface {
 // stream that goroutine can outlive the handler, which calls close.
 type call struct {
 	gate         *Gate
-	receiveUnary func(any) error // bound once
+	receiveUnary func(any) error // a method value that is created only once
 	ctx          context.Context
 	stream       transport
 	trust        Trust
 	lasting      bool // a stream in either direction
-	manyMessages bool // from the client
+	manyMessages bool // the client may send many messages
 
 	header   [5]byte
 	message  mem.Buffer // nil between messages
 	rest     []byte     // of message, not decoded yet
-	overhead int        // of decoding message, as charged
+	overhead int        // bytes charged for decoding message
 	received int        // bytes of all messages
 
 	timer   *time.Timer
@@ -91,7 +91,8 @@ func (c *call) open(ctx context.Context, trust Trust) error {
 	return c.chargeAs(trust)
 }
 
-// chargeAs moves the call, between two messages, to the budgets of a kind of caller.
+// chargeAs moves the call's charges to the budgets for callers with the given trust. Call it only between two
+// messages.
 func (c *call) chargeAs(trust Trust) error {
 	if admit := c.gate.config.AdmitUser; trust == User && admit != nil {
 		if err := admit(c.ctx, c.stream.Method()); err != nil {
@@ -104,7 +105,7 @@ func (c *call) chargeAs(trust Trust) error {
 	c.own.release()
 	c.own.budget, c.messages.budget = &to.calls, &to.messages
 	c.mu.Unlock()
-	const headerGrowth = 2 // of Huffman coding
+	const headerGrowth = 2 // headers grow when their Huffman coding is undone
 	if !c.acquire(&c.own, max(CallBytes, headerGrowth*c.stream.HeaderWireLength()), c.lasting) {
 		return c.busy("too many gRPC calls are open")
 	}

@@ -16,7 +16,7 @@ const (
 const (
 	// maxOverhead is what decoding may add to the size of a request. The largest access policy fits.
 	maxOverhead = 12 << 20
-	// partOverhead ends a part of a message that is decoded in parts.
+	// When a message is decoded in parts, a part ends once its overhead reaches partOverhead.
 	partOverhead = 1 << 20
 	// Estimates, in bytes.
 	messageOverhead = 128
@@ -28,12 +28,13 @@ const (
 const (
 	// partBytes of a message are charged at a time, and must arrive within Config.Timeout.
 	partBytes = 64 << 10
-	// A part in more frames is copied, because each frame has a buffer of its own.
+	// A part that arrives in more than maxPartFrames frames is copied into one buffer, because each frame holds a
+	// buffer of its own.
 	maxPartFrames = 8
 	// A user's message up to this size is decoded without measuring, which would slow down small
 	// requests.
 	unmeasuredBytes = 256 << 10
-	// With more than quietBytes a caller can make a handler stop reading, by not reading the
-	// responses. gRPC then buffers a whole window.
+	// A caller that has sent more than quietBytes can make its handler stop reading, by not reading the responses.
+	// gRPC then buffers a whole flow-control window.
 	quietBytes = 4 << 10
 )

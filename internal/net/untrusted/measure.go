@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// measure returns how many bytes of wire to decode next, and what that adds to their size. The
-// overhead of malformed bytes exceeds maxOverhead.
+// measure returns how many bytes of wire to decode next, and the overhead: how much more memory they take once
+// decoded. The overhead of malformed bytes exceeds maxOverhead.
 //
 // The requests in a message of KV.Stream are independent, and may validly be so many that they
 // only fit in parts.

@@ -75,7 +75,8 @@ func (c *call) nextOfMany() error {
 	}
 	c.startTimer()
 	c.idle.Store(false)
-	// A user that loses its credentials keeps its budgets, so that its requests get their refusals.
+	// Trust only rises. A caller whose credentials are revoked keeps the users' budgets, so that its requests still
+	// reach the handler and are refused there.
 	if c.trust == Unknown && c.gate.config.Trust(c.ctx) != Unknown {
 		if err := c.chargeAs(User); err != nil {
 			return err
@@ -99,8 +100,8 @@ func (c *call) readMessage() error {
 		return errTooLong
 	}
 	c.received += len(c.header) + size
-	// A refusal would end a whole stream, so its large message waits while the client still has
-	// most of it. Unary calls are too many to wait with a window each.
+	// A refusal would end the whole stream, so a large message waits for room while most of it is still with the
+	// client. Unary calls do not wait: there can be many, and each would hold a flow-control window of memory.
 	if c.manyMessages && c.trust != Unknown && size > callstream.StreamWindow {
 		c.messages.budget.AwaitRoom(c.ctx, size)
 	}
@@ -131,7 +132,7 @@ func (c *call) readMessage() error {
 
 var errTooLong = status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes): send less at once", callstream.MaxMessageBytes)
 
-// grow charges n more bytes for a message of a size. The last eighth of the budget is for the
+// grow charges n more bytes for a message of the given size. The last eighth of the budget is reserved for the
 // messages in which streams carry small requests.
 func (c *call) grow(n, size int) error {
 	sparing := !c.manyMessages || size > callstream.StreamWindow

@@ -50,8 +50,8 @@ type Message interface {
 	MarshalToSizedBufferVT(to []byte) (int, error)
 }
 
-// unmarshaler is what the feature unmarshal gives. It copies what it keeps, so
-// the buffer can go back to its pool.
+// unmarshaler is the method that protoc-gen-go-vtproto generates with the feature unmarshal. It copies what it
+// keeps, so the buffer can go back to its pool.
 type unmarshaler interface{ UnmarshalVT(from []byte) error }
 
 func (codec) Name() string { return "proto" }

@@ -58,12 +58,12 @@ type Daemon struct {
 	Memory Memory
 	// Required names the string flags that Check demands and that --print-config can do without.
 	Required []string
-	// Check makes every check of Start that needs no port or directory, once Memory is divided.
-	// Its errors name their flags as --flag, from which the user gets file and line.
+	// Check makes every check of Start that needs no port or directory, once Memory is divided. Its errors name
+	// their flags as --flag, so that the file and line where a flag was set can be added.
 	Check func(Common) error
 	// Start opens ports and directories, before the pid file is written.
 	Start func(Common) (Runner, error)
-	// Embedded may be nil.
+	// Embedded describes a second daemon that can run in this process. It may be nil.
 	Embedded *Embedded
 }
 
@@ -201,7 +201,7 @@ func (o *instance) run(ctx context.Context, out io.Writer) error {
 	return o.serve(ctx)
 }
 
-// each takes a step for this daemon, and then for its embedded one.
+// each calls step for this daemon, and then for its embedded daemon if it has one.
 func (o *instance) each(step func(*instance) error) error {
 	if err := step(o); err != nil || o.embedded == nil {
 		return err

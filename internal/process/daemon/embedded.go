@@ -16,9 +16,9 @@ import (
 
 // Embedded is a second daemon that can run in the process of another, its host.
 //
-// It reads its file and its variables as it would in a process of its own, and has its own ports,
-// certificate, metrics and readiness. Only what a process has once is the host's: see processFlags
-// and shareMemory. It starts after the host and stops before it, so it may use the host.
+// It reads its file and its variables as it would in a process of its own, and has its own ports, certificate,
+// metrics and readiness. Settings that exist only once per process come from the host: see processFlags and
+// shareMemory. It starts after the host and stops before it, so it may use the host.
 type Embedded struct {
 	Daemon
 
@@ -69,7 +69,8 @@ func (o *instance) loadEmbedded() error {
 	return e.attribute(e.config.Locate(errors.Join(e.checkHostPorts(), e.checkHostTLS())))
 }
 
-// attribute says that an error is the embedded daemon's, since both have flags of the same names.
+// attribute prefixes an error of an embedded daemon with that daemon's name, because the host has flags of the
+// same names.
 func (o *instance) attribute(err error) error {
 	if err == nil || o.host == nil {
 		return err
@@ -119,12 +120,13 @@ func (o *instance) shareMemory() error {
 	return nil
 }
 
-// partOfMemory returns what an embedded daemon gets of the process's memory, which is at least minTotal.
+// partOfMemory returns the embedded daemon's part of the process's memory. It assumes that the process has at
+// least minTotal.
 func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	available, _ := memory.Available()
 	total := max(cmp.Or(o.host.memory.Of(available), available), minTotal)
 	part := o.memory.Of(available)
-	if part != 0 && o.memory == o.host.memory { // as from a key outside the sections
+	if part != 0 && o.memory == o.host.memory { // both daemons have probably read the same top-level key
 		o.config.Warn("memory", "it is the memory of the whole process, which both daemons share")
 		part = 0
 	}

@@ -62,8 +62,9 @@ func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger)
 	return divided
 }
 
-// warnOfSharing is for a daemon that plans all available memory. It cannot choose a share itself:
-// one file may configure several machines, and the first daemon to start sees no other.
+// warnOfSharing warns if this daemon plans to use all available memory although other daemons may share it. The
+// daemon cannot choose a share itself: one file may configure several machines, and the first daemon to start
+// sees no other.
 func warnOfSharing(source string, configured, running []string, log *slog.Logger) {
 	if len(running) > 0 || len(configured) > 0 && source == memory.Machine {
 		log.Warn("this process plans all the memory, but other daemons may share it", "from", source, "running", running, "configured", configured,

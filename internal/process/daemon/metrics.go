@@ -19,8 +19,8 @@ func (a Addresses) placeMetrics(flags *pflag.FlagSet) (alsoLoopback bool) {
 	}
 	host, _, _ := net.SplitHostPort(cmp.Or(flags.Lookup("addr").Value.String(), "127.0.0.1:0"))
 	if metrics.DefValue == "" {
-		// A placement driver derives host and port itself. One on 127.0.0.2 must leave
-		// 127.0.0.1 to its neighbour.
+		// A placement driver derives its metrics host and port itself. If it listens on another loopback address, such
+		// as 127.0.0.2, it must leave 127.0.0.1 to the driver that runs there.
 		return !net.ParseIP(host).IsLoopback()
 	}
 	_, port, _ := net.SplitHostPort(metrics.DefValue)

@@ -12,7 +12,7 @@ import (
 // The page /flags needs no authentication, and goes into bug reports. So it shows a value only if it is listed here.
 // Paths are not: a secret is easily given in place of its file.
 var (
-	// publicTypes cannot hold text.
+	// publicTypes are the types of flags that cannot hold free text, and so no secret.
 	publicTypes = strings.Fields("bool duration float64 int int32 int64 size uint uint32 uint64")
 	// publicChoices accept only a few fixed words, or a duration.
 	publicChoices = strings.Fields(`copied-raft-log log-format log-level raft-log redis-multi-key redis-notify-keyspace-events
@@ -20,7 +20,7 @@ var (
 	// publicAddresses are shown if they are plainAddresses.
 	publicAddresses = strings.Fields(`addr advertise-addr advertise-peer-addr etcd-client-addr etcd-peer-addr http-addr initial-cluster
 		join metrics-addr name pd redis-addr sentinel-addr sentinel-master-addr sentinel-replica-addr`)
-	// plainAddresses has no room for the credentials, path or query of a URL.
+	// plainAddresses matches only addresses without the credentials, path or query of a URL.
 	plainAddresses = regexp.MustCompile(`^[\w.:,=\[\] -]*$`)
 )
 

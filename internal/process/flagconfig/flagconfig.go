@@ -68,8 +68,9 @@ func New(section string, flags *pflag.FlagSet) *Loader {
 	return l
 }
 
-// Embed precedes Load for a daemon that runs in the process of another, and so has no command line. It
-// reads the given file. The inherited flags that have no source of their own take the host's values.
+// Embed prepares the loader of a daemon that runs in the process of another, and so has no command line. Call it
+// before Load, which then reads the given file. The inherited flags that have no source of their own take the
+// host's values.
 func (l *Loader) Embed(file string, host *Loader, inherited []string) {
 	l.file, l.host, l.inherited = file, host, inherited
 	l.flags.Lookup("config").Changed = true // no variable may replace it

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The least memory of each daemon. With less, its buffers would not hold the largest requests.
+// The minimum memory that each daemon needs. With less, its buffers would not hold the largest requests.
 const (
 	MinStore  Size = 512 * MiB
 	MinRouter Size = 256 * MiB
@@ -18,7 +18,8 @@ type Plan struct {
 	Go Size
 	// Outside lists the memory that the Go runtime does not manage.
 	Outside []Part
-	// Within lists the budgets that count towards Go. Those of a router overlap.
+	// Within lists the budgets that count towards Go's limit. A router's budgets share memory, so their sum can
+	// exceed that limit.
 	Within []Part
 }
 
@@ -67,8 +68,8 @@ type Store struct {
 	Requests Size
 	// Collections bounds the heads and nodes that the appliers keep.
 	Collections Size
-	// Recency is the table of the recently used keys of caches. Most stores have none, so it does not raise
-	// Go's limit, and comes out of the collector's room.
+	// Recency is the size of the table that tracks recently used keys for eviction. Most stores never allocate it,
+	// so it does not raise Go's limit, and comes out of the garbage collector's headroom.
 	Recency Size
 }
 

@@ -22,7 +22,7 @@ type Router struct {
 	total, goLimit, ceiling Size
 }
 
-// What the things that budgets count take.
+// The memory of one unit, for the budgets that count things instead of bytes.
 const (
 	connectionBytes = 64 << 10 // with TLS and its buffers
 	watchBytes      = 64 << 10 // with a full queue; an idle one takes a quarter
@@ -83,7 +83,7 @@ type Accounts struct {
 	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
 }
 
-// NewCeiling opens all accounts. It follows Divide.
+// NewCeiling creates the ceiling with an account for each budget. Call it after Divide.
 func (r *Router) NewCeiling() (*budget.Ceiling, Accounts) {
 	ceiling := budget.NewCeiling(int64(r.ceiling))
 	var accounts Accounts
@@ -134,8 +134,9 @@ func (r *Router) table(a *Accounts) []accountRow {
 	}
 }
 
-// unit is the charge for one of count things, which take at most size each. If a flag allows more than fit a
-// quarter of the memory, the administrator expects them to be smaller, and they share that quarter.
+// unit returns the bytes to charge for one item, such as a connection, if count items are allowed. That is
+// normally size. If count items would not fit in a quarter of the memory, the administrator evidently expects
+// smaller ones, and each is charged an equal part of that quarter.
 func (r *Router) unit(size Size, count int) Size {
 	return max(1, min(size, r.total/4/Size(max(1, count))))
 }
@@ -151,7 +152,7 @@ func (r *Router) reserved() (sum Size) {
 // of its own beside the ceiling.
 type RedisCaches struct {
 	Cursors, Records, Tracking int
-	// Scripts bounds those of SCRIPT LOAD, and separately all others.
+	// Scripts bounds the scripts that SCRIPT LOAD has loaded, and separately all other scripts.
 	Scripts int
 }
 

@@ -20,7 +20,7 @@ type Authenticator struct {
 	slots   chan struct{}
 	waiting atomic.Int32
 	hashes  atomic.Uint64
-	pepper  string // of the cache's keys
+	pepper  string // a secret that goes into the keys of the cache
 
 	mu       sync.RWMutex
 	verified map[cacheKey]Identity
@@ -71,7 +71,7 @@ func (a *Authenticator) checkPassword(ctx context.Context, p *Policy, name, pass
 		return Identity{}, err
 	}
 	defer a.release()
-	if id, ok := a.cached(p, key); ok { // by a caller ahead in the queue
+	if id, ok := a.cached(p, key); ok { // a caller ahead in the queue may have cached it
 		return id, nil
 	}
 	// An unknown user takes as long as a wrong password.

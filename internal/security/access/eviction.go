@@ -42,8 +42,8 @@ func HasCache(record *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return Evicts(n.Quota) })
 }
 
-// KeepEviction gives the namespaces of next the stored policies that an older release has dropped, unless
-// it has also removed their limits.
+// KeepEviction copies the stored eviction policies into next, which comes from an older release that drops them.
+// It skips a namespace whose limits next has removed.
 func KeepEviction(next, stored *pdpb.AccessPolicy) {
 	for _, n := range next.Namespaces {
 		// n may be the stored record itself, which others are reading. Then it is never written.

@@ -13,7 +13,7 @@ const (
 
 // For audit_repeats.go.
 const (
-	// The burst gives a line to each backup that an administrator or an hourly job makes.
+	// The burst is large enough that each backup by an administrator or an hourly job gets its own line.
 	repeatBurst    = 10
 	repeatInterval = time.Hour
 	maxSeries      = 1024

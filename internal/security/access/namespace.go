@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// NamespaceOf returns what decides the prefixes of a record. Nil is the root.
+// NamespaceOf converts a namespace's record to the form that yields its key prefixes. A nil record stands for
+// the root.
 func NamespaceOf(record *pdpb.Namespace) keyspace.Namespace {
 	return keyspace.Namespace{Name: record.GetName(), Spread: record.GetSpread()}
 }
@@ -17,7 +18,7 @@ func NamespaceOf(record *pdpb.Namespace) keyspace.Namespace {
 // Namespace returns a namespace that serves clients, or nil. It must not be changed.
 func (p *Policy) Namespace(name string) *pdpb.Namespace { return p.namespaces[name] }
 
-// HasKeyspaces reports whether the prefixes of databases and namespaces are in use as such.
+// HasKeyspaces reports whether the cluster has reserved the key prefixes of databases and namespaces.
 func (p *Policy) HasKeyspaces() bool {
 	return p.record.Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
 }
@@ -38,7 +39,8 @@ func Members(record *pdpb.AccessPolicy, namespace string) (users, tokens []strin
 	return users, tokens
 }
 
-// KeepNamespaces undoes what a release without namespaces may have dropped from next.
+// KeepNamespaces copies the stored namespaces, and those of users and tokens, into next. It is for a policy from
+// a client that is too old to know these fields, and may have dropped them.
 func KeepNamespaces(next, stored *pdpb.AccessPolicy) {
 	next.Namespaces = stored.Namespaces
 	for _, u := range next.Users {
@@ -55,8 +57,8 @@ func KeepNamespaces(next, stored *pdpb.AccessPolicy) {
 	}
 }
 
-// ValidateChange returns why the namespaces of next cannot follow the stored ones, or nil. A record
-// ends only by way of Removing, so that none disappears while its keys stay.
+// ValidateChange returns why the namespaces of next cannot follow the stored ones, or nil. A namespace must be
+// marked as Removing before its record is deleted, so that none disappears while its keys stay.
 func ValidateChange(next, stored *pdpb.AccessPolicy) error {
 	for _, old := range stored.Namespaces {
 		switch n := Find(next.Namespaces, old.Name); {

@@ -16,15 +16,16 @@ func (u *User) Namespace() *pdpb.Namespace { return u.namespace }
 // ConfinedByToken reports whether the user has more rights under other credentials.
 func (u *User) ConfinedByToken() bool { return u.confined && u.record.Namespace == "" }
 
-// In returns a user of the root as the client of a namespace. It may still view or administer the
-// cluster if it could before.
+// In returns a copy of a root user whose grants apply in the given namespace. The copy keeps any rights to view
+// or administer the cluster.
 func (u *User) In(namespace *pdpb.Namespace) *User {
 	moved := *u
 	moved.namespace = namespace
 	return &moved
 }
 
-// confinedTo is In for a user that has no rights outside. Without a namespace it has none at all.
+// confinedTo is like In, but the copy has no rights outside the namespace. If the namespace is nil, it has no
+// rights at all.
 func (u *User) confinedTo(namespace *pdpb.Namespace) *User {
 	moved := u.In(namespace)
 	moved.confined = true
@@ -64,7 +65,7 @@ func (u *User) KeyGrants(db int) (grants []*pdpb.Grant) {
 	return grants
 }
 
-// onKeys is has for a full key, or a prefix of full keys.
+// onKeys reports whether the user has the needed rights on a full key, or on a prefix of full keys.
 func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
 	if u.namespace == nil && (!u.hasKeyspaces || !keyspace.Reserved(full)) {
 		return u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && covers(g, full) })
@@ -84,7 +85,8 @@ func (u *User) onChannels(need Right, full []byte, covers func(*pdpb.Grant, []by
 	return u.reaches(full) && u.has(need, func(g *pdpb.Grant) bool { return g.Channel && covers(g, channel) })
 }
 
-// reaches reports whether a full key or channel is within the user's namespace. The root has no border.
+// reaches reports whether a full key or channel is within the user's namespace. For a user of the root it is
+// always true.
 func (u *User) reaches(full []byte) bool {
 	_, inside := NamespaceOf(u.namespace).Cut(full)
 	return inside || u.namespace == nil

@@ -4,7 +4,8 @@ import "github.com/miruvor/miruvor/proto/pdpb"
 
 // Older releases do not know quotas of storage. These functions keep them from dropping one.
 
-// StorageQuotas returns the limits of storage that are set, by user. The cluster's has the empty name.
+// StorageQuotas returns the limits of storage that are set, by user. The limit of the whole cluster has the
+// empty name.
 func StorageQuotas(record *pdpb.AccessPolicy) map[string]uint64 {
 	limits := map[string]uint64{}
 	for _, u := range append([]*pdpb.User{{Quota: record.GetQuota()}}, record.GetUsers()...) {

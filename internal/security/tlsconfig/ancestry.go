@@ -14,7 +14,8 @@ type Ancestry struct {
 	// Authority is the first CA to expire in the longest-lived chain; nil if unknown. The chain goes
 	// on past a trusted intermediate, because clients may trust only its root.
 	Authority *x509.Certificate
-	// ChainIDs identify the certificates of which a peer must trust one, and TrustedIDs those in CA.
+	// ChainIDs identify the certificates of the chain. A peer must trust one of them. TrustedIDs identify the
+	// certificates in the CA file.
 	ChainIDs, TrustedIDs []uint64
 }
 

@@ -63,8 +63,9 @@ func (r Report) Worst() Issue {
 	return r.Issues[0]
 }
 
-// worseThan returns an issue that peers would object to, if it is new and no less severe than the
-// previous ones. It compares remedies, because some causes contain the current time.
+// worseThan returns an error if r has an issue that peers would object to, and that is new and at least as
+// severe as all previous ones. It identifies issues by their remedies, because some causes contain the current
+// time.
 func (r Report) worseThan(previous Report) error {
 	known := map[string]int{}
 	for _, i := range previous.Issues {

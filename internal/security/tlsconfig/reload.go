@@ -20,7 +20,7 @@ type reloader struct {
 	report  atomic.Pointer[Report] // written by Open, then by Watch
 }
 
-// reloader returns the one of Open, or a new one.
+// reloader returns the shared reloader that Open has created. Without Open, it reads the files into a new one.
 func (f Files) reloader() (*reloader, error) {
 	if f.shared != nil {
 		return f.shared, nil

@@ -136,7 +136,7 @@ func (c clientCredentials) ClientHandshake(ctx context.Context, server string, r
 func (c *contents) clientConfig(verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, RootCAs: c.roots, VerifyConnection: verify,
-		// The field Certificates would withhold one that the server does not trust, and the client
+		// With the field Certificates, Go would withhold a certificate that the server does not trust, and the client
 		// would silently become anonymous.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.pair, nil },
 	}

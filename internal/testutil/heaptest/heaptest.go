@@ -25,7 +25,8 @@ func Start(charged func() int64) *Probe {
 	return &Probe{charged: charged, before: live(), visits: map[string]int{}}
 }
 
-// Sample measures at ever rarer visits of a place, because a collection is slow.
+// Sample measures the heap at the first, the 100th and every 100,000th call for a place, because each
+// measurement needs a slow garbage collection.
 func (p *Probe) Sample(place string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,7 +55,8 @@ func (p *Probe) Check(t testing.TB, allowance int64) {
 	}
 }
 
-// excess allows half as much again, for the spare capacity of slices and size classes.
+// excess returns by how much the memory in use exceeds 1.5 times the charge. The margin covers the spare
+// capacity of slices and size classes.
 func excess(used, charged int64) int64 { return used - charged*3/2 }
 
 func live() int64 {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Keys of sequences. Few, so that commands meet.
+// plainKeys are the keys that random sequences use. They are few, so that commands often use the same key.
 var plainKeys = []string{"a", "b", "counter", "float", "\x00\xff bin", "long" + strings.Repeat("x", 300), "glob*[k]?"}
 
-// taggedKeys share a shard, as a command that is atomic over several needs.
+// taggedKeys share a hash tag and so a shard, for commands that are atomic over several keys.
 var taggedKeys = []string{"{tag}a", "{tag}b", "x{tag}c"}
 
 var values = []string{
@@ -35,7 +35,7 @@ func key(r *rand.Rand) string {
 	return one(r, plainKeys)
 }
 
-// readKey may be a key that no record has.
+// readKey draws a key to read. Now and then that is the empty key, which no record has.
 func readKey(r *rand.Rand) string {
 	if r.IntN(30) == 0 {
 		return ""
@@ -43,8 +43,8 @@ func readKey(r *rand.Rand) string {
 	return key(r)
 }
 
-// seconds and milliseconds are times to live that do not pass during a test,
-// and odd ones.
+// seconds and milliseconds draw a time to live: either one that outlasts the test, or an edge case such as 0 or
+// "abc".
 func seconds(r *rand.Rand) string {
 	return one(r, []string{"100", "1000", "86400", "100", "5000", "0", "-1", "-100", "abc", "", "9223372036854775807", "9223372036854776", "1.5"})
 }
@@ -84,7 +84,7 @@ func expiry(r *rand.Rand, bare string) []string {
 	return nil
 }
 
-// mixed writes a word in some case.
+// mixed returns the word, in upper case one time in three.
 func mixed(r *rand.Rand, word string) string {
 	if r.IntN(3) == 0 {
 		return strings.ToUpper(word)
@@ -92,7 +92,7 @@ func mixed(r *rand.Rand, word string) string {
 	return word
 }
 
-// some is up to most of what f makes, and at least one.
+// some returns between 1 and most results of f.
 func some(r *rand.Rand, most int, f func(*rand.Rand) string) []string {
 	var all []string
 	for range 1 + r.IntN(most) {

@@ -53,7 +53,7 @@ func inTransaction(group []Step) []Step {
 	return append(steps, Step{Args: []string{"exec"}, Inner: group})
 }
 
-// inScript declares a key that no command uses.
+// inScript wraps a group of commands in one EVAL. The script declares a key that none of them uses.
 func inScript(group []Step) []Step {
 	s := Step{Args: []string{"eval", runAll, "1", fmt.Sprint("declared", len(group))}, Inner: group}
 	for _, inner := range group {

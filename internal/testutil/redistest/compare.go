@@ -33,7 +33,7 @@ func Differ(args []string, redis, ours string) string {
 		return near(redis, ours, 1)
 	case "pttl", "pexpiretime":
 		return near(redis, ours, 1000)
-	case "incrbyfloat": // to us infinities are no numbers
+	case "incrbyfloat": // Miruvor does not accept infinities as numbers
 		if redis == "-ERR increment would produce NaN or Infinity\r\n" && ours == "-ERR value is not a valid float\r\n" {
 			return ""
 		}

@@ -66,7 +66,7 @@ func (c *Conn) Answer() string {
 	return answer
 }
 
-// Read is Answer for those that expect the connection to end.
+// Read is like Answer, but for tests that expect the connection to end.
 func (c *Conn) Read() (string, error) {
 	_ = c.net.SetReadDeadline(time.Now().Add(Timeout))
 	var raw []byte

@@ -166,7 +166,7 @@ func pairs(r *rand.Rand, name string, key func(*rand.Rand) string) []string {
 
 func tagged(r *rand.Rand) string { return one(r, taggedKeys) }
 
-// offset stays within what Redis and a limit of 4 MiB both allow, or both not.
+// offset draws an offset that Redis and Miruvor, with its limit of 4 MiB, either both accept or both refuse.
 func offset(r *rand.Rand) string {
 	return one(r, []string{"0", "1", "5", "100", "3000", "-1", "536870912", "9223372036854775807", "abc", ""})
 }
@@ -207,7 +207,7 @@ func scan(r *rand.Rand) []string {
 		{"type", one(r, []string{"string", "list", "STRING"})},
 		{"bogus"},
 	}
-	// All keys at once, for the order and the number of calls are our own.
+	// Ask for all keys at once, because their order and the number of calls differ from Redis.
 	return append(append(args, "count", "1000"), options[r.IntN(len(options))]...)
 }
 

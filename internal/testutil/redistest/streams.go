@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// isRedis70 reports whether the program that Redis starts is of that release.
+// isRedis70 reports whether the installed redis-server is version 7.0.
 var isRedis70 = sync.OnceValue(func() bool {
 	version, _ := exec.Command("redis-server", "--version").Output() // it has run before
 	return strings.Contains(string(version), " v=7.0.")

@@ -9,8 +9,8 @@ import (
 	"strconv"
 )
 
-// WellFormed reads answers of RESP2 or RESP3 until the end and says what is
-// not the protocol, more strictly than a client would.
+// WellFormed reads RESP2 or RESP3 replies to their end, and reports a violation of the protocol. It is stricter
+// than a client would be.
 func WellFormed(from io.Reader) error {
 	in := bufio.NewReader(from)
 	for {
@@ -27,7 +27,7 @@ func WellFormed(from io.Reader) error {
 	}
 }
 
-// strictly looks at what readAnswer passes over.
+// strictly checks what readAnswer does not, such as line ends, numbers and the lengths of strings.
 func strictly(raw []byte) error {
 	for len(raw) > 0 {
 		line, rest, ended := bytes.Cut(raw, []byte("\r\n"))

@@ -46,7 +46,7 @@ func inBytes(text string, warn func(string)) (string, error) {
 	if _, err := strconv.ParseInt(text, 0, 64); err == nil || text == "" {
 		return text, nil
 	}
-	// Scripts rely on 1,000,000 and 1000.0, but in many countries these signs have swapped roles.
+	// Scripts rely on 1,000,000 and 1000.0, but in many countries comma and point have swapped roles.
 	plain := text
 	if thousands.MatchString(text) {
 		plain = strings.ReplaceAll(text, ",", "")

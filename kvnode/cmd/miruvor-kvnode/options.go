@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// options are what the flags say, to the node and to its engine.
+// options hold the values of the flags, for the node and for its engine.
 type options struct {
 	config kvnode.Config
 	rocks  rocks.Config

@@ -20,7 +20,7 @@ const journalFormat = 1
 const (
 	// valueHeadBytes is more than a stored value has before the bytes of its command.
 	valueHeadBytes = 32
-	// probeBytes of a value are searched for.
+	// The search for a value in a record uses probeBytes of that value.
 	probeBytes = 32
 	// BatchHeaderBytes precede the first operation of a batch.
 	BatchHeaderBytes = 12
@@ -61,7 +61,8 @@ func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte
 	return appendPiece(blob, record, 0, 0)
 }
 
-// findSuffix returns where record has all of value but a part of its head, or a length of zero.
+// findSuffix returns where record contains value, which may lack some of its first bytes there. The length is
+// zero if there is no match.
 func findSuffix(record, value []byte) (at, length int) {
 	head := valueHeadBytes
 	at = bytes.Index(record, value[head:head+probeBytes])
@@ -126,7 +127,7 @@ func ScanJournal(path string, from, to int64, visit func(*JournalRecord)) (int64
 	return r.intact, err
 }
 
-// decoder reads a batch or a blob. After a failure nothing is left of it.
+// decoder reads a batch or a blob. After a failure, its remaining input is empty.
 type decoder struct {
 	rest   []byte
 	failed bool

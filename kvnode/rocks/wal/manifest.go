@@ -23,8 +23,8 @@ type manifest struct {
 	// ingested has the sequence numbers that make up a whole table. Releases up to
 	// 0.2 ingest tables over deleted keys, which takes one without a log record.
 	ingested map[uint64]bool
-	// summarized is the highest sequence number of the tables from before this
-	// file. It begins with a summary, which lacks their history.
+	// summarized is the highest sequence number in the tables that are older than this MANIFEST. A MANIFEST begins
+	// with a summary of those tables, which does not say how they were created.
 	summarized uint64
 }
 
@@ -69,9 +69,9 @@ func (m *manifest) skipIngested(next uint64) uint64 {
 	return next
 }
 
-// mayBeIngested reports whether the one sequence number between two logs may be
-// that of an ingested table which the summary has forgotten. A power cut cannot
-// have taken its commit, because a later table exists.
+// mayBeIngested reports whether a single sequence number that is missing between two logs may belong to an
+// ingested table, which the MANIFEST's summary no longer shows as such. It cannot be a commit that a power cut
+// has lost, because a later table exists.
 func (m *manifest) mayBeIngested(before, after *logFile) bool {
 	return before.ending == endOfFile && before.next > 0 && after.first == before.next+1 && before.next <= m.summarized
 }

@@ -124,8 +124,9 @@ func findPrefix(m *manifest, logs []*logFile) Prefix {
 	return p
 }
 
-// endsBeforeTables finds a gap that no later log reveals. The table of one family
-// does not hold the earlier commits of the others.
+// endsBeforeTables reports whether the logs end before commits that a flush has written to a table. That is a
+// gap, although no later log reveals it: the table of one family does not hold the earlier commits of the
+// others.
 func (p *Prefix) endsBeforeTables(m *manifest) bool {
 	if p.missing == 0 { // no log has a commit
 		return len(p.logs) > 0 && m.flushedAfter(p.logs[0].number)

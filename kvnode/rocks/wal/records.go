@@ -54,7 +54,7 @@ func readRecords(path string, visit func(record []byte) error) (int64, ending, e
 	return r.intact, end, err
 }
 
-// readFile reads from r.intact to the end of the block in which the bytes before an offset end.
+// readFile reads whole blocks, from the one that holds r.intact until it has reached the offset to.
 func (r *recordReader) readFile(path string, to int64) (ending, error) {
 	f, err := os.Open(path)
 	if err != nil {

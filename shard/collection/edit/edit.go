@@ -1,6 +1,6 @@
-// Package edit says how one sequence of elements has become another, without holding an element (B10).
-// The history has an edit for each op on a large collection, and a backup composes them to learn which
-// elements it must read. The package imports nothing of the project.
+// Package edit describes how a sequence of elements has changed, by positions alone and without the elements
+// themselves (B10). The history has an edit for each op on a large collection, and a backup composes them to
+// learn which elements it must read. The package imports nothing of the project.
 package edit
 
 import (
@@ -13,7 +13,7 @@ import (
 // overlap. The zero value keeps everything.
 type Edit struct {
 	Runs []Run
-	// Rest is the old rank from which all elements follow the runs.
+	// Rest is a rank in the old sequence. All elements from there on are kept, and follow the runs.
 	Rest uint64
 }
 
@@ -48,7 +48,7 @@ func (e *Edit) add(r Run) {
 	e.Runs = append(e.Runs, r)
 }
 
-// after returns From for what follows the first n elements of the run.
+// after returns the From that the run would have without its first n elements.
 func (r Run) after(n uint64) uint64 {
 	if r.Inserted && r.From == 0 {
 		return 0
@@ -61,7 +61,7 @@ func (r Run) after(n uint64) uint64 {
 func (e Edit) Then(next Edit) Edit {
 	both := Edit{Runs: make([]Run, 0, len(e.Runs)+len(next.Runs))}
 	runs, start := e.Runs, uint64(0) // start is the rank of runs[0] after e
-	// keep adds the elements that e has left at the ranks from from up to to, as far as its runs go.
+	// keep adds the parts of e's runs that cover the ranks [from, to) of the sequence after e.
 	keep := func(from, to uint64) {
 		for len(runs) > 0 && start < to {
 			r, end := runs[0], start+runs[0].Count
@@ -103,8 +103,8 @@ func (e Edit) Insertions() iter.Seq2[uint64, uint64] {
 	}
 }
 
-// Place numbers the inserted elements from first on, which must not be zero, and returns how many
-// there are. Then keeps these numbers, so they say where each element of a composed edit is stored.
+// Place numbers the inserted elements from first on, which must not be zero, and returns how many there are. The
+// method Then preserves these numbers, so they say where each element of a composed edit is stored.
 func (e Edit) Place(first uint64) (inserted uint64) {
 	for i := range e.Runs {
 		if r := &e.Runs[i]; r.Inserted {

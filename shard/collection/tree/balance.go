@@ -35,7 +35,7 @@ func (t *Tree) balanceRoot() {
 	for t.root.exceeds(t.rootLimit()) {
 		t.addLevel()
 	}
-	// Every change counts as one of the root, whose record stands for the whole tree.
+	// Every change marks the root as changed, because the root's record stands for the whole tree.
 	t.root.dirty = true
 }
 
@@ -103,8 +103,8 @@ func sideOf(i, entries int) side {
 	return inside
 }
 
-// middle returns the index at which a node splits: that of half its bytes, unless it has grown at an
-// end. A queue goes on there, so the other part stays full.
+// middle returns the index at which a node splits, normally at half of its bytes. A node that last grew at one
+// end splits near that end: a queue keeps growing there, so the other part can stay full.
 func (n *node) middle() int {
 	switch n.grewAt {
 	case front:

@@ -3,7 +3,7 @@ package tree
 // Splice is one change to the sequence of a tree's entries.
 type Splice struct {
 	At, Removed, Inserted uint64
-	// Key is that of the entry, unless the change has named it by its rank.
+	// Key is the key of the changed entry. It is empty if the change has addressed the entry by its rank.
 	Key []byte
 }
 
@@ -13,7 +13,8 @@ func (t *Tree) Track() { t.tracks = true }
 // Splices returns the changes since Track, in order.
 func (t *Tree) Splices() []Splice { return t.splices }
 
-// noteStore precedes a write, whose path it reads.
+// noteStore records the splice for a write. Call it before the write. It reads only nodes that the write reads
+// too.
 func (t *Tree) noteStore(at place) {
 	rank, exists := at.rank, !at.insert
 	if at.byKey {

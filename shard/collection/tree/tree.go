@@ -74,11 +74,11 @@ type Tree struct {
 type node struct {
 	inner   bool
 	entries []entry
-	data    []byte // from which it was decoded
+	data    []byte // the bytes from which the node was decoded
 	value   []byte // of a large value, which has no entries
 	stored  bool   // it was read from Nodes
 	dirty   bool
-	grewAt  side // by its last insertion
+	grewAt  side // where the last insertion went
 }
 
 // side is an end of a node, or neither.
@@ -92,12 +92,12 @@ const (
 
 // entry is an element of a leaf, or a child of an inner node.
 type entry struct {
-	// key of a child is at most its first key, and above all keys of the children before it. The
-	// first child has none.
+	// For a child, key is a separator: it is at most the child's first key, and above all keys of the children
+	// before it. The first child has no key.
 	key []byte
-	// value is only the beginning of a large value.
+	// value is the element's value. Of a large value it holds only the beginning.
 	value []byte
-	// number is that of the child or the large value, otherwise zero.
+	// number is the node number of the child or of the large value, otherwise zero.
 	number uint64
 	// count is the number of elements below the child, or the length of the large value.
 	count uint64
@@ -119,8 +119,8 @@ func (e *entry) setCount(count uint64) {
 	e.at = span{}
 }
 
-// Work is counted in bytes. These weights let none take much more than 20 ns, unless it waits for a
-// disk. They decide which operations fail, so they belong to a feature level.
+// Work is counted in bytes. With these weights, no unit of work takes much more than 20 ns, unless it waits for
+// a disk. They decide which operations fail, so changing one needs a new feature level.
 const (
 	// entryWork is about the memory of a decoded entry that is kept.
 	entryWork = 72

@@ -118,7 +118,7 @@ func (t *Tree) Remove(from, to uint64) {
 	t.balanceRoot()
 }
 
-// remove may leave the node too small or too large.
+// remove deletes the ranks [from, to) in or below a node. It may leave the node too small or too large.
 func (t *Tree) remove(n *node, from, to uint64) {
 	n.dirty = true
 	if !n.inner {

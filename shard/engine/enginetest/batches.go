@@ -87,8 +87,8 @@ func unknownSpaceRefused(t *testing.T, s *store) {
 	s.write(t, engine.Local, "k=on")
 }
 
-// commitAtomic has a writer put one number into two spaces in one batch, while
-// a reader reads the first, then the second: it must never find less there.
+// commitAtomic has a writer put one number into two spaces in one batch, while a reader reads the first, then
+// the second: the second number must never be lower.
 func commitAtomic(t *testing.T, s *store) {
 	a, b := s.create(t), s.create(t)
 	both := func(n int) error {

@@ -12,7 +12,7 @@ import (
 
 const rounds = 200 // of every goroutine
 
-// concurrency has writers, readers and a churner of spaces at work at once.
+// concurrency runs writers, readers and a goroutine that creates and drops spaces, all at once.
 func concurrency(t *testing.T, s *store) {
 	c := &crowd{t: t, store: s, shared: s.create(t)}
 	jobs := []func(){

@@ -112,7 +112,7 @@ func (c *cursor) to(i int) bool {
 
 func (c *cursor) search(key []byte) int { return sort.SearchStrings(c.keys, string(key)) }
 
-// iteratorModel walks at random through random keys, beside the model.
+// iteratorModel moves an iterator at random through random keys, and compares it with a model.
 func iteratorModel(t *testing.T, s *store) {
 	// Short keys over a small alphabet, so that seeks hit, miss narrowly and
 	// fall on the bounds.

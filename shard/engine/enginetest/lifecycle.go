@@ -66,14 +66,14 @@ func closedSays(t *testing.T, s *store) {
 	equal(t, "spaces of a closed engine", len(e.Spaces()), 0)
 }
 
-// history is what a store must hold.
+// history is the model of what the engine must hold.
 type history struct {
 	store  *store
 	spaces map[engine.Space]map[string]string
 	dead   []engine.Space
 }
 
-// historyModel does at random what an engine can do, beside a model.
+// historyModel runs random operations on an engine and on a model, and compares the two.
 func historyModel(t *testing.T, s *store) {
 	rapid.Check(t, func(rt *rapid.T) {
 		h := begin(rt, s)
@@ -94,7 +94,7 @@ func historyModel(t *testing.T, s *store) {
 	})
 }
 
-// begin empties the store, which serves all checks.
+// begin empties the store, because all checks reuse the same one.
 func begin(t *rapid.T, s *store) *history {
 	for _, sp := range s.engine.Spaces()[1:] {
 		s.drop(t, sp)
@@ -165,7 +165,7 @@ func (h *history) refuse(t *rapid.T) {
 	}
 }
 
-// fill adds writes to the batch and, if they will count, to the model.
+// fill adds random writes to the batch. If counts is set, it applies them to the model too.
 func (h *history) fill(t *rapid.T, b engine.Batch, counts bool) {
 	for range rapid.IntRange(0, 8).Draw(t, "writes") {
 		sp := rapid.SampledFrom(h.alive()).Draw(t, "space")
@@ -204,7 +204,8 @@ func (h *history) pairs(sp engine.Space) string {
 	return strings.Join(pairs, " ")
 }
 
-// getAll gets what the latest check got, too: an engine may remember that.
+// getAll reads all keys and compares them with the model. Each check reads the same keys, which exposes a stale
+// cache in the engine.
 func (h *history) getAll(t *rapid.T, sp engine.Space) {
 	v := h.store.view(t, sp)
 	defer v.Release()

@@ -38,8 +38,8 @@ func (s Script) Fill(b engine.Batch, n int) {
 	b.Put(engine.Local, counterKey, strconv.AppendInt(nil, int64(n), 10))
 }
 
-// Survived returns the number of batches that the engine holds. An error says
-// that it does not hold exactly the first so many.
+// Survived returns the number of batches that the engine holds. It returns an error if the engine's state is not
+// that of a prefix of the script.
 func (s Script) Survived(e engine.Engine) (int, error) {
 	local, err := read(e, engine.Local)
 	if err != nil {

@@ -27,7 +27,7 @@ func serialsNeverReturn(t *testing.T, s *store) {
 		return sp
 	}
 	a, b, c := fresh(), fresh(), fresh()
-	s.drop(t, c) // the greatest, the one that a counter of survivors forgets
+	s.drop(t, c) // the highest number, which an engine would reuse if it counted only the remaining spaces
 	s.reopen(t)
 	d := fresh()
 	s.drop(t, d)

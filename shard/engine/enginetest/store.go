@@ -7,15 +7,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// tester is what the words below need of a test; *testing.T, *testing.B and
-// *rapid.T have it.
+// tester is what the methods below need of a test; *testing.T, *testing.B and *rapid.T have it.
 type tester interface {
 	Helper()
 	Fatalf(format string, args ...any)
 	Errorf(format string, args ...any)
 }
 
-// store is an engine under test, with words to tell stories in.
+// store is an engine under test, with short methods that keep the tests readable.
 type store struct {
 	opener Opener
 	engine engine.Engine // nil while closed

@@ -23,7 +23,7 @@ type Fault struct {
 	Applied bool
 }
 
-// strikes says whether the operation reaches the disk.
+// strikes reports whether the operation takes effect on the disk.
 func (f Fault) strikes() bool { return f.Err == nil || f.Applied }
 
 // Inject calls hook before every operation of this Engine that would succeed. The hook runs

@@ -14,7 +14,7 @@ import (
 // disk is the state that survives a crash. The current Engine's mutex guards it.
 type disk struct {
 	options Options
-	next    engine.Space // never falls, so no serial is given twice
+	next    engine.Space // never falls, so no space number is used twice
 	spaces  map[engine.Space]*space
 
 	// unsynced is the undo log, oldest first, of the batches that a machine crash may lose. A redo
@@ -55,7 +55,7 @@ func (d *disk) full() bool { return len(d.spaces)-1 >= d.options.MaxSpaces }
 
 func (d *disk) create() engine.Space { return d.register(&space{}) }
 
-// register gives a space its serial.
+// register gives a space its number.
 func (d *disk) register(sp *space) engine.Space {
 	sp.serial = d.next
 	d.next++
@@ -111,7 +111,7 @@ func (d *disk) apply(writes []write) {
 	d.sequence++
 }
 
-// do makes one write and returns what was before.
+// do applies one write, and returns the key's previous state.
 func (sp *space) do(w write) former {
 	f := former{space: sp, key: w.key}
 	if w.deletes {
@@ -127,7 +127,7 @@ func (d *disk) sync() {
 	d.unsynced = d.unsynced[:0]
 }
 
-// rollback undoes all unsynced batches but the oldest keep, newest first.
+// rollback undoes the unsynced batches, newest first, until only keep of them remain.
 func (d *disk) rollback(keep int) {
 	invariant.True(0 <= keep && keep <= len(d.unsynced), "mem: kept %d of %d unsynced batches", keep, len(d.unsynced))
 	for _, u := range slices.Backward(d.unsynced[keep:]) {

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// importer gathers a space that is on no disk yet.
+// importer collects the keys of a space that does not exist until Finish.
 type importer struct {
 	engine *Engine
 	space  *space
