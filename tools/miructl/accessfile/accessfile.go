@@ -20,16 +20,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// An export is protobuf's JSON of an AccessPolicy. There a prefix is base64, and a missing one
-// means everything, so a slip would grant other keys or all. Each grant therefore also states its
-// scope in one of two further fields.
+// An export is the protobuf JSON of an AccessPolicy. In that form the prefix of a grant is base64, and a missing
+// prefix means all keys, so a small mistake in an edited file would grant the wrong keys or all of them. Each
+// grant therefore also states its scope in the field prefixText or all.
 const (
 	fieldPrefix     = "prefix"
 	fieldPrefixText = "prefixText"
 	fieldAll        = "all"
 )
 
-// protoPosition matches a position in an error of protojson, which does not see the file's own text.
+// protoPosition matches the position in an error of protojson. The position is removed, because protojson parses a
+// rewritten copy of the file.
 var protoPosition = regexp.MustCompile(`^proto.*?\(line \d+:\d+\): `)
 
 type jsonObject = map[string]any
@@ -76,8 +77,9 @@ func Decode(text []byte, warn func(string)) (*pdpb.AccessPolicy, error) {
 	return p, nil
 }
 
-// isPlainExport reports whether a file is as release 0.2 printed it, which left out the prefix of a grant on
-// all keys. Such a file has no version, so only its fields, their order and its indentation tell it from a slip.
+// isPlainExport reports whether a file is exactly what release 0.2 printed. That release left out the prefix of a
+// grant on all keys. Such a file has no version, so only its fields, their order and its indentation distinguish
+// it from a file in which a prefix was forgotten.
 func isPlainExport(text []byte) bool {
 	p := &pdpb.AccessPolicy{}
 	if protojson.Unmarshal(text, p) != nil {
@@ -122,8 +124,8 @@ func objectsIn(list any) (objects []jsonObject) {
 	return objects
 }
 
-// scopeOf returns the prefix of an imported grant. A doubtful form gets only a warning if a release
-// exports it.
+// scopeOf returns the prefix of an imported grant. It refuses a doubtful grant, but only warns if some release
+// prints grants in that form.
 func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error) {
 	for _, field := range []string{fieldPrefix, fieldPrefixText} {
 		value, given := grant[field]

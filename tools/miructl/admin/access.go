@@ -32,9 +32,11 @@ func (c *Cluster) ChangeAccess(ctx context.Context, pd *pdclient.Client, edit fu
 	return changed, nil
 }
 
-// ExplainSentChange takes the error of a change whose credentials the previous call has accepted. The client
-// repeats a change whose reply is late or lost. If the first attempt has replaced the caller's own password or
-// token, the second fails to authenticate, so that refusal does not prove that nothing has changed.
+// ExplainSentChange marks the error of a change of the access policy as uncertain, unless the change was surely
+// refused. An earlier call must have shown that the caller's credentials were valid.
+//
+// A failed authentication is uncertain too. The client repeats a change whose reply is late or lost, and the first
+// attempt may have replaced the caller's own password or token.
 func ExplainSentChange(err error) error {
 	switch {
 	case status.Code(err) == codes.Unauthenticated:
@@ -45,7 +47,8 @@ func ExplainSentChange(err error) error {
 	return exit.Uncertain(fmt.Errorf("the change may or may not have been made: %w", err))
 }
 
-// AccessRevision counts the changes of users, roles, quotas and namespaces.
+// AccessRevision returns the revision of the access policy, which grows with each change of users, roles, quotas
+// or namespaces.
 func (c *Cluster) AccessRevision(ctx context.Context) (revision uint64, err error) {
 	err = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		p, err := pd.GetAccess(ctx)

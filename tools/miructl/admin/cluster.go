@@ -40,7 +40,8 @@ type Cluster struct {
 
 	// found is set once the placement drivers are discovered.
 	found bool
-	// drivers are their addresses. A command that polls asks them if its only endpoint has gone.
+	// drivers has the addresses of the placement drivers. A command that polls can therefore go on after its only
+	// endpoint has stopped.
 	drivers atomic.Pointer[[]string]
 	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as
 	// a placement driver that has started again with an empty directory.
@@ -63,12 +64,11 @@ func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.
 	return fn(ctx, pd)
 }
 
-// takeoverTimeouts is how many times --timeout a command waits while a new leader of the placement drivers asks
-// for time. An election takes 5 s, and the leader then waits up to 15 s for a store that has died too.
+// takeoverTimeouts is the multiple of --timeout for which a command waits while a new leader of the placement
+// drivers takes over. An election takes 5 s, and the leader then waits up to 15 s for a store that has died too.
 const takeoverTimeouts = 3
 
-// TakingOver is the phase of a placement driver that has not heard of all
-// stores yet.
+// TakingOver is the phase of a new leader of the placement drivers until the stores have reported to it.
 const TakingOver = "taking over"
 
 // FindTimeout bounds the first contact with the cluster. It is short, because often
@@ -121,7 +121,9 @@ func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.C
 		return err
 	}
 	options := client.Options{Timeout: c.Timeout, Credentials: credentials, User: user.User, Password: user.Secret}
-	if user.User == "" && access.IsToken(user.Secret) { // a source cannot name the user that the token must belong to
+	// A token is fetched from Credentials again for later calls. That works only without a user name, which a
+	// TokenSource cannot carry.
+	if user.User == "" && access.IsToken(user.Secret) {
 		options.Password = ""
 		options.TokenSource = client.TokenFunc(func(context.Context) (string, error) {
 			current, err := c.Credentials()
@@ -190,7 +192,7 @@ func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time
 	if !errors.Is(failure, pdclient.ErrNoRouter) || waited/takeoverTimeouts >= c.Timeout {
 		return false
 	}
-	// Without the status, the first failure stands.
+	// If this call fails too, the caller reports the failure of its search.
 	_ = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
 		expected = status.GetPhase() == TakingOver || len(status.GetRouters()) > 0

@@ -26,14 +26,14 @@ var (
 const (
 	holdLife       = time.Hour
 	renewHoldEvery = holdLife / 6
-	// maxHold bounds the renewals, as for a restore that was left at its prompt.
+	// maxHold bounds how long a hold is renewed, for example by a restore that was left waiting at its prompt.
 	maxHold = 7 * 24 * time.Hour
-	// holdTimeout bounds the write and the removal of a hold, without which the restore goes on.
+	// holdTimeout bounds the write and the removal of a hold. The restore goes on if they fail.
 	holdTimeout = 10 * time.Second
 )
 
 // Hold keeps the point's files from being pruned until release is called. If it cannot write to the location, it
-// warns of that where it matters: only a base that has a successor can be pruned.
+// warns only if a newer base exists, because the newest base is never pruned.
 func (p *Point) Hold(ctx context.Context) (release func()) {
 	h := &hold{at: p.chain.at, base: p.Base.Time}
 	if err := h.renew(ctx); err != nil && p.Warn != nil && p.hasNewerBase() {

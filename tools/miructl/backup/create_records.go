@@ -14,7 +14,8 @@ import (
 // ends with the elements that it has. The options that select keys or ask for a cut have no effect.
 func CreateFrom(ctx context.Context, records iter.Seq2[*kvpb.Record, error], to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	return createWith(ctx, to, o, done, func(c *creation) error {
-		var held *kvpb.Record // until the next record shows whether its key goes on
+		// Each record is held back until the next one shows whether it is the last of its key.
+		var held *kvpb.Record
 		for r, err := range records {
 			if err != nil {
 				return err

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Excluded has the sorted names of the namespaces whose keys a backup leaves out. A name stands for
-// both layouts, so a backup needs no placement driver to find the keys.
+// Excluded has the sorted names of the namespaces whose keys a backup leaves out. A name matches the key prefix of
+// both a spread and an ordinary namespace, so a backup needs no placement driver to find the keys.
 type Excluded []string
 
 // With returns a sorted copy that also contains name.

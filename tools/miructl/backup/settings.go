@@ -114,7 +114,7 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 	left := slices.DeleteFunc(slices.Clone(s.Dynamic), func(setting Setting) bool {
 		own, known := current[setting.Name]
-		// An older miructl saves the fixed settings that it does not know here.
+		// Dynamic may hold a fixed setting, if the miructl that made the backup did not know it as one.
 		return isFixed(setting.Name) || setting.Value == setting.Default || known && setting.Value == own.Value
 	})
 	// A value may be valid only after another one is set, so failed settings are retried as long as any succeeds.

@@ -161,11 +161,13 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 		if m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
 			return ErrIsStandby
 		}
-		if m.Epoch >= next.Epoch { // the note tells a forgotten standby follow of the promotion
+		// Keep the newest note. It tells a standby follow that was left running that the cluster was promoted.
+		if m.Epoch >= next.Epoch {
 			next.Epoch, next.Note = m.Epoch+1, m.Note
 		}
 	}
-	// If all shards have lost their data, their mode epochs are zero, and the placement driver remembers a higher one.
+	// The placement driver remembers the highest mode epoch, even if all shards have lost their data and report
+	// zero. Using the time keeps the new epoch above that one.
 	next.Epoch = max(next.Epoch, uint64(time.Now().UnixMilli()))
 	if err := setMode(ctx, kv, next, 0); err != nil {
 		return fmt.Errorf("%w: %w", ErrPartlyChanged, err)
@@ -217,9 +219,11 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	return d, nil
 }
 
-// hasAccess reports whether the delta has all changes of the access policy up to a revision, which was read before the
-// delta with the number newest was seen as the last. A delta of release 0.4 names no revision, so it must have begun
-// after that. The direct successor of newest may already have been under way.
+// hasAccess reports whether the delta has all changes of the access policy up to a revision. newest is the number
+// of the last delta that existed after that revision was read.
+//
+// A delta of release 0.4 names no revision. It counts only if it surely began after the revision was read, which
+// excludes the direct successor of newest.
 func (d *Delta) hasAccess(revision, newest uint64) bool {
 	if d.AccessRevision == nil {
 		return d.Number > newest+1

@@ -14,12 +14,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Small collections share calls, because a call costs far more than their data. A batch settles only
-// the common cases. All else takes a call for each key, and so does a cluster that has no batches.
+// Small collections are written and read in batches, because a call costs far more than their data. A batch
+// handles only the common outcomes. A key with any other outcome is retried with calls of its own, as are all keys
+// if the cluster does not support batches.
 
 const (
-	// batchWords bounds the words in a batch of loads. A router takes about 150 bytes to decode one,
-	// and refuses a request that needs more than 12 MiB.
+	// batchWords bounds the total number of words (fields, values, members and scores) in a batch of loads. A
+	// router needs about 150 bytes to decode a word, and refuses a request that needs more than 12 MiB.
 	batchWords = 32 << 10
 	// singlesInflight bounds the calls for single keys that one batch runs at a time.
 	singlesInflight = 16
@@ -31,7 +32,8 @@ type WholeLoad struct {
 	Piece client.Piece
 }
 
-// LoadAll is Add for up to 1,024 collections of a few MiB together. They must have the same To.
+// LoadAll writes up to 1,024 collections of one piece each, in as few calls as possible. Together they may have a
+// few MiB, and all must have the same To.
 func LoadAll(ctx context.Context, loads []WholeLoad) error {
 	var batch []WholeLoad
 	words := 0
@@ -68,7 +70,7 @@ func wordsIn(p client.Piece) (words int) {
 	return words
 }
 
-// loadBatch makes one attempt at each load. It leaves those Unfinished that need another.
+// loadBatch sends the loads in one call. A load that needs another attempt keeps the outcome Unfinished.
 func loadBatch(ctx context.Context, batch []WholeLoad) error {
 	if len(batch) == 0 {
 		return nil
@@ -102,13 +104,15 @@ func loadBatch(ctx context.Context, batch []WholeLoad) error {
 	return keepExisting(ctx, existing)
 }
 
-// isDenied reports whether the user may not write a batch. Single calls would write a part of it.
+// isDenied reports whether a batch was refused for lack of permission. It is then not retried key by key, because
+// that would write a part of it.
 func isDenied(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
 	return ok && failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED
 }
 
-// keepExisting ends the loads whose keys hold a string or a whole collection.
+// keepExisting inspects the keys that a batch has found to exist, and sets the outcome Kept unless a key is gone
+// or half loaded.
 func keepExisting(ctx context.Context, loads []WholeLoad) error {
 	if len(loads) == 0 {
 		return nil
@@ -149,7 +153,8 @@ func InspectAll(ctx context.Context, in Collections, keys [][]byte, o Options, d
 	return held, nil
 }
 
-// DumpSmall makes one attempt at BatchDump, and returns an error of the call as that of each key.
+// DumpSmall reads small collections with one call of BatchDump. If the call fails, each key's answer has that
+// error.
 func DumpSmall(ctx context.Context, in Collections, keys [][]byte) []client.Answer {
 	if len(keys) == 0 {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Digest stands for the contents of a collection, however they are cut into pieces. Only in a list does
-// their order count. It leaves out the times of a stream's consumers and pending entries, which an
+// Digest is a checksum of a collection's elements that does not depend on how they are divided into pieces. Their
+// order counts only in a list. It leaves out the times of a stream's consumers and pending entries, which an
 // import computes from its own clock.
 type Digest struct {
 	Type     client.Type

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Collections is what the functions on collections ask of a client.
+// Collections is the part of a client with which collections are written and read.
 type Collections interface {
 	Reader
 	Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error]
@@ -46,9 +46,9 @@ var errDisturbed = errors.New("another client wrote the key while it was loaded"
 
 // CollectionLoad writes one collection, piece by piece, and holds no piece after its write.
 //
-// Each piece has a condition on the version that the one before it left. So a piece can be sent again
-// after an unknown outcome, and an attempt that arrives late has no effect. The expiry goes with the
-// first piece, so that an abandoned load expires too.
+// Each piece is written on condition that the key still has the version from the previous piece. A piece can
+// therefore be sent again after an unknown outcome, and an attempt that arrives late has no effect. The expiry is
+// sent with the first piece, so that an abandoned load expires too.
 type CollectionLoad struct {
 	To     Collections
 	Key    []byte
@@ -63,7 +63,7 @@ type CollectionLoad struct {
 	// Touched is set once a piece may have been stored.
 	Touched bool
 
-	version uint64 // that the last piece left
+	version uint64 // the key's version after the last piece
 }
 
 // Add writes the next piece.
@@ -118,7 +118,7 @@ func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 			condition = client.IfAbsent()
 		case !l.KeepExisting || held.HalfLoaded():
 			condition = client.IfVersion(held.Version)
-		case l.Touched && p.Last && held.equals(p, l.Expiry): // an attempt without an answer wrote it
+		case l.Touched && p.Last && held.equals(p, l.Expiry): // an earlier attempt with an unknown outcome has written it
 			return nil
 		default:
 			l.Outcome = Kept
@@ -146,7 +146,8 @@ func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 		l.Outcome = Expired
 		return nil
 	case inDoubt && held.Type == p.Type && held.HalfLoaded() != p.Last:
-		// An attempt without an answer has stored it. If not, the next piece is refused for its offset.
+		// An earlier attempt with an unknown outcome has stored the piece. Should that be wrong, the store refuses
+		// the next piece because of its offset.
 		l.version = held.Version
 		return nil
 	}
@@ -171,7 +172,7 @@ func (l *CollectionLoad) inspect(ctx context.Context) (Held, error) {
 	return Retry(ctx, l.Options, l.Done, func() (Held, error) { return Inspect(ctx, l.To, l.Key) })
 }
 
-// Held is what a key holds.
+// Held describes a key of the cluster, as Inspect has found it.
 type Held struct {
 	Found bool
 	client.Record
@@ -211,8 +212,9 @@ func (h Held) equals(whole client.Piece, expiry time.Time) bool {
 	return has == want
 }
 
-// Probes are the first keys of the collections that are to be written: enough to reach every shard of
-// most clusters, as shards take up a feature level one by one.
+// Probes are some keys of the collections that are to be written. Reading them shows whether the cluster supports
+// collections. There are enough to reach every shard of most clusters, because shards adopt a feature level one by
+// one.
 type Probes [][]byte
 
 const maxProbes = 64

@@ -49,7 +49,8 @@ func NewSpool() (*Spool, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Without a name, no copy of the data outlives a killed process. Windows refuses: see Close.
+	// Unlink the file at once, so that a killed process leaves no copy of the data. Windows refuses that, and
+	// Close removes the file there.
 	_ = os.Remove(file.Name())
 	return &Spool{Writer: bufio.NewWriter(file), file: file}, nil
 }

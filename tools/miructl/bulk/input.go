@@ -17,8 +17,8 @@ type Input struct {
 	Close   func()
 }
 
-// OpenInput opens a file, or standard input for "-". It checks a regular
-// file to its end first; a pipe can be read only once.
+// OpenInput opens a file, or stdin if the path is "-". It first parses a regular file to its end, so that a
+// malformed line is found before any write. It cannot do that for a pipe.
 func OpenInput(ctx context.Context, path string, stdin io.Reader, o kvtext.Options) (Input, error) {
 	o.Name = path
 	source, closeSource := stdin, func() {}

@@ -18,12 +18,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Writer is what Load asks of a client.
+// Writer is the part of a client with which Load writes.
 type Writer interface {
 	Put(ctx context.Context, key, value []byte, options ...client.WriteOption) (client.Write, error)
 }
 
-// Records is what Load and Verify ask of a file, such as a *kvtext.Reader.
+// Records is the input of Load and Verify, such as a *kvtext.Reader.
 type Records interface {
 	// Next returns a record that the caller owns, or io.EOF.
 	Next() (kvtext.Record, error)
@@ -33,7 +33,7 @@ type Records interface {
 	Bytes() int64
 }
 
-// Options bound what is under way.
+// Options limit the concurrency and the retries of a run.
 type Options struct {
 	// Inflight is how many calls are under way at a time. Default 256.
 	Inflight int
@@ -62,12 +62,12 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Progress may be read while a run goes on.
+// Progress counts the work of a run. Other goroutines may read it meanwhile.
 type Progress struct {
-	Records atomic.Int64 // done
-	Bytes   atomic.Int64 // of the file, read
+	Records atomic.Int64 // records that are done
+	Bytes   atomic.Int64 // bytes that were read from the file
 	Retries atomic.Int64 // attempts after the first
-	Expired atomic.Int64 // skipped
+	Expired atomic.Int64 // records that were skipped because they had expired
 	// Restarts is how often the whole run has started over.
 	Restarts atomic.Int64
 }
@@ -173,8 +173,8 @@ func (r numbered) expiry() []client.WriteOption {
 	return nil
 }
 
-// dispatch hands the records to the lanes, all of one key to the same. The lanes
-// keep receiving after a failure, so a send always ends.
+// dispatch hands the records to the lanes, and all records of one key to the same lane. The lanes keep receiving
+// after a failure, so a send never blocks for ever.
 func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
 	for !l.stoppedBefore(from.Line() + 1) {
@@ -195,7 +195,8 @@ func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered
 	}
 }
 
-// put starts attempts until ctx ends. An attempt runs until calls ends.
+// put writes one record, with retries. It starts no attempt after ctx has ended. A running attempt uses the
+// context calls, which ends a little later.
 func (l *load) put(ctx, calls context.Context, r numbered) {
 	if r.Expiry.Passed(time.Now()) { // writing it would delete a newer record
 		l.done.Expired.Add(1)

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Reader is what Verify asks of a client.
+// Reader is the part of a client with which Verify reads.
 type Reader interface {
 	BatchGet(ctx context.Context, keys [][]byte, options ...client.ReadOption) []client.Answer
 }
@@ -50,7 +50,7 @@ const (
 func Verify(ctx context.Context, from Reader, file Records, o Options, done *Progress) ([]Difference, error) {
 	o = o.withDefaults()
 	group, ctx := errgroup.WithContext(ctx)
-	// In file order; the capacity bounds the batches in flight.
+	// The batches pass through this channel in the order of the file. Its capacity bounds the batches in flight.
 	batches := make(chan *batch, max(1, o.Inflight/batchRecords))
 	group.Go(func() error {
 		defer close(batches)
@@ -80,8 +80,8 @@ func Verify(ctx context.Context, from Reader, file Records, o Options, done *Pro
 type batch struct {
 	records []numbered
 	size    int
-	end     int64           // in the file
-	answers []client.Answer // set before read is closed
+	end     int64           // the offset in the file after the last record
+	answers []client.Answer // set before isRead is closed
 	isRead  chan struct{}
 }
 
@@ -137,8 +137,8 @@ func (b *batch) read(ctx context.Context, from Reader, o Options, done *Progress
 	return nil
 }
 
-// readOnce returns the positions that are still open, and the error of the
-// first.
+// readOnce reads the keys of the records at the indexes in open. It returns the indexes that have failed, and the
+// first of their errors.
 func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int) ([]int, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
@@ -166,7 +166,7 @@ func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int
 // differences holds the mismatches by key. A later line overrides an earlier one.
 type differences struct {
 	byKey map[string]int
-	all   []Difference // with a zero line: taken back
+	all   []Difference // an entry whose Line is zero was overridden by a later line
 	count int
 }
 

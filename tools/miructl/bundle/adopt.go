@@ -22,8 +22,9 @@ type Found struct {
 	Description Description
 }
 
-// Adopt writes a directory for running machines, with a new backup key, and begins a rotation to a
-// new CA. Its history continues theirs, so they refuse the former directory from then on.
+// Adopt writes a directory for the machines of a running cluster, with a new backup key, and begins a rotation to
+// a new CA. The new plan continues the machines' revisions, so a machine that has installed one of its bundles
+// refuses those of the former directory.
 func (d Dir) Adopt(machines []Found, password string, from authority.Dir) (Result, error) {
 	s, err := adoptedState(machines)
 	if err != nil {
@@ -75,7 +76,7 @@ func adoptedState(machines []Found) (State, error) {
 			members = union(members, d.Setup.Members)
 		}
 	}
-	for _, member := range members { // the others know the placement driver of a machine that is down
+	for _, member := range members { // a machine that is down gets its driver's name from the other machines' lists of members
 		i := slices.IndexFunc(p.Machines, atHost(hostOf(member)))
 		taken := slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Driver == nameOf(member) })
 		if i >= 0 && !taken && machines[i].Description.Setup == nil {
@@ -88,7 +89,7 @@ func adoptedState(machines []Found) (State, error) {
 	return s, p.validate()
 }
 
-// adopt adds what one machine knows.
+// adopt merges the description of one machine into the plan that is being rebuilt.
 func (s *State) adopt(m *Machine, d Description) error {
 	p, setup := &s.Plan, d.Setup
 	chain := tlsconfig.Certificates([]byte(setup.Certificate))

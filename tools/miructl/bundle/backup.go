@@ -67,7 +67,8 @@ const (
 	backupSpare = "spare"
 )
 
-// placeBackup gives each vacant role to the first placement driver's machine that has none.
+// placeBackup chooses machines for the main and the spare backup process, where the plan has none. It takes
+// machines with a placement driver, in the order of the drivers' names.
 func (p *Plan) placeBackup() {
 	for _, role := range []string{backupMain, backupSpare} {
 		free := slices.DeleteFunc(p.drivers(), func(m Machine) bool { return m.Backup != "" })
@@ -79,8 +80,8 @@ func (p *Plan) placeBackup() {
 	}
 }
 
-// RunsOn reports whether a machine runs the backup. A second process is a spare, but only in S3:
-// the same path may be another directory on another machine.
+// RunsOn reports whether a machine runs a backup process. The spare runs only for a backup to S3, because a path
+// may lead to a different directory on each machine.
 func (b *Backup) RunsOn(m Machine) bool {
 	return b != nil && (m.Backup == backupMain || m.Backup == backupSpare && b.S3 != nil)
 }
@@ -115,7 +116,7 @@ func (b *Backup) environment() string {
 	return text
 }
 
-// dropIn lets the service write to a directory.
+// dropIn returns the systemd drop-in that lets the backup service write to its directory.
 func (b *Backup) dropIn() string {
 	return fmt.Sprintf("[Unit]\nRequiresMountsFor=%s\n\n[Service]\nReadWritePaths=%[1]s\n", b.Location)
 }

@@ -21,8 +21,8 @@ func (d Dir) Backup() (*Backup, error) {
 	return s.Backup, err
 }
 
-// InstalledRecipient returns the public key of the backup as this machine's last bundle had it,
-// whatever backup.env says. It is empty if that is unknown, as it is to all users but root.
+// InstalledRecipient returns the backup's public key from this machine's last bundle, even if backup.env was
+// edited since. It returns "" if the key is unknown. Only root can read it.
 func InstalledRecipient() string {
 	r, _ := new(Target).readRecord(recordFile)
 	return r.Recipient
@@ -39,7 +39,8 @@ func (d Dir) RotateBackupKey() (Result, error) {
 	})
 }
 
-// recipient returns the public key of the backup. Once the plan has it, the secret key may be elsewhere.
+// recipient returns the backup's public key from the plan or the key file, or else creates a key. If the plan has
+// it, the key file is not needed, so it may be kept elsewhere.
 func (d Dir) recipient(former *Backup) (string, error) {
 	if former != nil {
 		return former.Recipient, nil
@@ -50,7 +51,8 @@ func (d Dir) recipient(former *Backup) (string, error) {
 	return d.addBackupKey()
 }
 
-// addBackupKey keeps the former keys in the file, so that this one file opens every chain.
+// addBackupKey generates a key and puts it at the top of the key file. The former keys stay, so that this one file
+// decrypts every chain.
 func (d Dir) addBackupKey() (recipient string, err error) {
 	former, _, err := d.readBackupKeys()
 	if err != nil {
@@ -64,7 +66,8 @@ func (d Dir) addBackupKey() (recipient string, err error) {
 	return key.Recipient().String(), durable.WriteFile(d.BackupKey(), text, 0o600)
 }
 
-// checkBackupKey refuses a file that would be taken for the key of the backup, and is not.
+// checkBackupKey fails if the directory has a key file that cannot decrypt the plan's backup. An administrator
+// would rely on that file.
 func (d Dir) checkBackupKey(b *Backup) error {
 	if b == nil {
 		return nil

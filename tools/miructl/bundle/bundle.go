@@ -14,7 +14,8 @@ import (
 const (
 	// format is the version of bundles and of cluster.json.
 	format = 2
-	// firstFormat is that of release 0.5. A bundle has it if that release can install it correctly.
+	// firstFormat is the format of release 0.5. A bundle is written in it if that release can install the bundle
+	// correctly.
 	firstFormat = 1
 	// maxBundleBytes bounds a bundle after decompression. The CAs of an S3 server may take 300 KiB.
 	maxBundleBytes = 4 << 20
@@ -122,7 +123,7 @@ func (b *Bundle) encode() ([]byte, error) {
 	return file.Bytes(), err
 }
 
-// jsonOf takes the structs of this package, whose encoding cannot fail.
+// jsonOf encodes a struct of this package, which cannot fail.
 func jsonOf(v any) []byte {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -131,7 +132,7 @@ func jsonOf(v any) []byte {
 	return append(text, '\n')
 }
 
-// certificate fails unless the key belongs to it.
+// certificate parses the certificate, and fails unless the key belongs to it.
 func (k KeyPair) certificate() (*x509.Certificate, error) {
 	pair, err := tls.X509KeyPair([]byte(k.Cert), []byte(k.Key))
 	return pair.Leaf, err

@@ -12,11 +12,11 @@ type DepartureKind string
 
 // The kinds of departures.
 const (
-	// Move keeps the machine's disks.
+	// Move gives a machine a new address. It keeps its disks.
 	Move DepartureKind = "move"
 	// Replace gives the roles of a lost machine to an empty one.
 	Replace DepartureKind = "replace"
-	// Retire gives them to a machine of the cluster.
+	// Retire removes a machine, and gives its roles to other machines of the cluster.
 	Retire DepartureKind = "retire"
 )
 
@@ -76,13 +76,13 @@ func (d Dir) FinishDeparture(departure Departure) (Result, error) {
 	})
 }
 
-// Has reports whether the plan shows a departure already.
+// Has reports whether a departure was already applied to the plan.
 func (s State) Has(d Departure) bool {
 	_, stays := s.Plan.Machine(d.Host)
 	return slices.Contains(s.Unfinished, d) || !stays && slices.Contains(s.Plan.Departures, d)
 }
 
-// Hosts lists those that get a bundle: the machines of the plan, and those that are being retired.
+// Hosts lists the hosts that get a bundle: the machines of the plan, and the machines that are being retired.
 func (s State) Hosts() []string {
 	hosts := each(s.Plan.Machines, func(m Machine) string { return m.Host })
 	for _, d := range s.Unfinished {
@@ -128,8 +128,8 @@ func (s State) After(d Departure) (State, error) {
 	return s, nil
 }
 
-// checkVacated refuses a host whose former store has yet to be removed, because only the address
-// tells that store from others.
+// checkVacated refuses to reuse a host while the store of its former machine has not been removed. That store is
+// identified only by its address, so it could be confused with the new one.
 func (s State) checkVacated(host string) error {
 	for _, d := range s.Unfinished {
 		if d.Host == host && d.Kind != Move && d.To != d.Host {
@@ -139,8 +139,8 @@ func (s State) checkVacated(host string) error {
 	return nil
 }
 
-// retire gives the machine's placement driver to one in the zone with the fewest. The driver keeps
-// its name, by which the new process takes the seat of the old one.
+// retire removes the machine at an index from the plan. Its placement driver moves to a machine in the zone with
+// the fewest drivers. The driver keeps its name, by which the new process replaces the old one as a member.
 func (p *Plan) retire(at int) error {
 	leaving, survived := p.Machines[at], p.SurvivesZone()
 	p.Machines = slices.Delete(p.Machines, at, at+1)

@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
-// Description is what a machine says of itself.
+// Description is a machine's report on what is installed there.
 type Description struct {
 	// Cluster, Host and Revisions are those of its last bundle. They are empty if it has had none.
 	Cluster   string    `json:"cluster"`
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
-	// HasHost is false once the machine has lost that address.
+	// HasHost says that Host is still an address of this machine.
 	HasHost bool `json:"has_host"`
 	// HasDriver says that a bundle has started a placement driver here.
 	HasDriver bool      `json:"has_driver"`
@@ -44,7 +44,8 @@ type Setup struct {
 	Backup      *Backup  `json:"backup,omitempty"`
 }
 
-// Describe changes nothing. With setup, it fails for a machine that bundles could not manage.
+// Describe reports what is installed on the machine, and changes nothing. With setup, it also reads what an
+// adoption needs, and fails if bundles could not manage the machine.
 func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) {
 	r, err := t.readRecord(recordFile)
 	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}
@@ -89,7 +90,7 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("a plan cannot describe this machine yet. Change %s, and restart the daemons:\n%w", configFile, err)
 	}
-	// Only certificates pass, even if a file holds a key too.
+	// The files are parsed and encoded again, so that a private key in one of them is never passed on.
 	s.Certificate, s.Access.CA = string(authority.Encode(t.certificates(nodeCertFile)...)), string(authority.Encode(t.certificates(caFile)...))
 	s.Access.Password, _ = access.ReadSecretFile(t.Root + passwordFile) // the administrator can give it instead
 	if runs(backupUnit) {
@@ -120,7 +121,7 @@ func checkLayout(config *yamledit.File, daemon, addr string) (err error) {
 	return err
 }
 
-// readBackup returns nil without backup.env.
+// readBackup reads the backup's settings from backup.env. It returns nil if that file is missing.
 func (t *Target) readBackup() (*Backup, error) {
 	text, err := t.read(backupEnvFile)
 	if text == "" {

@@ -30,8 +30,8 @@ const (
 //	node-HOST.*, backup-client.*      certificates and their keys
 //	HOST.bundle, profile.yaml         derived from the files above
 //
-// The secrets are written before cluster.json and the bundles after it, so each file finds those
-// that it depends on after an interruption.
+// The secrets are written first, then cluster.json, and the bundles last. After an interruption, no file therefore
+// exists without those that it depends on.
 type Dir string
 
 // Options are the choices of Init. In a directory that has a plan, a zero field keeps its value.
@@ -39,7 +39,7 @@ type Options struct {
 	Creation  Creation
 	CertHosts []string
 	Backup    *Backup
-	// Combined gives all machines that mode.
+	// Combined runs the router in the store's process on all machines.
 	Combined bool
 }
 
@@ -174,7 +174,8 @@ func (d Dir) updateWith(certs issuer, change func(*State) error) (Result, error)
 	return d.write(s, certs)
 }
 
-// loadOrCreate refuses a directory with another plan, whose bundles may be installed.
+// loadOrCreate returns the directory's state, or a new state for the plan if there is none. It refuses a directory
+// with a different plan, because its bundles may already be installed.
 func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	s, err := d.load()
 	if errors.Is(err, fs.ErrNotExist) {

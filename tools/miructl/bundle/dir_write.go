@@ -17,7 +17,7 @@ type Access struct {
 	Password  string   `json:"password"`
 }
 
-// Access returns what the directory's profile names.
+// Access returns the plan's endpoints, with the CA and the administrator's password from the directory.
 func (d Dir) Access(p *Plan) (Access, error) {
 	ca, err := tlsconfig.ReadPEM(d.CA())
 	if err != nil {
@@ -30,8 +30,8 @@ func (d Dir) Access(p *Plan) (Access, error) {
 	return Access{Endpoints: p.endpoints(), CA: string(ca), Password: password}, nil
 }
 
-// write saves the state, and writes all bundles. The certificates come first, so that a directory
-// which cannot issue them keeps its plan.
+// write saves the state, and writes all bundles. It issues the certificates first, so that the plan stays
+// unchanged if that fails.
 func (d Dir) write(s State, certs issuer) (Result, error) {
 	a, err := d.Access(&s.Plan)
 	if err != nil {
@@ -67,8 +67,9 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 	return result, durable.WriteFile(d.Profile(), []byte(adminProfile(&s.Plan, "ca.pem", "admin-password")), 0o600)
 }
 
-// bundles are in the order of their installation. A retired machine must free its placement
-// driver's seat, and a moved one is out of service until it has its bundle.
+// bundles builds all bundles, in the order in which they should be installed. Retired machines come first, because
+// their placement drivers must stop before the successors start. Moved machines follow, because they are out of
+// service until they have their bundles.
 func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 	common := Bundle{Format: format, Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
 	if len(s.Plan.Departures) == 0 && common.Stage == "" {

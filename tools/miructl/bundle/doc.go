@@ -5,6 +5,15 @@
 // machine that installs one. Every step of both can be repeated, so the remedy for an interruption
 // is the same command again. Neither calls the cluster.
 //
+// Its terms are:
+//
+//	plan        the machines of a cluster, with their zones and roles
+//	revision    one change of the plan; a machine refuses a bundle that lacks a revision which it has
+//	record      the file in which a machine remembers its last bundle
+//	departure   a machine leaves its host, because it moves, is replaced or is retired
+//	mode        whether a machine's router is a separate process, or is combined with its store
+//	adoption    a new plan is derived from the machines of a running cluster
+//
 //	to change                                       edit
 //	hosts, zones, where placement drivers run       plan.go
 //	moving, replacing and retiring a machine        departure.go

@@ -39,7 +39,9 @@ func (in *installation) withEdits(f file) (string, error) {
 	}
 	installed, err := in.read(f.path)
 	v, delivered := versions{in.record.Bases[f.path], installed, f.text}, in.record.Delivered[f.path]
-	if v.base == "" && f.path == backupEnvFile { // the digest tells whether the edits were only additions
+	// Without a recorded base, guess it from the installed settings. The digest confirms the guess if the
+	// administrator has only added lines or flags.
+	if v.base == "" && f.path == backupEnvFile {
 		v.base = backupEnv{values: parseBackupEnv(installed).values}.String()
 	}
 	if digest(v.base) != delivered {
@@ -53,7 +55,7 @@ func (in *installation) withEdits(f file) (string, error) {
 		return installed, nil
 	case in.adopting && f.path == backupEnvFile:
 		v.base = adoptedBackupEnv(installed)
-	case in.adopting && delivered == "": // the result names the file, and its copy
+	case in.adopting && delivered == "": // the file is replaced, and the result names the saved copy
 		return f.text, nil
 	}
 	text, err := "", errors.New("the bundle has another new version")

@@ -50,8 +50,8 @@ func mergeBackupEnv(v versions) (string, error) {
 	return env.String(), nil
 }
 
-// adoptedBackupEnv returns the part of an installed file that an adoption takes into the plan. Further
-// recipients remain the administrator's.
+// adoptedBackupEnv returns the installed backup.env with only its first recipient, as the base of a merge after an
+// adoption. Further recipients thus count as the administrator's edits, and stay.
 func adoptedBackupEnv(installed string) string {
 	env := parseBackupEnv(installed)
 	recipients := env.values[recipientSetting]

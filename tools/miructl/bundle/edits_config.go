@@ -12,8 +12,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
-// updatedConfig returns the kept miruvor.yaml with the addresses and the mode of the plan. It parses the file
-// only if they have changed. Running daemons discover the placement drivers, so new lists need no restart.
+// updatedConfig returns the machine's own miruvor.yaml, updated with the addresses and the mode of the plan. It
+// parses the file only if these have changed. Running daemons discover the placement drivers, so a new list of
+// drivers needs no restart.
 func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 	plan := &in.bundle.Plan
 	members := each(plan.drivers(), Machine.member)
@@ -35,7 +36,8 @@ func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 		if err := in.addDriver(config); err != nil {
 			return "", err
 		}
-		config.Section("pd").Delete("join") // it excludes initial-cluster, by which an empty driver joins too
+		// join cannot be combined with initial-cluster, which also lets an empty driver join.
+		config.Section("pd").Delete("join")
 		in.updateList(config.Section("pd"), "initial-cluster", members)
 	}
 	for _, daemon := range []string{"kvnode", "router"} {
@@ -84,8 +86,9 @@ func (in *installation) moveAddresses(config *yamledit.File) {
 	}
 }
 
-// addDriver writes the section pd if the machine takes over a placement driver. The store gives up
-// the driver's share of the memory at its next start, and the system's share covers it until then.
+// addDriver writes the section pd if the machine takes over a placement driver. It subtracts the driver's memory
+// from the store's, unless that was edited. Until the store restarts, the driver uses the memory that was left to
+// the system.
 func (in *installation) addDriver(config *yamledit.File) error {
 	if pd, want := config.Section("pd"), in.bundle.machine().Driver; len(pd.Keys()) > 0 {
 		if name := pd.Text("name"); name != want {

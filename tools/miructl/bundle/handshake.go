@@ -37,7 +37,7 @@ func Probe(ctx context.Context, addr string) (h Handshake, err error) {
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err == nil {
 		conn.Close()
-	} else if h.Cert == nil || h.Authorities == nil { // otherwise the server only missed a client certificate
+	} else if h.Cert == nil || h.Authorities == nil { // with both, the server has only refused the missing client certificate
 		return h, err
 	}
 	return h, nil

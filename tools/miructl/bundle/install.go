@@ -17,14 +17,15 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// oneMachineMark is in the package's configuration, which returns after a purge.
+// oneMachineMark identifies the default miruvor.yaml of the system package. That file is back if the package was
+// purged and installed again.
 const oneMachineMark = " addr: 127.0.0.1:7610\n"
 
 // InstallOptions are the choices of Install.
 type InstallOptions struct {
 	// Listen is the IP address to listen on, if the bundle's host is not one of the machine's own.
 	Listen string
-	// NoStart leaves the services alone.
+	// NoStart writes the files, but starts and stops no service.
 	NoStart bool
 }
 
@@ -50,14 +51,16 @@ type Installed struct {
 	DefaultProfile bool `json:"default_profile"`
 	// BackupIsLocal says that the backup shares a file system with the data or the system.
 	BackupIsLocal bool `json:"backup_is_local"`
-	// BackupIsLeftOver says that a backup runs which this bundle lacks, and cannot tell to be obsolete.
+	// BackupIsLeftOver says that a backup service runs although this bundle has no backup for the machine. It was
+	// not stopped, because it may still be needed.
 	BackupIsLeftOver bool `json:"backup_is_left_over"`
 }
 
 // installation is one run of Install.
 //
-// All checks come before the first write. The record follows the files, so an interrupted first
-// installation is repeated as a first one. The services come last, and are recorded once they have stayed up.
+// All checks come before the first write. The machine's record is written after the other files, so an interrupted
+// first installation counts as a first one again when it is repeated. The services are started last, and are
+// recorded once they have stayed up.
 type installation struct {
 	*Target
 	bundle  *Bundle
@@ -65,10 +68,11 @@ type installation struct {
 	record  record
 	// first is false if the machine has had a bundle of this cluster, for this host or a former one.
 	first bool
-	// adopting says that the plan was derived from this machine, whose record is missing, is of
-	// release 0.5, or has a host that was changed by hand.
+	// adopting says that cluster adopt has derived the plan from this machine, and that the machine's record
+	// cannot be relied on: it is missing, comes from release 0.5, or names a host that was changed by hand.
 	adopting bool
-	// mode is that of the machine after the installation. switches says that its services must follow.
+	// mode is the machine's mode after the installation. switches says that its services must be restarted for
+	// that mode.
 	mode     Mode
 	switches bool
 	// keptConfig is the text of miruvor.yaml, or nil if the installation writes that file.
@@ -121,7 +125,8 @@ func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Inst
 	return in.result, nil
 }
 
-// recognize finds out what the machine is to the bundle. An adopted one gets the record that it lacks.
+// recognize decides whether this is a first installation, an adoption or an update, and which mode the machine
+// gets. For an adopted machine without a matching record, it builds one from the running services.
 func (in *installation) recognize(ctx context.Context) (err error) {
 	b, installed := in.bundle, in.certificates(nodeCertFile)
 	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && (in.record.Bases == nil || !in.record.isFor(b))
@@ -145,7 +150,8 @@ func (in *installation) services() []string { return in.bundle.services(in.mode)
 
 func (in *installation) moves() bool { return !in.first && in.record.Host != in.bundle.Host }
 
-// configToKeep returns nil unless miruvor.yaml stems from a bundle for this host of this cluster.
+// configToKeep returns the installed miruvor.yaml if an earlier bundle of this cluster has written it. Otherwise
+// it returns nil, and a new file is written.
 func (in *installation) configToKeep() ([]byte, error) {
 	text, err := os.ReadFile(in.Root + configFile)
 	if in.first || errors.Is(err, fs.ErrNotExist) || strings.Contains(string(text), oneMachineMark) {
@@ -199,14 +205,14 @@ func (k KeyPair) files(certPath, keyPath string) []file {
 	return []file{{path: keyPath, text: k.Key, mode: 0o600, forDaemons: true}, {path: certPath, text: k.Cert, mode: 0o644}}
 }
 
-// keepsCertificate is true while some peers may know only the former CA, unless the installed
-// certificate is of no use to them either.
+// keepsCertificate reports whether an installed certificate stays. It does in the first stage of a rotation, while
+// some peers may trust only the former CA, provided that it is still valid for the host.
 func (in *installation) keepsCertificate(path, host string) bool {
 	return in.bundle.Stage == TrustBoth && !in.first && in.verifies(in.certificates(path), host, in.bundle.CA)
 }
 
-// listenAddress is the wildcard for a host name: etcd listens on no name, and the machine may
-// resolve its own to a loopback address.
+// listenAddress returns the IP address on which the daemons listen. For a host name that is the wildcard, because
+// etcd cannot listen on a name, and a machine may resolve its own name to a loopback address.
 func (in *installation) listenAddress() string {
 	if in.options.Listen != "" {
 		return in.options.Listen
@@ -265,8 +271,8 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 	return in.updateServices(ctx)
 }
 
-// noteOutdated records the services to start or restart before their files change, because a
-// repetition would find no difference.
+// noteOutdated records which services must be started or restarted. It runs before their files change, because a
+// run that is repeated after an interruption would find the files up to date.
 func (in *installation) noteOutdated(texts map[string]string) error {
 	if in.first {
 		in.record = record{}
@@ -290,7 +296,8 @@ func (in *installation) noteOutdated(texts map[string]string) error {
 	return in.saveRecord()
 }
 
-// replace keeps a copy of the former file, except of the certificates and keys that it renews.
+// replace writes a file, and saves a copy of its former text. It saves no copy of a certificate or key that is
+// renewed.
 func (in *installation) replace(f file) error {
 	former, err := os.ReadFile(in.Root + f.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -308,10 +315,11 @@ func (in *installation) replace(f file) error {
 	if !changed && slices.Contains(in.result.Edited, f.path) {
 		return nil
 	}
-	return in.write(f) // an unchanged file too, which repairs its owner and mode
+	return in.write(f) // an unchanged file is written too, which repairs its owner and mode
 }
 
-// saveCopy uses a directory of its own for each run, also for two runs within a second.
+// saveCopy saves the former text of a replaced file. Each run gets a directory of its own, even two runs within a
+// second.
 func (in *installation) saveCopy(path string, text []byte) error {
 	for at := in.Now.UTC(); in.result.Replaced == ""; at = at.Add(time.Second) {
 		dir := configDir + "/replaced/" + at.Format("20060102T150405Z")
@@ -325,7 +333,8 @@ func (in *installation) saveCopy(path string, text []byte) error {
 	return in.write(file{path: filepath.Join(in.result.Replaced, filepath.Base(path)), text: string(text), mode: 0o600})
 }
 
-// linkProfile leaves a profile that exists. A failure shows in the result, and is no reason to stop.
+// linkProfile links miructl's default profile to ProfileFile, unless a default profile exists. A failure only
+// shows in the result.
 func (in *installation) linkProfile() {
 	if in.DefaultProfile == "" {
 		return

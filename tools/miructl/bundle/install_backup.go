@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// prepareBackupDir gives the directory to the daemons' user, unless it holds something.
+// prepareBackupDir creates the backup's directory. If it is empty, it makes the daemons' user its owner.
 func (in *installation) prepareBackupDir() error {
 	dir := in.Root + in.bundle.Backup.Location
 	if err := makeReadableDir(dir); err != nil {
@@ -45,7 +45,8 @@ func (in *installation) removeBackupDropIn() error {
 	return os.Remove(in.Root + backupDropInFile)
 }
 
-// backupIsLocal finds a directory whose file system was meant to be mounted, and is not.
+// backupIsLocal reports whether the backup's directory is on the file system of the data or of the system. That
+// usually means that a mount is missing.
 func (in *installation) backupIsLocal() bool {
 	backup := in.bundle.Backup
 	if backup == nil || backup.S3 != nil {

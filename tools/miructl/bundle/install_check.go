@@ -83,7 +83,8 @@ func (in *installation) checkListen(ctx context.Context) error {
 	return nil
 }
 
-// checkData refuses data that this bundle's daemons did not write. They would stay in its cluster.
+// checkData fails if the machine has data that belongs to another cluster, another host or a retired machine. The
+// daemons would take their identity from that data instead of the bundle.
 func (in *installation) checkData() error {
 	owner, err := in.readRecord(dataOwnerFile)
 	if err != nil {
@@ -143,7 +144,8 @@ func (t *Target) checkVariables() error {
 	return nil
 }
 
-// checkRenewal refuses a certificate that is a step back, or that the other machines cannot know yet.
+// checkRenewal refuses a certificate that is older than the installed one, or whose CA the cluster does not trust
+// yet.
 func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	installed := in.certificates(nodeCertFile)
 	// Another issuer may date its certificates differently, so a rotation relies on the revisions alone.
@@ -175,7 +177,8 @@ func (in *installation) verifies(chain []*x509.Certificate, host, authorities st
 	return err == nil
 }
 
-// certificates returns none for a damaged file, which the bundle then repairs.
+// certificates parses the certificates in a file. It returns none for a damaged file, which the bundle then
+// repairs.
 func (t *Target) certificates(path string) []*x509.Certificate {
 	text, _ := os.ReadFile(t.Root + path)
 	return tlsconfig.Certificates(text)

@@ -13,8 +13,8 @@ import (
 
 const (
 	lookInterval = 500 * time.Millisecond
-	// stayUpTime is how long one process of a service must live. A daemon that cannot use its
-	// files, its ports or its backup's location exits within a second or two.
+	// stayUpTime is how long a service must run without a restart to count as started. A daemon that cannot use
+	// its files, its ports or its backup's location exits within a second or two.
 	stayUpTime = 5 * time.Second
 	// startTimeout allows a few attempts, because systemd restarts the backup after 5 s.
 	startTimeout = 20 * time.Second
@@ -55,8 +55,9 @@ func (in *installation) updateServices(ctx context.Context) error {
 
 func (in *installation) managesServices() bool { return in.Systemctl != nil && !in.options.NoStart }
 
-// enableSeparateRouter precedes the change of miruvor.yaml, so that a reboot after that change starts
-// the router. Until then, the condition in the unit keeps it from starting.
+// enableSeparateRouter enables the router's own unit for a switch to Separate. It runs before miruvor.yaml
+// changes, so that a reboot after that change starts the router. Until then, the condition in the unit keeps it
+// from starting.
 func (in *installation) enableSeparateRouter(ctx context.Context) error {
 	if !in.switches || in.mode != Separate || !in.managesServices() {
 		return nil
@@ -90,7 +91,7 @@ func (in *installation) disable(ctx context.Context, units ...string) error {
 	return in.saveRecord()
 }
 
-// pendingUnits are those to start or restart.
+// pendingUnits returns the units that must be started or restarted.
 func (in *installation) pendingUnits() []string {
 	return without(in.services(), without(in.record.Started, in.record.Outdated))
 }
@@ -125,7 +126,8 @@ func (in *installation) start(ctx context.Context, units []string) error {
 	return err
 }
 
-// watch returns the units that do not stay up. Their state would not tell, because systemd restarts them.
+// watch returns the units that do not stay up. It compares their process IDs, because systemd restarts a failing
+// unit, which then looks active again.
 func (t *Target) watch(ctx context.Context, units []string) (failing []string, err error) {
 	pids, since := map[string]string{}, map[string]time.Duration{}
 	for waited := time.Duration(0); ; waited += lookInterval {

@@ -20,7 +20,7 @@ const (
 	Combined Mode = "combined"
 )
 
-// ModeState is how far a machine has followed the mode of the plan.
+// ModeState compares a machine's actual mode with the mode that its bundles have asked for.
 //
 // A switch takes effect with one write of miruvor.yaml. The store's unit and the router's both
 // follow that file, so a machine that reboots at any step starts exactly one router.
@@ -34,8 +34,8 @@ type ModeState struct {
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
-// Switches reports whether a bundle with the given mode restarts the store. A switch by hand is an
-// edit like any other, which bundles keep until the plan's mode changes.
+// Switches reports whether a bundle with the planned mode makes the machine switch, which restarts its store. If
+// an administrator has changed the mode by hand, bundles keep that edit until the plan's mode changes.
 func (s ModeState) Switches(planned Mode) bool {
 	return s.Unfinished || planned != "" && planned != s.Delivered && planned != s.Configured
 }
@@ -74,7 +74,8 @@ func (p *Plan) allCombined() bool {
 	return !slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Mode != Combined })
 }
 
-// modeState relies on the record if miruvor.yaml is missing, is damaged, or is the package's again.
+// modeState reads the machine's mode from miruvor.yaml. It uses the record instead if that file is missing, is
+// damaged, or is the system package's default.
 func (t *Target) modeState(r record) ModeState {
 	s := ModeState{Configured: Separate, Delivered: r.Mode, Unfinished: r.Switching}
 	combined := r.Mode == Combined
@@ -88,7 +89,8 @@ func (t *Target) modeState(r record) ModeState {
 	return s
 }
 
-// describeMode makes a dry run of a switch, so that a refusal comes before the plan changes.
+// describeMode returns the machine's mode, and any obstacle that a dry run of a switch finds. A switch can thus be
+// refused before the plan changes.
 func (t *Target) describeMode(ctx context.Context, r record) ModeState {
 	s, other := t.modeState(r), Combined
 	if s.Configured == Combined {

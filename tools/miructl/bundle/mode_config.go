@@ -22,12 +22,13 @@ var (
 	commandLine = regexp.MustCompile(`MIRUVOR_FLAGS=|^ExecStart=`)
 	// routerVariable matches the variables that only a router reads.
 	routerVariable = regexp.MustCompile(`\b(MIRUVOR_ROUTER|OTEL)_\w+=`)
-	// processLimit matches what sizes a whole process, and so must not move with the router.
+	// processLimit matches the settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. They do not
+	// have to move to the other unit with the router.
 	processLimit = regexp.MustCompile(`^(Memory|CPU|Allowed|OOM|Timeout)\w+=|^(Environment="?)?GO(MEMLIMIT|MAXPROCS|GC)=\S+$`)
 )
 
-// switchConfig changes two keys of the store, unless it has the mode already. The section router
-// serves in both modes, so it keeps all edits.
+// switchConfig sets the store's memory and router-config for a mode, unless the file has that mode already. Both
+// modes read the section router, so its edits stay in effect.
 func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mode) error {
 	store := config.Section("kvnode")
 	switch file := store.Text(routerConfigKey); {
@@ -43,7 +44,7 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 	}
 	routerShare := memoryOf(config, "router")
 	store.Set("memory", share.String())
-	config.Section("router").Set("memory", routerShare) // it may have been shared with the store
+	config.Section("router").Set("memory", routerShare) // the router may have shared this value with the store, which has just changed
 	if to == Separate {
 		store.Delete(routerConfigKey)
 		return nil

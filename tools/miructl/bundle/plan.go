@@ -33,8 +33,8 @@ func badInput(format string, args ...any) error { return InputError{fmt.Errorf(f
 
 // Plan is what all machines of a cluster agree on.
 type Plan struct {
-	// ID tells the machines of this plan from those of another. It is not the ID that the placement
-	// drivers choose at their first start.
+	// ID distinguishes the machines of this plan from those of another. It is not the cluster ID that the
+	// placement drivers choose at their first start.
 	ID       string    `json:"id"`
 	Machines []Machine `json:"machines"`
 	// NamedZones is false if each machine counts as a zone of its own.
@@ -111,7 +111,7 @@ func newPlan(args []string, o Options) (Plan, error) {
 	return p, nil
 }
 
-// parseMachine gives a machine without a zone one that no other has.
+// parseMachine parses HOST or HOST=ZONE. A new machine without a zone gets a zone of its own.
 func (p *Plan) parseMachine(arg string) (Machine, error) {
 	text, zone, named := strings.Cut(arg, "=")
 	host, err := ParseHost(text)
@@ -173,7 +173,7 @@ func (p *Plan) nextDriver() (best *Machine) {
 	return best
 }
 
-// add returns the host of the machine. One that is in the plan already stays as it is.
+// add adds a machine to the plan, unless it is there already, and returns its host.
 func (p *Plan) add(arg string) (string, error) {
 	m, err := p.parseMachine(arg)
 	if err != nil {
@@ -196,7 +196,8 @@ func (p *Plan) add(arg string) (string, error) {
 	return m.Host, nil
 }
 
-// validate also guards the files that are rendered from a plan which was edited.
+// validate checks a plan. It may have been edited by hand, and its values end up in the machines' configuration
+// files.
 func (p *Plan) validate() error {
 	if len(p.Machines) > maxMachines {
 		return fmt.Errorf("give at most %d machines", maxMachines)
@@ -279,5 +280,6 @@ func atHost(host string) func(Machine) bool { return func(m Machine) bool { retu
 
 func inZone(zone string) func(Machine) bool { return func(m Machine) bool { return m.Zone == zone } }
 
-// fileName has no colon, which scp and tar would take for the end of a host.
+// fileName turns a host into a part of a file name. It replaces colons, which scp and tar would take for the end
+// of a remote host's name.
 func fileName(host string) string { return strings.ReplaceAll(host, ":", "_") }

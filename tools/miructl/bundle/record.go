@@ -10,7 +10,8 @@ import (
 
 const (
 	recordFile = configDir + "/bundle.json"
-	// dataOwnerFile stays with the data when its disk moves, or the system is installed again.
+	// dataOwnerFile records to which cluster and host the data belongs. It lies beside the data, so it survives a
+	// move of the disk or a new installation of the system.
 	dataOwnerFile = dataDir + "/bundle.json"
 )
 
@@ -20,7 +21,7 @@ type record struct {
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
 	Retired   bool      `json:"retired,omitempty"`
-	// Mode is that of the machine in the plan.
+	// Mode is the mode that the plan has given to the machine.
 	Mode Mode `json:"mode,omitempty"`
 	// Switching is set from before a switch changes miruvor.yaml until the services have stayed up.
 	Switching bool `json:"switching,omitempty"`
@@ -30,7 +31,8 @@ type record struct {
 	Recipient string `json:"recipient,omitempty"`
 	// Delivered has the SHA-256 of each editable file, as the bundle had it.
 	Delivered map[string]string `json:"delivered,omitempty"`
-	// Bases has the text of those that can be merged. Release 0.5 did not record it.
+	// Bases has the bundle's text of each file that can be merged, as the base of the next three-way merge.
+	// Release 0.5 did not record it.
 	Bases map[string]string `json:"bases,omitempty"`
 	// Started lists the units that have stayed up once. If one is stopped, an administrator did that.
 	Started []string `json:"started,omitempty"`

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// minMemory is the least with which each daemon gets its minimum from divide.
+// minMemory is the least memory of a machine at which divide gives each daemon its minimum.
 const minMemory = 1280 * memory.MiB
 
 // Shares is the memory of each daemon of a machine. Driver is zero without a placement driver.
@@ -18,8 +18,8 @@ type Shares struct {
 	Router memory.Size `json:"router_bytes"`
 }
 
-// divide leaves a fifth to the system and the backup. The placement driver and the router stop at
-// their sizes for production, so the store gets all that a large machine has more.
+// divide shares a machine's memory among the daemons, and leaves a fifth to the system and the backup. The shares
+// of the placement driver and the router are capped, so the store gets the rest of a large machine.
 func divide(total memory.Size, hasDriver bool) (Shares, error) {
 	if total < minMemory {
 		return Shares{}, fmt.Errorf("this machine has %v of memory, and the daemons need %v: use a machine with 4 GiB or more", total, memory.Size(minMemory))
@@ -103,8 +103,8 @@ func backupProfile(p *Plan) string {
 	return fmt.Sprintf("endpoints: %s\ntls_ca: %s\ntls_cert: %s\ntls_key: %s\n", yamlList(p.endpoints()), caFile, backupCertFile, backupKeyFile)
 }
 
-// endpoints include routers, which serve while the placement drivers are down. Those of added
-// machines are left out, so that a new machine changes no profile.
+// endpoints returns the addresses for a profile: the placement drivers and the routers on their machines. The
+// routers serve while the drivers are down. Other machines are left out, so that adding one changes no profile.
 func (p *Plan) endpoints() []string {
 	return append(each(p.drivers(), Machine.DriverAddr), each(p.drivers(), Machine.RouterAddr)...)
 }

@@ -24,7 +24,7 @@ const (
 	DropOld Stage = "drop-old"
 )
 
-// Rotation is zero unless the CA is being rotated.
+// Rotation is the state of a rotation of the CA. It is zero while none is under way.
 type Rotation struct {
 	Stage Stage `json:"stage"`
 	// Former is ca.pem from before the rotation.
@@ -44,7 +44,8 @@ func (d Dir) RotateCA(from authority.Dir) (Result, error) {
 	return d.update(func(s *State) error { return d.rotate(s, from) })
 }
 
-// rotate saves the state before it adds the CA, so that a repetition adds no second one.
+// rotate begins a rotation and adds the new CA to the directory. It saves the state first, so that a repeated
+// command does not add a second CA.
 func (d Dir) rotate(s *State, from authority.Dir) error {
 	if s.Rotation.Stage == "" {
 		former, err := tlsconfig.ReadPEM(d.CA())
@@ -78,7 +79,8 @@ func (d Dir) rotate(s *State, from authority.Dir) error {
 	return ca.Rotate(authority.Days(authorityDays))
 }
 
-// HasNewCA is false if a rotation was interrupted at its very beginning.
+// HasNewCA reports whether the rotation's new CA exists. It may not if the rotation was interrupted at its very
+// beginning.
 func (d Dir) HasNewCA(r Rotation) bool {
 	signer, err := authority.Dir(d).Signer()
 	return r.Stage != TrustBoth || err == nil && !slices.ContainsFunc(r.former(), signer.Equal)

@@ -28,7 +28,7 @@ type State struct {
 	Format int     `json:"format"`
 	Plan   Plan    `json:"plan"`
 	Backup *Backup `json:"backup,omitempty"`
-	// Unfinished are the departures that the cluster has yet to follow.
+	// Unfinished are the departures that the plan has, but that are not complete in the running cluster yet.
 	Unfinished []Departure `json:"unfinished,omitempty"`
 	Rotation   Rotation    `json:"rotation,omitzero"`
 	Revisions  Revisions   `json:"revisions,omitempty"`

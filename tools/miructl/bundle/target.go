@@ -67,7 +67,7 @@ type Target struct {
 	Journal func(ctx context.Context, unit string) string
 	// Pause waits between two looks at the services.
 	Pause func(time.Duration)
-	// Probe is the function of that name.
+	// Probe makes a TLS handshake with a server. Outside tests it is the function Probe.
 	Probe func(ctx context.Context, addr string) (Handshake, error)
 }
 
@@ -153,9 +153,10 @@ type file struct {
 	mode       fs.FileMode
 	// forDaemons makes the daemons' user its owner, instead of root.
 	forDaemons bool
-	// editable keeps the administrator's changes.
+	// editable says that an administrator may edit the file, and that later bundles keep the edits.
 	editable bool
-	// merge combines them with the changes of a bundle. Without it, the two are a conflict.
+	// merge combines the administrator's edits with the changes of a bundle. If it is nil, a file that both have
+	// changed is a conflict.
 	merge func(versions) (string, error)
 }
 
@@ -168,7 +169,7 @@ func (t *Target) read(path string) (string, error) {
 	return string(text), err
 }
 
-// write replaces a file atomically. It never has its name without its owner and mode.
+// write replaces a file atomically. The new file has its owner and mode before it gets its name.
 func (t *Target) write(f file) error {
 	path := t.Root + f.path
 	dir := filepath.Dir(path)
@@ -213,7 +214,7 @@ func lock(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A file system without locks, as some of the network are, must not stop the command.
+	// Some network file systems have no locks. That must not stop the command, so other errors are ignored.
 	if err := syscall.Flock(int(held.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		held.Close()
 		return nil, fmt.Errorf("another miructl is working in %s: wait until it has ended", dir)
@@ -233,7 +234,7 @@ func removeIfPresent(path string) error {
 	return nil
 }
 
-// exists is true in case of doubt, so that nothing is overwritten.
+// exists reports whether a path exists. It reports true if it cannot tell, so that nothing is overwritten.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)

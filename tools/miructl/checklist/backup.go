@@ -14,7 +14,7 @@ type BackupPlan struct {
 	// Source names the plan from which Location and Recipient come.
 	Source              string
 	Location, Recipient string
-	// SecretKeys are those in KeyFile.
+	// SecretKeys are the IDs of the secret keys in KeyFile.
 	KeyFile    string
 	SecretKeys []string
 	// Err says why the plan or its key could not be read.
@@ -27,7 +27,8 @@ const (
 	findKey        = "name the backup's key with --identity; if it is lost, run miructl cluster rotate-backup-key, or give backup follow a new --recipient"
 )
 
-// checkBackup needs one continuous backup that runs and can restore the present. Health reports others that are late.
+// checkBackup passes if at least one continuous backup runs and can restore the present. If a further backup is
+// late, cluster health reports that.
 func checkBackup(f Facts) Result {
 	backups := slices.DeleteFunc(slices.Clone(f.Status.Backups), func(b *pdpb.BackupStatus) bool {
 		return b.Standby || f.Plan.Location != "" && b.Location != f.Plan.Location
@@ -73,7 +74,8 @@ func checkBackupRuns(f Facts, b *pdpb.BackupStatus) Result {
 	return pass("")
 }
 
-// hasProgressed requires a new delta. If none is due for long, a new report from the writer of the last one must do.
+// hasProgressed reports whether a backup has written a delta since the check began. If its interval is too long to
+// wait for and no delta is overdue, a new report from the writing process is enough.
 func hasProgressed(began *pdpb.ClusterStatusResponse, b *pdpb.BackupStatus) bool {
 	var before *pdpb.BackupStatus
 	for _, known := range began.GetBackups() {
@@ -97,8 +99,9 @@ func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 	return nil
 }
 
-// checkBackupKeys also judges the spares, which can take over at any time. With several processes a failure is
-// pending, because the report of one outlasts its restart with another key.
+// checkBackupKeys checks that each backup process encrypts for the expected key. That includes the spares, which
+// can take over at any time. With several processes a failure is only pending, because a process that was
+// restarted with another key leaves its old report behind for a while.
 func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	writer := writerOf(b)
 	switch {

@@ -31,8 +31,8 @@ type Facts struct {
 	Began *pdpb.ClusterStatusResponse
 	Plan  BackupPlan
 
-	// processes are the reports that count, and withoutKernel names one that does not identify its kernel. Judge
-	// sets both.
+	// processes are the reports that have arrived since the check began. withoutKernel names a process among them
+	// that does not identify its kernel, if there is one. Judge sets both.
 	processes     []*pdpb.ProcessStatus
 	withoutKernel string
 }

@@ -21,7 +21,7 @@ func checkHealth(f Facts) Result {
 			do("start the remaining stores; miructl cluster health shows what is missing").pendingIf(true)
 	}
 	if health.Health == adminview.Healthy {
-		// Health takes some seconds to notice a death.
+		// Health takes some seconds to notice a dead process, so each process must also have reported.
 		return f.ifAllReported(pass("%s on %s", plural.Of(f.Status.ShardsTotal, "shard"), plural.Of(f.Status.StoresUp, "store")))
 	}
 	first := health.Findings[0]

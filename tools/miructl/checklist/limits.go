@@ -10,8 +10,9 @@ const (
 
 	// maxClockSkew is the default of --max-clock-skew, beyond which a store avoids leading.
 	maxClockSkew = 500 * time.Millisecond
-	// startPeriod is how long after the start of a process others are expected to follow. It covers
-	// several attempts of a backup process whose first ones came before the cluster was ready.
+	// startPeriod is how long after the start of any process the cluster counts as starting, so that a missing
+	// process is still awaited. It covers several attempts of a backup process that was started before the cluster
+	// was ready.
 	startPeriod = time.Minute
 
 	// ReportPeriod is the time within which every process of a sound cluster reports. They do so every 10 s.

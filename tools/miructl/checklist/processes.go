@@ -23,7 +23,8 @@ func checkTLS(f Facts) Result {
 	return f.ifAllReported(pass("every process uses TLS and requires node certificates"))
 }
 
-// checkClocks compares with the median, so that a wrong clock of the leading driver is blamed on it.
+// checkClocks fails if the clock of a process is off. It compares each clock with the median of all, so that a
+// wrong clock of the leading driver is not blamed on all other processes.
 func checkClocks(f Facts) Result {
 	const todo = "synchronize the clock of its machine (NTP)"
 	for _, s := range f.Stores {

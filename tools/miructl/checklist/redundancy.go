@@ -49,7 +49,7 @@ func checkZones(f Facts) Result {
 	return f.ifMachinesKnown(pass("every shard survives the loss of one of the zones %s", some(names)))
 }
 
-// checkZonesOfMachines finds labels that promise more than the machines can keep.
+// checkZonesOfMachines fails if two stores with different zone labels run on one machine.
 func checkZonesOfMachines(f Facts) Result {
 	first := map[string]*metapb.Store{}
 	for _, s := range f.stores() {
@@ -135,8 +135,8 @@ func checkDrivers(f Facts) Result {
 	return f.ifMachinesKnown(pass("%s reach each other, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver")))
 }
 
-// checkLinks requires that a driver reaches the others, and that those which survive a loss are a majority of all
-// members, including the stopped ones.
+// checkLinks requires that a placement driver reaches all others. It also requires that survivors, the number of
+// drivers left after the loss of a machine or zone, is a majority of all members, including the stopped ones.
 func checkLinks(f Facts, driver *pdpb.ProcessReport, survivors int) Result {
 	switch links := driver.DriverLinks; {
 	case links == nil && driver.Kernel == "":
@@ -183,7 +183,7 @@ func checkRouters(f Facts) Result {
 		return f.unreported([]string{"a router"})
 	case together == len(machines):
 		return fail("all %d routers run on one machine", routers).do(todo, minRouters).pendingIf(f.starting())
-	case together >= routers: // the report of a router outlasts it
+	case together >= routers: // the report of a stopped router stays for a while
 		return unknown("a router has just stopped, and the others may share a machine").do("repeat the check in a minute").pendingIf(true)
 	}
 	if r := checkZonesOfRouters(f, machines); !r.OK() {
@@ -207,7 +207,7 @@ func checkZonesOfRouters(f Facts, machines []string) Result {
 	return pass("")
 }
 
-// stores returns those that have not been removed.
+// stores returns the stores that have not been removed.
 func (f Facts) stores() (stores []*metapb.Store) {
 	for _, s := range f.Stores {
 		if s.GetStore() != nil && s.Store.State != metapb.StoreState_STORE_STATE_REMOVED {

@@ -33,7 +33,8 @@ func (f Facts) newReports() []*pdpb.ProcessStatus {
 	return slices.DeleteFunc(slices.Clone(f.Status.Processes), func(p *pdpb.ProcessStatus) bool { return old[identify(p.Report)] })
 }
 
-// ifAllReported returns r, unless a process of the cluster has not described itself.
+// ifAllReported returns r if every process of the cluster has reported since the check began, and otherwise an
+// unknown result.
 func (f Facts) ifAllReported(r Result) Result {
 	var expected []string
 	for _, addr := range f.Status.Pds {
@@ -56,7 +57,8 @@ func (f Facts) ifAllReported(r Result) Result {
 	return r
 }
 
-// unreported is pending, because each process has to report again after a failover of the placement driver.
+// unreported is the result if some processes have not reported. It is pending, because each process has to report
+// again after a failover of the placement driver.
 func (f Facts) unreported(names []string) Result {
 	if len(f.Status.Processes) == 0 {
 		return unknown("the placement driver does not report how the processes run").do(upgrade)
@@ -84,7 +86,8 @@ func (f Facts) reportOf(name string) (newest *pdpb.ProcessReport) {
 
 func (f Facts) machineOf(name string) string { return f.machine(f.reportOf(name)) }
 
-// machine is equal for processes that fail together, such as the containers of one host.
+// machine identifies the machine of a process. Processes that fail together, such as the containers of one host,
+// get the same value.
 func (f Facts) machine(r *pdpb.ProcessReport) string {
 	if f.withoutKernel != "" { // only identifiers of the same kind can be compared
 		return r.GetMachine()

@@ -73,8 +73,8 @@ func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err er
 	return errors.Join(err, e.showChanged(cmd, view, nil))
 }
 
-// awaitsEnabling reports whether a change has no effect while the cluster is open. The quota of
-// the cluster applies at once.
+// awaitsEnabling reports whether an edit changes users or roles while authentication is off, so that it has no
+// effect yet. A change of the cluster's quota does not count, because it applies at once.
 func awaitsEnabling(before, after *pdpb.AccessPolicy) bool {
 	sameUsers := proto.Equal(&pdpb.AccessPolicy{Users: before.Users, Roles: before.Roles}, &pdpb.AccessPolicy{Users: after.Users, Roles: after.Roles})
 	return !before.Enabled && !after.Enabled && len(after.Users) > 0 && !sameUsers

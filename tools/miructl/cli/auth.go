@@ -121,7 +121,7 @@ it on the machine of the placement driver.`,
 			if err != nil {
 				return err
 			}
-			// The profile or the environment may name the file that was lost.
+			// Use no credentials, because the profile or the environment may name the password file that was lost.
 			e.Credentials = func() (access.Credentials, error) { return access.Credentials{}, nil }
 			cmd.SetContext(pdclient.OnBehalfOf(cmd.Context(), tlsconfig.NodeName, "reset-admin"))
 			err = e.editWithSecret(cmd, view, func(p *pdpb.AccessPolicy) error {

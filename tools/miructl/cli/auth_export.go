@@ -115,7 +115,8 @@ func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Name
 	return nil
 }
 
-// importNamespaces keeps the ID of a namespace that exists. The placement driver refuses another layout.
+// importNamespaces adds the imported namespaces to a policy, or updates them. An existing namespace keeps its ID.
+// The placement driver refuses a change of its layout.
 func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 	for _, n := range imported {
 		switch old := access.Find(p.Namespaces, n.Name); {

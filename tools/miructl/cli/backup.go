@@ -100,7 +100,7 @@ func perSecond(n int64, seconds float64) string {
 	return bytesText(uint64(float64(n) / max(seconds, 0.001)))
 }
 
-// retriesText is a part of a summary.
+// retriesText returns the part of a summary line that counts the retries, or "" if there were none.
 func retriesText(retries int64) string {
 	if retries == 0 {
 		return ""

@@ -23,7 +23,7 @@ func addExcludeFlag(cmd *cobra.Command, excluded *backup.Excluded) {
 	})
 }
 
-// showExcluded prints nothing for a backup of all keys.
+// showExcluded prints a line for each namespace whose keys a backup leaves out.
 func showExcluded(out io.Writer, subject string, excluded backup.Excluded) {
 	for _, name := range excluded {
 		fmt.Fprintf(out, "%s leaves out the keys of namespace %s\n", subject, name)

@@ -17,7 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// Keys have the formats of age. No error quotes one, because a user may have confused the two kinds.
+// The keys of a backup have the formats of the encryption tool age. No error quotes a key, because a user may have
+// given a secret key in place of a public one.
 
 const (
 	secretKeyPrefix = "AGE-SECRET-KEY-"
@@ -27,7 +28,7 @@ const (
 // fileList is a flag that names a file, and may be repeated.
 type fileList []string
 
-// Type is that of one value, so that package input treats each as a path.
+// Type returns the type of a single value, so that package input treats each value as a path.
 func (l *fileList) Type() string { return "string" }
 
 func (l *fileList) String() string { return strings.Join(*l, ",") }
@@ -50,7 +51,8 @@ func addRecipientFlags(cmd *cobra.Command) *recipientFlags {
 	return f
 }
 
-// read fails if a flag is empty, as from an unset variable: the backup would not be encrypted.
+// read returns the public keys of both flags. It refuses an empty value, which may come from an unset variable,
+// because the backup would then not be encrypted.
 func (f *recipientFlags) read() (all backup.Recipients, err error) {
 	for _, key := range f.keys {
 		some, err := parseRecipients("--recipient", key)

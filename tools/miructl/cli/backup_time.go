@@ -25,8 +25,9 @@ var (
 	spanTerm   = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-z]+) *`)
 )
 
-// parseMoment reads a time in the past as people write it. One without a zone is in that of now. A time in
-// the future is refused: it comes from a wrong zone, and would restore the mistake that it was to undo.
+// parseMoment parses a time in the past as people write it. A time without a zone is in the zone of now. A time in
+// the future is refused: it probably comes from a wrong zone, and would restore the newest state, including the
+// mistake that the restore was meant to undo.
 func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	span, relative := strings.CutSuffix(strings.ToLower(text), " ago")

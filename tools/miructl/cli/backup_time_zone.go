@@ -16,7 +16,8 @@ var zoneOffset = regexp.MustCompile(`^(?:UTC|GMT)?([+-])([01]?\d)(?::?([0-5]\d))
 // unknownZone is the abbreviation of the local zone if TZ is not understood. Its offset is zero.
 const unknownZone = "?"
 
-// localZone is the zone that TZ names. time.Local is UTC for a rule such as CET-1, and for a mistyped name.
+// localZone returns the zone that the variable TZ names. time.Local is not enough, because it silently falls back
+// to UTC for a POSIX rule such as CET-1, and for a mistyped name.
 func localZone() *time.Location {
 	tz := strings.TrimPrefix(os.Getenv("TZ"), ":")
 	if tz == "" || time.Local.String() == tz || tz == "/etc/localtime" {
@@ -44,7 +45,8 @@ func zoneOfRule(rule string) *time.Location {
 	return zone
 }
 
-// parseZone takes an abbreviation only if the zone of now uses it, because many stand for several zones.
+// parseZone parses an offset, a place or an abbreviation. Apart from UTC, it accepts an abbreviation only if the
+// zone of now uses it, because many stand for several zones.
 func parseZone(text string, now time.Time) (*time.Location, error) {
 	upper := strings.ToUpper(text)
 	if offset := zoneOffset.FindStringSubmatch(upper); offset != nil {
@@ -71,7 +73,8 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 	return nil, fmt.Errorf("the zone %.40q is unknown, or names several: write UTC, an offset such as +01:00, or a place such as Europe/Berlin", text)
 }
 
-// inZone returns the moment at which a zone's clocks show a time, which is given in UTC.
+// inZone returns the moment at which the clocks of a zone show the date and time of wall, whose own zone is UTC.
+// It fails if the clocks have skipped or repeated that time.
 func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {

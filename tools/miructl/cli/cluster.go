@@ -145,7 +145,8 @@ func (v clusterView) driverRows() (rows []table.Row) {
 	return rows
 }
 
-// otherAddresses leaves out the host where it is that of the gRPC address.
+// otherAddresses lists a router's Redis, HTTP and metrics addresses. It shows only the port if the host is the
+// same as for gRPC.
 func otherAddresses(r adminview.Router) string {
 	host := r.GRPC[:strings.LastIndexByte(r.GRPC, ':')+1]
 	var words []string

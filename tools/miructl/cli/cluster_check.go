@@ -140,7 +140,8 @@ func gatherFacts(ctx context.Context, pd *pdclient.Client) (checklist.Facts, err
 	return checklist.Facts{Status: status, Stores: stores.Stores, Shards: shards.Shards, Settings: config.GetSettings()}, err
 }
 
-// awaited returns what is worth waiting for, and why. The subject is empty if nothing is.
+// awaited returns what the check should wait for, and why: an unreachable cluster, or the first pending result.
+// The subject is empty if waiting would not help.
 func awaited(report checklist.Report, err error) (subject, cause string) {
 	if exit.IsUnreachable(err) {
 		return "the cluster", err.Error()

@@ -53,7 +53,7 @@ func withSecretKeys(plan checklist.BackupPlan, keys *identityFlag) checklist.Bac
 	return plan
 }
 
-// keyID is empty unless the text is a public key.
+// keyID returns the ID of a public key, or "" if the text is not one.
 func keyID(recipient string) string {
 	parsed, err := parseRecipients("", recipient)
 	if err != nil {

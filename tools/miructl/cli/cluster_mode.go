@@ -68,10 +68,11 @@ func (e *env) handOver(cmd *cobra.Command, m *job.Mode, at backup.Location) erro
 }
 
 type modeView struct {
-	// Mode joins several with "and" if the shards differ.
+	// Mode is the mode of the shards. If they differ, their modes are joined with "and".
 	Mode    string `json:"mode"`
 	Primary string `json:"primary,omitempty"`
-	// Delta is the last that a standby has applied, or the first with all writes of a read-only cluster.
+	// Delta is the last delta that a standby has applied. After read-only --backup, it is the delta that has all
+	// writes.
 	Delta uint64    `json:"delta,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
 	// Reloading says that a standby holds only a part of the state of Time.
@@ -98,7 +99,7 @@ func (e *env) showMode(cmd *cobra.Command, m job.ModeStatus) error {
 	})
 }
 
-// exceptExcluded continues a sentence about all writes. It is empty for a backup of all keys.
+// exceptExcluded returns a clause such as ", except those of namespace cache", or "" if no namespace is excluded.
 func exceptExcluded(excluded backup.Excluded) string {
 	if len(excluded) == 0 {
 		return ""

@@ -47,7 +47,8 @@ func (c *planChange) rollout() *rollout.Rollout {
 	return r
 }
 
-// connect ignores the profile and the environment, which may be those of another cluster.
+// connect returns the cluster that the plan describes. It ignores the profile and the environment, which may
+// belong to another cluster.
 func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(a.CA))
@@ -75,7 +76,7 @@ func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 	})
 }
 
-// login prefers the flags to the administrator's password in the plan.
+// login returns the credentials from the flags, or else the user admin with the plan's password.
 func (c *planChange) login(password string) (access.Credentials, error) {
 	if c.env.login != (login.Source{}) {
 		return c.env.Credentials()
@@ -98,7 +99,7 @@ const (
 	nextUpdateClients    = "update-clients"
 )
 
-// showBundles ends a change that is complete once its bundles are installed.
+// showBundles prints the result of a change that is complete once its bundles are installed.
 func (c *planChange) showBundles(o rollout.Outcome, statement string) error {
 	if c.ssh {
 		return c.show(o, "", "The bundles are installed.\n"+statement)
@@ -106,7 +107,8 @@ func (c *planChange) showBundles(o rollout.Outcome, statement string) error {
 	return c.show(o, nextInstall, "Install each bundle on its machine, as root: miructl cluster install BUNDLE\n"+statement)
 }
 
-// showOutcome ends a change that can take several runs.
+// showOutcome prints the result of a change that can take several runs, and says whether the command must be
+// repeated.
 func (c *planChange) showOutcome(o rollout.Outcome, done string) error {
 	if o.AwaitsBundles == "" {
 		return c.show(o, "", done)

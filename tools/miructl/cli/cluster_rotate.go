@@ -61,7 +61,8 @@ func addFromFlag(cmd *cobra.Command) *authority.Dir {
 	return (*authority.Dir)(cmd.Flags().String("from", "", "`directory` with ca.pem and ca.key of the new CA (default: create one)"))
 }
 
-// continueRotation asks for the clients at a terminal, and otherwise shows how far the rotation has come.
+// continueRotation handles the pause of a rotation in which the clients must get the new CA. At a terminal it asks
+// whether they have it, and then finishes the rotation. Otherwise it prints what to do next.
 func (c *planChange) continueRotation(o rollout.Outcome) error {
 	if !o.AwaitsClients {
 		return c.showOutcome(o, fmt.Sprintf("The machines use the new CA, and no longer trust the former one. Clients need only %s now.", c.dir.CA()))

@@ -76,8 +76,9 @@ func newConfigSet(e *env) *cobra.Command {
 	return set
 }
 
-// isHarmless reports whether a change that can be risky has no risk in this cluster. The default of
-// split.auto depends on the feature level, and one setting of the durability can make up for the other.
+// isHarmless reports whether a setting that usually needs a confirmation has no risk in this cluster. That holds
+// for split.auto if the value is the default at the cluster's feature level. It holds for raft.log or wal.sync if
+// the other setting still protects against a power failure.
 func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bool) {
 	durability, isDurability := pdpb.LookupDurabilitySetting(req.Name)
 	if req.Name != "split.auto" && !isDurability {

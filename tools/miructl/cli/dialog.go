@@ -41,15 +41,14 @@ func logOf(cmd *cobra.Command) *slog.Logger {
 	return slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 }
 
-// inKeys has a bar count keys, not bytes.
+// inKeys makes a progress bar count keys instead of bytes.
 var inKeys = []progressbar.Option{
 	progressbar.OptionShowBytes(false), progressbar.OptionShowCount(),
 	progressbar.OptionShowIts(), progressbar.OptionSetItsString("keys"),
 }
 
-// draw shows a bar on a terminal, with an estimate if the size is known, until
-// the returned function is called. done says how many bytes are, unless options
-// say otherwise.
+// draw shows a progress bar until finish is called, if to is a terminal. done returns the progress so far, and
+// size is the total, or -1 if that is unknown. Both count bytes, unless the options say otherwise.
 func draw(to io.Writer, size int64, done func() int64, options ...progressbar.Option) (finish func()) {
 	terminal, ok := terminalOf(to)
 	if !ok {
@@ -71,7 +70,7 @@ func draw(to io.Writer, size int64, done func() int64, options ...progressbar.Op
 			select {
 			case <-look.C:
 				n := done()
-				if size >= 0 && n > size { // it was an estimate
+				if size >= 0 && n > size { // the size was only an estimate
 					size = n + n/10 + 1
 					bar.ChangeMax64(size)
 				}

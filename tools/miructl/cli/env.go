@@ -66,8 +66,8 @@ func (e *env) validate(warn func(string)) error {
 	return fmt.Errorf("--output %q: choose table, json or yaml", e.output)
 }
 
-// localEndpoint is defaultEndpoint, or its address on a minimal system that does not know
-// localhost. The name comes first because a certificate may lack the address.
+// localEndpoint returns defaultEndpoint, or its IP address on a minimal system that cannot resolve localhost. The
+// name is preferred, because a certificate may lack the address.
 func localEndpoint() string {
 	if _, err := os.Stat("/etc/hosts"); err != nil {
 		return "127.0.0.1:7400"

@@ -123,7 +123,7 @@ func (r *compareRun) run(source *importer.Redis) error {
 type compareView struct {
 	Compared    int64          `json:"compared"`
 	Repaired    int            `json:"repaired"`
-	Deleted     int            `json:"deleted"` // of the repaired keys
+	Deleted     int            `json:"deleted"` // how many of the repaired keys were deleted
 	Differences int            `json:"differences"`
 	Shown       []mismatchView `json:"shown,omitempty"`
 }

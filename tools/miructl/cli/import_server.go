@@ -64,7 +64,8 @@ func isServerAddress(addr string) bool {
 	return address.Dial(addr) == nil && !strings.ContainsAny(addr, "@/") && !strings.HasPrefix(addr, ":")
 }
 
-// addressHint ends an error that does not repeat the address, which may hold a password.
+// addressHint returns the advice that ends the error for a malformed address. That error must not repeat the
+// address, which may hold a password.
 func addressHint(role string) string {
 	return fmt.Sprintf("; credentials go in --%s-user and --%[1]s-password-file, and --%[1]s-tls encrypts", role)
 }

@@ -78,7 +78,8 @@ unless miructl kept backup has saved them.`,
 	return cmd
 }
 
-// discardKept returns once the store's report lacks the copy, so that health is up to date.
+// discardKept discards a kept copy. It waits until the store no longer reports the copy, so that cluster health is
+// up to date.
 func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
 	discarded := false
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {

@@ -83,7 +83,8 @@ func (r secretsRequest) ensure(ctx context.Context) (done []string, err error) {
 		}
 		done = append(done, more...)
 	}
-	// This is no flag, because the chart's job must also start with an older image.
+	// This is a variable instead of a flag, because the chart's job must also start with an older image, which
+	// would refuse the flag.
 	if binding := os.Getenv("MIRUVOR_ROLE_BINDING"); binding != "" {
 		return append(done, "deleted the role binding "+binding), api.DeleteRoleBinding(ctx, binding)
 	}

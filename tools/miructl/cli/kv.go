@@ -23,7 +23,8 @@ func newKV(e *env) *cobra.Command {
 	return cmd
 }
 
-// addSelectionFlags refuses an empty value, which may be an unset shell variable.
+// addSelectionFlags adds --namespace and --database. They refuse an empty value, which may be an unset shell
+// variable.
 func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
 	var selection plainkeys.Selection
 	flags.Func("namespace", "use the plain keys of the namespace with this `name` (default full keys)", func(given string) error {
@@ -144,8 +145,7 @@ func newKVDel(e *env) *cobra.Command {
 	return cmd
 }
 
-// showWrite answers a write; one whose condition did not hold is a negative
-// answer.
+// showWrite prints the result of a write. If its condition did not hold, it returns an error with exit code 6.
 func (e *env) showWrite(cmd *cobra.Command, view writeView, said string) error {
 	if e.output != outputTable || view.Applied {
 		if err := e.show(cmd, view, func(out io.Writer) { fmt.Fprintln(out, said) }); err != nil {

@@ -104,14 +104,14 @@ type differenceView struct {
 	Want  string `json:"want"`
 	Found bool   `json:"found"`
 	Has   string `json:"has"`
-	// The expiries are set if they differ.
+	// WantExpires and HasExpires are set only if the expiries differ.
 	WantExpires string `json:"want_expires,omitempty"`
 	HasExpires  string `json:"has_expires,omitempty"`
 }
 
 type bulkRun func(context.Context, *client.Client, *kvtext.Reader, *bulk.Progress) (bulkView, error)
 
-// bulk runs over the records of a file and says how it went.
+// bulk opens a file of records, calls run with a progress bar, and prints the result.
 func (e *env) bulk(cmd *cobra.Command, path string, text kvtext.Options, run bulkRun) error {
 	if err := text.Validate(kvtext.Auto, kvtext.Escaped, kvtext.CSV, kvtext.JSONL, kvtext.TSV, kvtext.Keys, kvtext.Bytes); err != nil {
 		return exit.Misuse(err)

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// typeText is empty for a string, so that views of strings have no field for it.
+// typeText names the type of a key. It is empty for a string, whose view then has no field for the type.
 func typeText(t client.Type) string {
 	if t == client.TypeString {
 		return ""
@@ -89,7 +89,7 @@ func (l *leftOut) add(r client.Record) {
 	}
 }
 
-// err keeps an export from passing for a complete one.
+// err fails if collections were left out, so that the output is not mistaken for a complete export.
 func (l *leftOut) err() error {
 	if l.count == 0 {
 		return nil

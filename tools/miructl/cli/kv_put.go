@@ -91,7 +91,8 @@ type putFlags struct {
 	keepTTL        bool
 	stdin, literal bool
 
-	// dashIsStdin says what a value - means without a flag. Scripts rely on each command's choice.
+	// dashIsStdin says that the value - means standard input even without --stdin. The commands differ in this,
+	// and scripts rely on it.
 	dashIsStdin bool
 }
 
@@ -118,7 +119,8 @@ func (p *putFlags) expiry(cmd *cobra.Command) ([]client.WriteOption, error) {
 	return []client.WriteOption{client.TTL(p.ttl)}, nil
 }
 
-// values maps the arguments that a command will write to their bytes.
+// values maps each argument that is a value to the bytes to write. These differ only for -, which may stand for
+// standard input.
 func (p *putFlags) values(cmd *cobra.Command, args ...string) (values map[string][]byte, err error) {
 	values = map[string][]byte{}
 	for _, arg := range args {

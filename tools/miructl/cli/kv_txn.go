@@ -125,12 +125,13 @@ type txnView struct {
 	Records   []recordView `json:"records"`
 }
 
-// showTxn needs no case for a rollback, because puts and deletes without a condition cannot fail.
+// showTxn prints the result of a transaction. It has no case for a rollback, because puts and deletes without a
+// condition cannot fail.
 func (e *env) showTxn(cmd *cobra.Command, result client.TxnResult) error {
 	view := txnView{Succeeded: result.Succeeded, Records: []recordView{}}
 	for _, o := range result.Outcomes {
 		if o.Err != nil {
-			// Not wrapped: the exit code of a refusal would say that nothing was written.
+			// The error is not wrapped, because the exit code of a refusal would promise that nothing was written.
 			return fmt.Errorf("the transaction ran (comparisons held: %t), but a get failed: %s", result.Succeeded, o.Err.Error())
 		}
 		if o.Found {

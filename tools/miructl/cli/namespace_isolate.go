@@ -60,7 +60,8 @@ type isolationView struct {
 	Neighbours []string `json:"shares_shard_with,omitempty"`
 	Splits     uint32   `json:"splits"`
 	SplitsLeft uint32   `json:"splits_left"`
-	// Share is the part of the root's and spread keys that the shard has in the end.
+	// Share is the fraction of the hash space that the shard finally owns. It still gets that fraction of the keys
+	// of the root and of spread namespaces.
 	Share float64 `json:"share_of_hashes"`
 	Waits string  `json:"waits,omitempty"`
 }
@@ -124,8 +125,8 @@ func (v isolationView) show(out io.Writer) {
 	}
 }
 
-// createInOwnShard prepares the shard first. So the namespace never shares one, and a run that is refused
-// or interrupted leaves no namespace behind.
+// createInOwnShard splits off a shard for a namespace, and only then creates the namespace. It therefore never
+// shares a shard with another, and a refused or interrupted run leaves no namespace behind.
 func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
 	run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: n.Name, BeforeCreation: true}}
 	view, err := run.complete()

@@ -22,7 +22,8 @@ const (
 	// maxConfirmations is how often a removal asks whether all routers know of it. The placement
 	// driver waits up to a second each time.
 	maxConfirmations = 5
-	// maxSweeps bounds the deletions of one removal. Only a client outside the namespace can go on writing.
+	// maxSweeps bounds the passes that delete the keys. A pass finds new keys only if a client outside the
+	// namespace keeps writing under its prefix.
 	maxSweeps = 5
 )
 
@@ -111,7 +112,8 @@ func (r *namespaceRemoval) run(ctx context.Context) error {
 	})
 }
 
-// mark returns the routers that may not know of it.
+// mark marks the namespace as being removed, and removes its users and tokens. It returns the routers that have
+// not confirmed that change.
 func (r *namespaceRemoval) mark(ctx context.Context) (unconfirmed []*pdpb.UnconfirmedRouter, err error) {
 	name := r.namespace.Name
 	for range maxConfirmations {

@@ -25,12 +25,12 @@ type namespaceView struct {
 	Isolated  bool   `json:"isolated"`
 	Pipelines string `json:"pipelines"`
 	RedisMode string `json:"redis_mode"`
-	Prefix    string `json:"prefix"`     // of all databases, for grants
-	KeyPrefix string `json:"key_prefix"` // of database 0
+	Prefix    string `json:"prefix"`     // the common prefix of all databases, for use in grants
+	KeyPrefix string `json:"key_prefix"` // the prefix of the keys of database 0
 	Users     uint32 `json:"users"`
 	Tokens    uint32 `json:"tokens"`
 
-	// Events is missing while the routers' flag applies.
+	// Events is the namespace's notify-keyspace-events. It is nil if the routers' flag applies instead.
 	Events *string `json:"keyspace_events,omitempty"`
 
 	// Size is missing until a router has counted the keys.
@@ -92,7 +92,8 @@ func newNamespaceShow(e *env) *cobra.Command {
 	}
 }
 
-// recount describes a namespace with a new count, or else with the last one that a router has reported.
+// recount returns the view of a namespace, for which it asks a router to count the keys. If that fails, the view
+// has the last reported count.
 func (e *env) recount(cmd *cobra.Command, status *pdpb.NamespaceStatus) namespaceView {
 	view := viewNamespace(status)
 	if status.Namespace.Removing {

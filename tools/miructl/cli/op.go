@@ -210,7 +210,7 @@ func (v operatorView) stepAndBytesText() string {
 	return line
 }
 
-// print shows a started or planned operation.
+// show prints a started or planned operation.
 func (v operatorView) show(out io.Writer) {
 	for _, s := range v.Statement {
 		fmt.Fprintln(out, s)

@@ -20,7 +20,8 @@ const (
 	outputYAML  = "yaml"
 )
 
-// show prints a view: for people as forPeople does, else by its JSON names.
+// show prints a view in the format of --output. For a table it calls forPeople. JSON and YAML both use the view's
+// JSON names.
 func (e *env) show(cmd *cobra.Command, view any, forPeople func(io.Writer)) error {
 	out := cmd.OutOrStdout()
 	switch e.output {
@@ -37,8 +38,7 @@ func (e *env) show(cmd *cobra.Command, view any, forPeople func(io.Writer)) erro
 	}
 }
 
-// writeYAML goes through JSON, so that a view needs one set of names. JSON is
-// YAML in flow style; block style is what people read.
+// writeYAML encodes a view as JSON, and converts that to YAML in block style. So a view needs only JSON tags.
 func writeYAML(out io.Writer, view any) error {
 	text, err := json.Marshal(view)
 	if err != nil {

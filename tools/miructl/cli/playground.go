@@ -81,8 +81,8 @@ func addPlaygroundFlags(cmd *cobra.Command, c *playground.Config) {
 	cmd.MarkFlagsMutuallyExclusive("ephemeral", "port-base")
 }
 
-// runPlayground stops gracefully when ctx ends, which the first signal does,
-// and kills at the second signal. Its parent's hang-up counts as the first.
+// runPlayground runs a playground until ctx ends. The first signal, or a hang-up, stops the daemons gracefully,
+// and a second signal kills them.
 func runPlayground(ctx context.Context, c playground.Config) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer stop()
@@ -98,9 +98,8 @@ func runPlayground(ctx context.Context, c playground.Config) error {
 	return err
 }
 
-// untilSecondSignal returns a context that the next signal ends. Signals within
-// the first moment belong to the one before: timeout(1) and some shells signal
-// a process and its group.
+// untilSecondSignal returns a context that ends at the next signal. It ignores signals for a moment at first,
+// because timeout(1) and some shells send the first signal twice: to the process and to its group.
 func untilSecondSignal() (context.Context, context.CancelFunc) {
 	const moment = 300 * time.Millisecond
 	ctx, cancel := context.WithCancel(context.Background())

@@ -19,7 +19,8 @@ func usableDataDir(dir string) string {
 	return filepath.Join(home, ".local", "state", "miruvor", "playground")
 }
 
-// unsetDaemonVariables keeps the configuration of a real cluster from the playground's daemons.
+// unsetDaemonVariables removes the daemons' settings from the environment, so that the playground does not inherit
+// the configuration of a real cluster.
 func unsetDaemonVariables() {
 	for _, entry := range os.Environ() {
 		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, flagconfig.Prefix) {

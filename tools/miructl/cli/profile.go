@@ -48,8 +48,8 @@ func readProfile(warn func(string)) (p profile, err error) {
 	return p, err
 }
 
-// besideProfile lets a profile move together with its files. A relative path that does not exist
-// there starts at the working directory.
+// besideProfile resolves a relative path against the profile's directory, so that a profile can be moved together
+// with its files. If no such file exists, the path stays relative to the working directory.
 func besideProfile(profile, file string) string {
 	profile, err := filepath.EvalSymlinks(profile)
 	if err != nil || file == "" || filepath.IsAbs(file) {
@@ -118,7 +118,8 @@ func (e *env) complete(p profile, warn func(string)) {
 		e.TLS = p.tls
 	case e.TLS.Cert != "":
 		e.TLS.CA = cmp.Or(e.TLS.CA, p.tls.CA)
-		// Servers prefer a secret to a certificate, so the profile's would decide who acts.
+		// Servers prefer a password or token to a certificate, so the profile's secret would override the
+		// certificate that the flag names.
 		if e.TLS.Cert != p.tls.Cert && e.login == (login.Source{}) {
 			e.profileLogin = login.BesideCertificate(p.login, warn)
 		}

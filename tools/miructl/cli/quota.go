@@ -138,7 +138,8 @@ func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 	for _, u := range p.Users {
 		quotas = append(quotas, quotaView{User: u.Name, quotaLimitsView: viewQuotaLimits(u.Quota)})
 	}
-	// They have a list of their own, because scripts take an entry without a user for the cluster's.
+	// The quotas of namespaces have a list of their own, because scripts assume that an entry without a user is
+	// the cluster's quota.
 	ofNamespaces := viewEach(p.Namespaces, func(n *pdpb.Namespace) quotaView {
 		return quotaView{Namespace: n.Name, quotaLimitsView: viewQuotaLimits(n.Quota)}
 	})

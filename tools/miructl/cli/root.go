@@ -57,8 +57,8 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 	return exit.CodeOf(ctx, err)
 }
 
-// newRoot builds the command tree. began becomes true once the flags and
-// arguments of a command were accepted: an error before is one of usage.
+// newRoot builds the command tree. It sets began once the flags and arguments of a command were accepted. Any
+// error before that is a usage error.
 func newRoot(began *bool, network dial.Func) *cobra.Command {
 	e := env{Cluster: admin.Cluster{Dial: network}}
 	root := &cobra.Command{

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 )
 
-// settledRows shows the durability that is certain, and the read mode.
+// settledRows returns the table rows for the durability that the cluster currently guarantees, and for its read
+// mode.
 func settledRows(v adminview.Settled) []table.Row {
 	sync, lease := "wal.sync="+v.WALSync, "off"
 	if v.WALSyncIntervalMS > 0 {

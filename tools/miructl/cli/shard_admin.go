@@ -19,7 +19,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// shardAdminCommands are the verbs that change who replicates or leads a shard.
+// shardAdminCommands returns the commands that change the replicas or the leader of a shard.
 func shardAdminCommands(e *env) []*cobra.Command {
 	move := changeShard(e, pdpb.ShardAction_SHARD_ACTION_MOVE,
 		"move ID --from STORE [--to STORE]", "Move a replica to another store")
@@ -73,7 +73,7 @@ func changeShard(e *env, action pdpb.ShardAction, use, short string) *cobra.Comm
 	return c
 }
 
-// balancers are the schedulers that even out what stores carry and lead.
+// balancers are the schedulers that even out the replicas and the leaders among the stores.
 var balancers = []string{"balance", "leaders"}
 
 func rebalance(e *env) *cobra.Command {
@@ -111,7 +111,7 @@ With --dry-run it only shows the plan and the balance before and after.`,
 	return c
 }
 
-// pollInterval is how often a waiting command looks.
+// pollInterval is how often a waiting command asks the placement driver.
 const pollInterval = 500 * time.Millisecond
 
 // poll calls look until it reports completion.
@@ -175,7 +175,8 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	})
 }
 
-// checkLayout judges by the shard's replicas an operation whose outcome only a former leader knew.
+// checkLayout decides whether an operation has succeeded by comparing the shard's replicas with its target. That
+// is needed after a failover, because the new leader of the placement drivers does not know the outcome.
 func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, begun operatorView) (known bool, err error) {
 	answer, err := pd.ListShards(ctx, ident.ShardID(begun.Shard))
 	if err != nil {
@@ -186,7 +187,7 @@ func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.
 		route = answer.Shards[0].Route
 	}
 	if route != nil && route.Leader == 0 {
-		return false, nil // it has not reported to the new leader yet
+		return false, nil // the shard has not reported to the new placement driver yet
 	}
 	if !hasLayout(route, begun.To) {
 		return true, fmt.Errorf("operation %d has ended under another placement driver, and the shard is not as requested: see miructl shard get %d",

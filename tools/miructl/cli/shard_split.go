@@ -60,7 +60,8 @@ Shards never merge. Until its last step, a split can be cancelled with
 	return c
 }
 
-// confirmSplit asks only for a split that the placement driver would accept, and that can break programs.
+// confirmSplit makes a dry run of a split, and asks the user if the placement driver says that the split can break
+// programs.
 func (e *env) confirmSplit(cmd *cobra.Command, id uint64) (confirmed bool, err error) {
 	plan, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: true})
 	if err != nil || plan.Consequence == "" {
@@ -86,8 +87,8 @@ func (e *env) askToSplit(ctx context.Context, req *pdpb.SplitShardRequest) (view
 	return view, err
 }
 
-// awaitSplit shows the progress of an attempt until it is done or void. It follows the shard's
-// record, which outlasts a failover of the placement driver.
+// awaitSplit shows the progress of a split until it is done or given up. It follows the shard's record, which
+// outlasts a failover of the placement driver.
 func (e *env) awaitSplit(cmd *cobra.Command, id uint64, children []uint64) error {
 	say := sayChanges(cmd.ErrOrStderr())
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
@@ -181,8 +182,8 @@ func (s shardView) showSplits(out io.Writer) {
 	}
 }
 
-// cancelledSplit describes a split that goes on although it was cancelled; empty if there is none.
-// Once the copies are complete, the cancellation races with the end of the shard.
+// cancelledSplit describes a split that goes on although it was cancelled, or returns "". Once the copies for the
+// new shards are complete, a cancellation may come too late.
 func cancelledSplit(running []*pdpb.Operator, req *pdpb.CancelOperatorRequest) string {
 	for _, op := range running {
 		if len(op.Children) > 0 && (op.Number == req.Number || op.Shard == req.Shard) {

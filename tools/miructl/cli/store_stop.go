@@ -53,8 +53,9 @@ started again or for 5 minutes. Asking again for the same store renews it.`,
 	return c
 }
 
-// awaitStoppable repeats try while its answer is negative. It outlasts an election among the placement
-// drivers, but not their absence: a stop hook must not delay the shutdown of a whole cluster.
+// awaitStoppable repeats try for up to wait, while it answers that the store must not stop. It retries unreachable
+// placement drivers only for --timeout. That outlasts an election, but does not delay the shutdown of a whole
+// cluster.
 func (e *env) awaitStoppable(cmd *cobra.Command, wait time.Duration, try func(context.Context, *pdclient.Client) error) error {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
@@ -93,7 +94,8 @@ func (e *env) tryStop(ctx context.Context, cmd *cobra.Command, pd *pdclient.Clie
 	return e.takeStopGrant(ctx, cmd, pd, id)
 }
 
-// checkStoppable works with every release and for monitors, and writes no line to the audit log.
+// checkStoppable asks whether a store can stop, without taking a grant. The call works with every release and with
+// the role monitor, and writes no line to the audit log.
 func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64) error {
 	answer, err := pd.Placement().Why(ctx, &pdpb.WhyRequest{Store: id})
 	if err != nil {
@@ -111,8 +113,8 @@ func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64
 	return errors.New("the placement driver did not say whether the store can stop: use the miructl of its release")
 }
 
-// takeStopGrant only warns if the caller cannot have a grant, so that scripts which run as a
-// monitor or upgrade an older cluster keep working.
+// takeStopGrant asks for the grant that lets one store stop at a time. If the driver is too old for grants or the
+// caller may not take one, it only warns, so that existing scripts keep working.
 func (e *env) takeStopGrant(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, id uint64) error {
 	grant, err := pd.Placement().GrantStop(ctx, id)
 	switch code := status.Code(err); {

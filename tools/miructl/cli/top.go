@@ -138,7 +138,7 @@ func viewTop(r *loadpb.GetLoadResponse) topView {
 	return v
 }
 
-// viewEach never returns nil, which JSON would show as null.
+// viewEach converts each row to its view. It never returns nil, which JSON would show as null.
 func viewEach[T, V any](rows []T, view func(T) V) []V {
 	views := make([]V, len(rows))
 	for i, row := range rows {
@@ -213,12 +213,12 @@ func (v topView) show(out io.Writer) {
 	}
 }
 
-// after returns a row that has the rates after some cells.
+// after returns a table row with the given cells, followed by the rates.
 func (r ratesView) after(cells ...any) table.Row {
 	return append(cells, fineRate(r.Reads), fineRate(r.Writes), bytesText(uint64(r.Bytes)))
 }
 
-// fineRate does not round a rare request to nothing.
+// fineRate formats a rate. Below 10 per second it shows one decimal, and it never rounds a positive rate to zero.
 func fineRate(perSecond float64) string {
 	if perSecond > 0 && perSecond < 10 {
 		return fmt.Sprintf("%.1f", max(0.1, perSecond))

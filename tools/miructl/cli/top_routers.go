@@ -70,7 +70,8 @@ func warnOfMissing(cmd *cobra.Command, response any) {
 	}
 }
 
-// finalRouterError returns nil if another router may answer differently.
+// finalRouterError returns the error to report if every router would refuse the call. It returns nil if another
+// router is worth trying.
 func finalRouterError(err error) error {
 	switch d := kvpb.DetailOf(err); d.GetReason() {
 	case kvpb.Reason_REASON_INVALID_ARGUMENT:

@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// render lays the cluster out for a window of the given width; 0 means no
-// limit. Findings come first, so that a low window shows them.
+// render lays the cluster out for a window of the given width, where 0 means no limit. The health issues come
+// first, so that they are visible in a window with few lines.
 func (s *snapshot) render(shards bool, width int) string {
 	if s.err != nil {
 		return wrap(fmt.Sprintf("%s  %v\n", s.at.Format(time.TimeOnly), s.err), width)
@@ -53,7 +53,7 @@ func (s *snapshot) renderStores(stores []storeView, width int) string {
 	return s.storeTable(stores, 0, false)
 }
 
-// storeTable gives the store with the most replicas a bar of the given length.
+// storeTable renders the table of stores, with a bar for the replicas of each. bar is the length of the longest.
 func (s *snapshot) storeTable(stores []storeView, bar uint32, addresses bool) string {
 	traffic := map[uint64]adminview.Traffic{}
 	for _, t := range s.hot.Stores {

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// These marks hide the error that they hold from errors.Is and errors.As, so that its own marks do not count.
+// These marks have no Unwrap method. errors.Is and errors.As therefore do not see the marked error, and any marks
+// inside it are overridden.
 type (
 	misuse     struct{ error }
 	negative   struct{ error }
@@ -17,7 +18,7 @@ type (
 	uncertain  struct{ error }
 )
 
-// These marks leave the error that they hold visible.
+// These marks have an Unwrap method, so the marked error can still decide the exit code.
 type (
 	partlyDone  struct{ error }
 	unreachable struct{ error }
@@ -82,7 +83,8 @@ func WithUnknown(err error, writes int64) error {
 
 var errInterrupted = errors.New("interrupted")
 
-// CauseOfStop replaces the error that an interruption has caused in some call under way.
+// CauseOfStop returns the error "interrupted" in place of err if ctx has ended. The error of whichever call was
+// cancelled would only confuse the user.
 func CauseOfStop(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return errInterrupted

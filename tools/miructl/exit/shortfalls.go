@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Shortfalls collects the ways in which a command delivers less than it was asked for. Scheduled jobs see
-// only the exit code, so each one fails the command, unless the caller has given --allow-incomplete.
+// Shortfalls collects the ways in which a command delivers less than it was asked for. Each shortfall fails the
+// command unless the user has given --allow-incomplete, because a scheduled job sees only the exit code.
 type Shortfalls struct {
 	// Allowed makes each shortfall a warning, which goes to Warnf.
 	Allowed bool

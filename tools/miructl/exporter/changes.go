@@ -20,8 +20,8 @@ type Changes struct {
 
 // Changes compares the versions in the snapshot with the present ones, and counts its keys in done.
 //
-// An expiry is no change, because it happens in the target too. The expiry of a field gives its hash a new
-// version, and so hides a write to that hash.
+// A key that has expired does not count as changed, because it expires in the target too. The expiry of a field
+// gives its hash a new version, so a write to such a hash cannot be detected.
 func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Changes, _ error) {
 	in := s.source.Namespace
 	next, stop := iter.Pull2(importer.ScanRanges(ctx, s.source.Cluster, in.Ranges(), client.Range{KeysOnly: true}))

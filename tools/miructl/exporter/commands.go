@@ -17,7 +17,8 @@ type builder struct {
 	pendingGroup []byte         // the group of the last pending entry
 }
 
-// passes returns the functions that must each get all pieces, one function after the other.
+// passes returns one function for each pass over the collection. The caller gives all pieces to the first
+// function, then all pieces to the next.
 func (b *builder) passes(t client.Type) ([]func(client.Piece), error) {
 	switch t {
 	case client.TypeHash:
@@ -90,8 +91,9 @@ func (b *builder) addGroups(p client.Piece) {
 	}
 }
 
-// rewind empties the stream, and lets it take any ID again. XDEL would prevent that by raising the highest
-// deleted ID. It sets the count of added entries, to which newer servers limit a group's count of read ones.
+// rewind empties the stream, and resets its last ID so that it accepts any ID again. It uses XTRIM, because XDEL
+// would raise the highest deleted ID and so prevent the reset. It also sets entries-added, because newer servers
+// limit a group's entries-read to that count.
 func (b *builder) rewind() {
 	added := b.counters[2]
 	b.send("xtrim", b.key, "maxlen", 0)

@@ -99,7 +99,8 @@ func nothingExported(ctx context.Context, err error) error {
 	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
 }
 
-// read uses a cut if it gets one. The user of a namespace does not, and needs none once the writers have stopped.
+// read takes the snapshot, from a consistent cut if the cluster grants one. The user of a namespace may not make a
+// cut, and needs none once the writers have stopped.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {

@@ -22,7 +22,7 @@ import (
 type Source struct {
 	Cluster   importer.Cluster
 	Namespace keyspace.Namespace
-	// Cut is the token of a cut. Without one, each key is read at a moment of its own.
+	// Cut is the token of a consistent snapshot of all shards. Without it, each key is read at a different time.
 	Cut []byte
 }
 
@@ -187,7 +187,8 @@ func (r *reader) scanOne(ctx context.Context, key []byte) (_ client.Record, foun
 	return client.Record{}, false, nil
 }
 
-// add puts a key into the index, also one that is left out, which Changes would otherwise take for new.
+// add puts a key into the index, and decides whether the target can hold it. An omitted key is indexed too,
+// because Changes would otherwise count it as new.
 func (r *reader) add(e entry) error {
 	database, name, ok := r.Namespace.Split(e.Key)
 	switch {

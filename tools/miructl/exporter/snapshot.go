@@ -41,7 +41,7 @@ type entry struct {
 	FieldExpiryMs int64
 }
 
-// expiresBy reports whether the key or one of its fields does.
+// expiresBy reports whether the key, or one of its fields, expires at or before t.
 func (e entry) expiresBy(t time.Time) bool {
 	return passed(e.ExpiryMs, t) || passed(e.FieldExpiryMs, t)
 }

@@ -52,7 +52,7 @@ func Inspect(ctx context.Context, c importer.Connection) (*Target, error) {
 	})
 }
 
-// countDatabases tries each one, because managed servers refuse CONFIG.
+// countDatabases finds the number of databases by selecting each in turn, because managed servers refuse CONFIG.
 func countDatabases(ctx context.Context, conn *redis.Conn) (int, error) {
 	for number := 1; number < keyspace.Databases; number++ {
 		err := conn.Select(ctx, number).Err()
@@ -87,8 +87,8 @@ func (t *Target) CheckEmpty(ctx context.Context, s *Snapshot) error {
 	})
 }
 
-// withConn neither repeats a command nor reconnects. A repeated RPUSH would add its elements twice, and a
-// server that has restarted may lack the beginning of a collection.
+// withConn calls do with a new connection that neither repeats a command nor reconnects. A repeated RPUSH would
+// add its elements twice, and a server that has restarted may lack the beginning of a collection.
 func (t *Target) withConn(do func(*redis.Conn) error) error {
 	options := t.connection.RedisOptions()
 	options.MaxRetries = -1
@@ -130,7 +130,8 @@ func readInfo(ctx context.Context, conn *redis.Conn) (serverInfo, error) {
 	return info, classify(err)
 }
 
-// number returns 0 for a field that is absent, and the major release for a version.
+// number returns a field as an integer, or 0 if it is absent. Of a version such as 7.2.4 it returns the major
+// release.
 func (i serverInfo) number(field string) int64 {
 	digits, _, _ := strings.Cut(i[field], ".")
 	n, _ := strconv.ParseInt(digits, 10, 64)
@@ -153,7 +154,8 @@ func (i serverInfo) checkKind() error {
 	return nil
 }
 
-// checkClock matters because expiries are written as times.
+// checkClock fails if the server's clock differs from this machine's. Expiries are written as absolute times, so
+// keys would expire too early or too late.
 func (i serverInfo) checkClock(asked, answered time.Time) error {
 	us := i.number("server_time_usec")
 	if off := max(asked.Sub(time.UnixMicro(us)), time.UnixMicro(us).Sub(answered)); us != 0 && off > clockTolerance {

@@ -39,11 +39,11 @@ type writer struct {
 	overwrite bool
 	done      *atomic.Int64
 
-	prefix   string     // of this export's temporary keys, and the value of ownerKey
-	database int        // the one that it owns, or noDatabase
+	prefix   string     // begins this export's temporary keys, and is the value of ownerKey
+	database int        // the database whose ownerKey names this export, or noDatabase
 	info     serverInfo // as of the last batch
 
-	// The batch.
+	// These fields hold the current batch.
 	building redis.Pipeliner
 	builtFor [][]byte // the name of the key for each command in building
 	ready    []readyKey
@@ -52,11 +52,11 @@ type writer struct {
 
 const noDatabase = -1
 
-// readyKey waits for the second step.
+// readyKey is a key of the current batch that is complete, and waits to be published with SET or RENAME.
 type readyKey struct {
 	entry
 	name      []byte
-	temporary string // of a collection
+	temporary string // the name under which a collection was built
 }
 
 // Write writes a snapshot, and counts keys and elements in done. The outcome is valid also after an error.
@@ -67,7 +67,7 @@ func (t *Target) Write(ctx context.Context, s *Snapshot, overwrite bool, done *a
 		err := w.writeAll(ctx)
 		cleanup := context.WithoutCancel(ctx)
 		if err != nil && w.database != noDatabase {
-			_ = w.removeTemporary(cleanup, w.prefix) // otherwise the next export does
+			_ = w.removeTemporary(cleanup, w.prefix) // if this fails, the next export removes them
 		}
 		return cmp.Or(err, w.release(cleanup))
 	})
@@ -97,7 +97,8 @@ func (w *writer) writeAll(ctx context.Context) (err error) {
 	return w.flush(ctx)
 }
 
-// acquire moves on to a database, and removes what a killed export has left there.
+// acquire switches to a database, and claims it by setting ownerKey. It removes the temporary keys that a killed
+// export has left there.
 func (w *writer) acquire(ctx context.Context, database int) error {
 	if database == w.database {
 		return nil
@@ -159,7 +160,8 @@ func (w *writer) add(ctx context.Context, k readyKey) error {
 	return w.flushIfFull(ctx)
 }
 
-// skip counts a key that need not be sent. Only a large one is worth a round trip to ask whether it exists.
+// skip reports whether a key need not be sent because it has expired or already exists, and counts it. It asks the
+// target only about a large key, for which the round trip pays.
 func (w *writer) skip(ctx context.Context, k readyKey) (bool, error) {
 	if passed(k.ExpiryMs, time.Now()) {
 		w.ExpiredSince++

@@ -13,12 +13,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// soonExpired is how close to its expiry a field is left out of the comparison. The cluster has another
-// clock, and may have removed it.
+// A field that expires within soonExpired is left out of the comparison, because the cluster's clock may differ
+// and the field may already be gone.
 const soonExpired = time.Minute
 
-// addFieldExpiries completes the elements of a page, and drops the fields that have gone since the scan.
-// It asks for times, not TTLs, so that an import which resumes finds the same.
+// addFieldExpiries adds their expiries to the fields in a page of a hash, and drops the fields that have gone
+// since the scan. It asks for absolute times instead of TTLs, so that a resumed import reads the same values.
 func (r *Redis) addFieldExpiries(ctx context.Context, key typedKey, elements [][]string) ([][]string, error) {
 	if key.typ != collection.Hash || len(elements) == 0 || !r.mayHaveFieldExpiries() {
 		return elements, nil
@@ -49,8 +49,8 @@ func (r *Redis) addFieldExpiries(ctx context.Context, key typedKey, elements [][
 	return kept, nil
 }
 
-// mayHaveFieldExpiries reads the count of such hashes that Redis has since 7.4, and Valkey since 9. A server
-// without that count is asked for the times until it turns out to lack the command.
+// mayHaveFieldExpiries reports whether the database may have hashes with expiring fields. INFO counts them since
+// Redis 7.4 and Valkey 9. For other servers the answer is yes, until they have refused HPEXPIRETIME.
 func (r *Redis) mayHaveFieldExpiries() bool {
 	for field := range strings.SplitSeq(r.info[fmt.Sprint("db", r.database.Number)], ",") {
 		if name, count, _ := strings.Cut(field, "="); name == "subexpiry" || name == "keys_with_volatile_items" {

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// spooled is a collection in the snapshot's index.
+// spooled is the entry of one collection in the snapshot's index. Its elements are in the file of pieces.
 type spooled struct {
 	Key      []byte
 	ExpiryMs int64 // since 1970, or 0 for never
@@ -61,8 +61,9 @@ type builder struct {
 	bytes int64
 }
 
-// uncarriable is the kind of omission that makes a whole collection be left out. With a gap it would
-// be other data: a list with shifted indexes, or a job without its payload.
+// uncarriable is the error for an element that the cluster cannot hold. Its text is the kind of the omission. The
+// whole collection is then left out, because without the element it would be wrong: a list with shifted indexes,
+// or a job without its payload.
 type uncarriable string
 
 func (u uncarriable) Error() string { return string(u) }
@@ -136,7 +137,9 @@ func (b *builder) flush() error {
 
 func (b *builder) finish() error {
 	s := b.to
-	if len(b.piece.Elements) == 0 { // it is gone, as only a stream can be empty, and has its counters
+	// A collection without elements has vanished since the scan. Even an empty stream has an element for its
+	// counters.
+	if len(b.piece.Elements) == 0 {
 		s.Expired++
 		return nil
 	}

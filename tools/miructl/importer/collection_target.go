@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// maxBatchesInflight bounds the memory, as each holds about 1 MiB.
+	// maxBatchesInflight bounds the concurrent batches, each of which holds about 1 MiB.
 	maxBatchesInflight = 32
 	// batchCollections is how many small collections share a call.
 	batchCollections = 64
@@ -30,8 +30,9 @@ func (t Target) Check(ctx context.Context, s *Snapshot) error {
 	return s.probes.Check(ctx, t.Cluster, t.Options, new(bulk.Progress))
 }
 
-// eachBatch calls do for batches of the small collections, or else for each of the others alone. It
-// starts none after an error, and cancels no call, because that would leave its outcome unknown.
+// eachBatch calls do concurrently: for batches of the small collections if small is set, and otherwise for each
+// large collection alone. After an error it starts no further call. It cancels none, because that would leave its
+// outcome unknown.
 func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
 	inflight, size := max(1, t.Options.Inflight), 1
 	if small {
@@ -73,7 +74,8 @@ type collectionWriter struct {
 	seed  maphash.Seed
 }
 
-// writeCollections returns how many were kept. Like that of bulk.Load, its error is a *bulk.Stopped.
+// writeCollections writes all collections, and returns how many already existed and were kept. Its error is a
+// *bulk.Stopped.
 func (t Target) writeCollections(ctx context.Context, s *Snapshot, done *Progress) (int64, error) {
 	w := &collectionWriter{Target: t, from: s, done: done, seed: maphash.MakeSeed()}
 	err := t.eachBatch(ctx, s, true, func(batch []spooled) error { return w.writeSmall(ctx, batch) })
@@ -166,7 +168,8 @@ func (t Target) compareCollections(ctx context.Context, s *Snapshot, done *Progr
 	return x.found, err
 }
 
-// compareSmall dumps only the keys for which the batch has no piece.
+// compareSmall compares small collections with one batched read. A key for which that returns no piece is then
+// read on its own.
 func (x *comparison) compareSmall(ctx context.Context, batch []spooled) error {
 	keys := make([][]byte, len(batch))
 	for i, c := range batch {
@@ -226,12 +229,13 @@ type comparedKey struct {
 	read    int64 // elements
 }
 
-// begin describes a key as if the cluster lacked it.
+// begin starts the comparison of a collection. The result has the source's digest, and counts as missing until
+// pieces from the cluster are added.
 func (x *comparison) begin(c spooled) (*comparedKey, error) {
 	k := &comparedKey{horizon: time.Now().Add(soonExpired)}
 	want, err := c.digestAfter(x.from, k.horizon)
 	k.Difference = bulk.Difference{Key: c.Key, Want: []byte(want.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.KeepExisting)}
-	if want.Elements == 0 { // it may have gone with its last field
+	if want.Elements == 0 { // all its fields expire soon, so the key may rightly be gone
 		k.Has, k.HasExpiry = k.Want, c.expiry()
 	}
 	return k, err

@@ -23,7 +23,7 @@ type CopyOptions struct {
 	Confirmed bool
 }
 
-// Confirm asks the user if the copy may overwrite keys.
+// Confirm asks the user for confirmation if the options allow keys to be overwritten.
 func (o CopyOptions) Confirm(terminal admin.Terminal) error {
 	if !o.Overwrite || o.Confirmed || o.DryRun {
 		return nil

@@ -4,6 +4,9 @@
 // source, and all that cannot be carried, is known before the first write, and a slow target does
 // not keep etcd's revision in use. Package bulk then writes the snapshot and compares it.
 //
+// An omission is something that cannot be carried, which means that the cluster cannot hold it: a value that is too
+// large, for example, or a key of a module.
+//
 // A Mirror compares a running Redis with a copy that another tool has made, and repairs that copy.
 //
 // Import and MirrorCheck run the whole commands, whose flags and output are in package cli. A source is only read.

@@ -21,7 +21,7 @@ type Etcd struct {
 	connection Connection
 	client     *clientv3.Client
 	revision   int64
-	firstKey   string          // of the range, which the user may read
+	firstKey   string          // the start of the range, and so a key that the user may read
 	leaseEnds  map[int64]int64 // in ms since 1970, or 0 if the lease has ended
 }
 
@@ -48,7 +48,8 @@ func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error
 	e.firstKey = cmp.Or(prefix, "\x00")
 	for next := newEtcdPages(e.firstKey, prefix); !next.done; {
 		page, err := e.get(ctx, next.start, clientv3.WithRange(next.end), clientv3.WithLimit(next.limit), clientv3.WithRev(e.revision))
-		if err != nil && e.revision != 0 && ctx.Err() == nil && next.shrinkAfter(err) { // so etcd has answered before
+		// A known revision shows that etcd has answered before, so a timeout may come from the size of the page.
+		if err != nil && e.revision != 0 && ctx.Err() == nil && next.shrinkAfter(err) {
 			continue
 		}
 		if err != nil {
@@ -96,7 +97,8 @@ func (e *Etcd) add(ctx context.Context, kv *mvccpb.KeyValue, to *Snapshot) error
 	return to.add(entry{Key: kv.Key, Value: kv.Value, ExpiryMs: end})
 }
 
-// leaseEnd asks once for each lease, so that its keys expire together.
+// leaseEnd returns when a lease ends, in ms since 1970, or 0 if it has ended. It caches the answer, so that all
+// keys of a lease expire together.
 func (e *Etcd) leaseEnd(ctx context.Context, id int64) (int64, error) {
 	if end, known := e.leaseEnds[id]; known {
 		return end, nil

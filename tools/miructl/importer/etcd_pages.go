@@ -9,14 +9,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// etcd limits a page only by keys, and builds it in memory. Values of 1.5 MiB may follow the smallest
-// ones, so maxPageKeys is all that bounds a reply.
+// etcd limits a page only by its number of keys, and builds it in memory. Tiny values may be followed by values of
+// 1.5 MiB, so only maxPageKeys bounds the size of a reply.
 const firstPageKeys, maxPageKeys = 16, 256
 
 // etcdPages chooses the range and the limit of each request.
 //
-// For every page etcd counts all keys in the range, so small pages over the whole range would take
-// quadratic time. A page therefore ends with the keys near the last ones, until those are used up.
+// For each page, etcd counts all keys in the requested range, so small pages over the whole range would take
+// quadratic time. A request therefore covers only the keys that share a prefix with the last ones read. The range
+// widens once those are used up.
 type etcdPages struct {
 	start, end string
 	limit      int64
@@ -30,7 +31,7 @@ func newEtcdPages(firstKey, prefix string) *etcdPages {
 	return &etcdPages{start: firstKey, end: clientv3.GetPrefixRangeEnd(prefix), limit: firstPageKeys, prefix: prefix, maxLimit: maxPageKeys}
 }
 
-// advance moves behind a page.
+// advance sets the range and the limit of the request that follows a page.
 func (p *etcdPages) advance(page *clientv3.GetResponse) {
 	size := 0
 	for _, kv := range page.Kvs {

@@ -59,7 +59,8 @@ func (r Result) Check() error {
 	return nil
 }
 
-// FindKeyspace completes the target. An import of database 0 into the root needs no placement driver.
+// FindKeyspace looks up the namespace of Into, and tells database where its keys go. It asks the placement driver
+// only when it must, so an import of database 0 into the root works without one.
 func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 	checkDatabases := sync.OnceValue(func() error {
 		listed, err := r.Cluster.ListNamespaces(ctx)
@@ -175,7 +176,7 @@ func (r *Import) read(ctx context.Context, source Source) (snapshot *Snapshot, e
 	return snapshot, err
 }
 
-// copy writes and compares.
+// copy writes the snapshot to the cluster, and then compares the two.
 func (r *Import) copy(ctx context.Context, snapshot *Snapshot, target Target) error {
 	var written, compared Progress
 	finish := r.Terminal.BeginStep("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Done)
@@ -199,7 +200,8 @@ func (r *Import) copy(ctx context.Context, snapshot *Snapshot, target Target) er
 	return nil
 }
 
-// explainStop offers to resume only if there is something to resume.
+// explainStop describes an import that has stopped while it was writing. It says how to resume only if a key may
+// have been written.
 func (r *Import) explainStop(cause error, unknown int64) error {
 	if r.result.Written+unknown == 0 {
 		return fmt.Errorf("nothing was imported: %w", cause)

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// compareInflight is the default of an import's --inflight.
+// compareInflight bounds the concurrent requests to the cluster. It equals the default of an import's --inflight.
 const compareInflight = 256
 
 // MirrorCheck is one run of import compare.

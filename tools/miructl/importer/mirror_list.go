@@ -71,7 +71,7 @@ func (l keyList) discard() {
 	}
 }
 
-// readKeyList also returns the line of describePair, which is empty if the list has none.
+// readKeyList reads a file that keyList has written. pair is its line from describePair, or "" if it has none.
 func readKeyList(path string) (keys []Key, pair string, err error) {
 	if path == "" {
 		return nil, "", nil

@@ -63,7 +63,8 @@ func (d mirrorDatabase) compare(ctx context.Context, names []string) ([]Mismatch
 	return append(found, surplus...), err
 }
 
-// problemOf returns "" if only the expiries differ, and by little.
+// problemOf describes a difference in words. It returns "" if only the expiries differ, by at most
+// expiryTolerance.
 func problemOf(d bulk.Difference) string {
 	want, has := d.WantExpiry.At, d.HasExpiry
 	switch {
@@ -149,7 +150,8 @@ func wasReplaced(err error) bool {
 	return ok && (strings.HasPrefix(reply.Error(), "WRONGTYPE") || strings.HasPrefix(reply.Error(), "NOGROUP"))
 }
 
-// sortOut notes the keys that the snapshot lacks. omitted is its list of omissions.
+// sortOut adds each name that the snapshot lacks to p.uncarriable if it is in omitted, the snapshot's list of
+// omissions, and otherwise to p.absent.
 func (p *page) sortOut(database int, names []string, omitted string) error {
 	held, err := p.names()
 	if err != nil {

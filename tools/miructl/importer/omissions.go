@@ -13,14 +13,14 @@ import (
 // maxExamples is how many names of each kind are kept in memory.
 const maxExamples = 3
 
-// Omission counts the things of one kind that cannot be carried.
+// Omission counts the keys, or other items, that cannot be copied for the same reason.
 type Omission struct {
 	Kind     string   `json:"kind"`
 	Count    int64    `json:"count"`
 	Examples []string `json:"examples"` // escaped, and cut if they are long
 }
 
-// Omissions counts by kind, and writes every name to a list.
+// Omissions counts what cannot be copied by its kind, and writes every name to a list.
 type Omissions struct {
 	kinds []Omission
 	list  *bufio.Writer // reports its first error when it is flushed

@@ -27,7 +27,7 @@ type Redis struct {
 	client     *redis.Client
 	info       map[string]string // as it was when Read began
 
-	lacksFieldExpiry bool // it has not known HPEXPIRETIME
+	lacksFieldExpiry bool // the server has refused HPEXPIRETIME as unknown
 }
 
 // NewRedis returns a source for the one address of c. It connects when it is read.
@@ -175,7 +175,8 @@ func scan(ctx context.Context, from *redis.Client, prefix string, page func([]st
 	}
 }
 
-// readPage asks for lengths before values, so that a value beyond the limit is never fetched.
+// readPage adds some keys to the snapshot. It asks for the lengths of strings first, so that a value beyond the
+// limit is never fetched.
 func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error {
 	keys, collections, err := r.sortByType(ctx, keys, to)
 	if err != nil {
@@ -210,7 +211,8 @@ func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error
 	return r.fetch(ctx, batch, to)
 }
 
-// sortByType omits the keys of other types than Miruvor's, which are those of modules.
+// sortByType divides keys into strings and collections. Keys of any other type belong to modules, and become
+// omissions.
 func (r *Redis) sortByType(ctx context.Context, keys []string, to *Snapshot) (plain []string, collections []typedKey, err error) {
 	pipe, types := r.client.Pipeline(), make([]*redis.StatusCmd, len(keys))
 	for i, key := range keys {
@@ -235,7 +237,7 @@ func (r *Redis) sortByType(ctx context.Context, keys []string, to *Snapshot) (pl
 	return plain, collections, nil
 }
 
-// The replies of PTTL that are no time.
+// PTTL returns these values for a key without an expiry, and for a missing key.
 const noExpiry, noKey = -1, -2
 
 // expiryOfTTL converts a reply of PTTL. A key that is gone has an expiry that has passed.

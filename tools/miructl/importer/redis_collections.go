@@ -37,7 +37,8 @@ type typedKey struct {
 	typ  collection.Type
 }
 
-// request returns the command for the page at a cursor. A stream's asks for its counters.
+// request returns the command that reads the page at a cursor. For a stream it returns XINFO STREAM, which reads
+// its counters.
 func (k typedKey) request(cursor any, count int) []any {
 	switch k.typ {
 	case collection.Hash:
@@ -64,7 +65,8 @@ func (r *Redis) readCollections(ctx context.Context, keys []typedKey, to *Snapsh
 		if _, err := pipe.Exec(ctx); err != nil && !isGone(err) {
 			return err
 		}
-		expiries := make([]int64, len(batch)) // now, because reading may take long
+		// The TTLs are turned into times at once, because reading the elements may take long.
+		expiries := make([]int64, len(batch))
 		for i := range batch {
 			ttl, err := ttls[i].Int64()
 			if err != nil {

@@ -11,13 +11,14 @@ import (
 
 // Database says which databases of Redis are read, and where their keys go.
 type Database struct {
-	// Number is read into Into.
+	// Number is the source's database that is read first, and Into is the keyspace that receives its keys.
 	Number int
 	Into   keyspace.Keyspace
 	// Chosen is set if the user named Number, and the other databases are ignored.
 	Chosen bool
-	// HasDatabases reports whether the cluster has databases other than 0. Each of the others then
-	// keeps its number in the namespace of Into. Otherwise, or if it is nil, their keys are omissions.
+	// HasDatabases reports whether the cluster supports databases other than 0. If so, each further database of
+	// the source keeps its number, in the namespace of Into. If not, or if the function is nil, their keys are
+	// omissions.
 	HasDatabases func() bool
 }
 
@@ -42,7 +43,7 @@ func (r *Redis) readDatabases(ctx context.Context, prefix string, to *Snapshot) 
 	return nil
 }
 
-// otherDatabases lists those that have keys.
+// otherDatabases lists the source's databases that have keys, except Number.
 func (r *Redis) otherDatabases() (numbers []int) {
 	for field := range r.info {
 		digits, isDatabase := strings.CutPrefix(field, "db")
@@ -83,7 +84,8 @@ func (r *Redis) readDatabase(ctx context.Context, number int, into keyspace.Keys
 	return err
 }
 
-// omitReserved leaves out the keys that would turn up in another database or namespace.
+// omitReserved records the keys with a reserved prefix as omissions, and returns the others. In the root, such a
+// key would appear in another database or namespace.
 func omitReserved(keys []string, to *Snapshot) []string {
 	return slices.DeleteFunc(keys, func(key string) bool {
 		reserved := keyspace.Reserved([]byte(key))

@@ -23,7 +23,7 @@ func propertiesOf(reply any) properties {
 	return p
 }
 
-// text returns a field, or otherwise if it is absent or null.
+// text returns a field as text. If the field is absent or null, it returns the argument otherwise.
 func (p properties) text(name, otherwise string) string {
 	if p[name] == nil {
 		return otherwise

@@ -18,10 +18,10 @@ import (
 
 // Summary says what a source held.
 type Summary struct {
-	Keys     int64 `json:"keys"` // that can be carried
+	Keys     int64 `json:"keys"` // the keys that can be copied
 	Bytes    int64 `json:"bytes"`
 	Expiring int64 `json:"keys_with_expiry"`
-	// Collections is how many of the keys are no strings, and Elements what they hold.
+	// Collections counts the keys that are not strings, and Elements counts their elements.
 	Collections int64 `json:"collections"`
 	Elements    int64 `json:"elements"`
 	// Expired counts the keys that the source still listed, but whose time had passed.
@@ -29,7 +29,8 @@ type Summary struct {
 	// Revision is set for etcd.
 	Revision int64      `json:"revision,omitempty"`
 	Omitted  []Omission `json:"omitted"`
-	// Databases says where the keys of Redis go. Ignored are its databases with keys that were not asked for.
+	// Databases counts the keys for each database of the cluster. Ignored lists the source's databases that have
+	// keys, but were not selected.
 	Databases []DatabaseKeys `json:"databases,omitempty"`
 	Ignored   []int          `json:"ignored_databases,omitempty"`
 }
@@ -44,7 +45,8 @@ type DatabaseKeys struct {
 type Snapshot struct {
 	Summary
 
-	// strings has entries, and index a spooled for each whole collection in pieces.
+	// The file strings has an entry for each string. The file pieces has the elements of collections, and index
+	// has a value of type spooled for each collection that was read completely.
 	strings, index, pieces *bulk.Spool
 	encoder, indexEncoder  *gob.Encoder
 	probes                 bulk.Probes
@@ -56,7 +58,7 @@ type Snapshot struct {
 	kindSuffix string
 }
 
-// entry is a string.
+// entry is a key of the type string, as the snapshot stores it.
 type entry struct {
 	Key, Value []byte
 	ExpiryMs   int64 // since 1970, or 0 for never
@@ -147,8 +149,8 @@ func (s *Snapshot) count(bytes, expiryMs int64) {
 	}
 }
 
-// expiryAfter turns a remaining lifetime into a time, so that the source's clock does not matter.
-// Redis allows later times than Miruvor, whose last is over 100 million years away.
+// expiryAfter turns a remaining lifetime into a time, so that the source's clock does not matter. Redis allows
+// later times than Miruvor, so the result is capped, at over 100 million years from now.
 func expiryAfter(ms int64) int64 {
 	now := time.Now().UnixMilli()
 	return now + min(ms, command.MaxTime-now)

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// Cluster is what an import asks of a client.
+// Cluster is the part of a client that an import uses.
 type Cluster interface {
 	bulk.Writer
 	bulk.Collections
@@ -32,7 +32,7 @@ type Progress struct {
 	Elements atomic.Int64
 }
 
-// Done counts up to the keys and elements of the snapshot.
+// Done returns the keys and elements that are processed so far.
 func (p *Progress) Done() int64 { return p.Records.Load() + p.Elements.Load() }
 
 // FirstKey returns the full name of a key of a keyspace that begins with prefix, or nil.

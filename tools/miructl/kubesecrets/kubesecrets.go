@@ -1,8 +1,8 @@
 // Package kubesecrets creates the secrets of the Helm chart from inside Kubernetes, for tools that
 // render the chart without seeing which secrets exist. The API server owns all state.
 //
-// It never replaces a password or an authority. The secrets have the form that the chart's templates
-// give them, so either can continue with those of the other.
+// It never replaces a password or a CA. Its secrets have the same form as those of the chart's templates, so an
+// installation can switch between the two.
 package kubesecrets
 
 import (
@@ -26,7 +26,7 @@ const (
 	typeTLS       = "kubernetes.io/tls"
 )
 
-// keep stops Helm and Argo CD from deleting a secret that no manifest lists.
+// keep has the annotations that stop Helm and Argo CD from deleting a secret that no manifest lists.
 var keep = map[string]string{
 	"helm.sh/resource-policy":            "keep",
 	"argocd.argoproj.io/sync-options":    "Prune=false,Delete=false",
@@ -55,7 +55,8 @@ func (s Secrets) EnsurePassword(ctx context.Context, name string) ([]string, err
 
 // Certificate describes the certificate of the pods.
 type Certificate struct {
-	// Secret and AuthoritySecret name its secret, and that of the authority, which no pod mounts.
+	// Secret names the secret with the certificate. AuthoritySecret names the secret with the CA, which no pod
+	// mounts.
 	Secret, AuthoritySecret string
 	Template                *x509.Certificate
 	Days                    int
@@ -140,7 +141,8 @@ func issue(ca map[string][]byte, c Certificate) (map[string][]byte, error) {
 	})
 }
 
-// inTempDir returns the two files that write names, as the data of a secret.
+// inTempDir lets write create a certificate and a key in a temporary directory, and returns them as the data of a
+// secret.
 func inTempDir(write func(authority.Dir) (cert, key string, err error)) (map[string][]byte, error) {
 	dir, err := os.MkdirTemp("", "authority")
 	if err != nil {
@@ -160,7 +162,8 @@ func (s Secrets) create(ctx context.Context, name, kind string, data map[string]
 	return s.API.create(ctx, &secret{Metadata: metadata{Name: name, Labels: s.Labels, Annotations: keep}, Type: kind, Data: data})
 }
 
-// update sets the given keys, if any. It also protects a secret that an older chart has listed in its manifest.
+// update sets the given keys of a secret, if there are any. It also adds the annotations in keep, which a secret
+// from an older chart's manifest may lack.
 func (s Secrets) update(ctx context.Context, old *secret, data map[string][]byte) error {
 	missing := maps.Clone(keep)
 	maps.DeleteFunc(missing, func(key, value string) bool { return old.Metadata.Annotations[key] == value })

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// combine puts a router into each store. The first has the ports of a playground's only router, and
-// the others have ports beside those of their stores.
+// combine puts a router into each store's process. The first router gets the ports that a separate router would
+// have, and the others get ports next to those of their stores.
 func (p *plan) combine(c Config, ports *ports) {
 	if c.AdminPassword != "" { // see protectBeforeStores
 		p.pd.spec.Args = append(p.pd.spec.Args, "--admin-password-file="+filepath.Join(p.dir, "run", "temporary-password"))

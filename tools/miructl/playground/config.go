@@ -62,7 +62,7 @@ const (
 	defaultPortBase = 7400
 	maxStores       = 40
 	maxShards       = 4096
-	// maxReplicas on each store of a new cluster take about ten minutes to create.
+	// maxReplicas bounds the replicas on each store of a new cluster. So many take about ten minutes to create.
 	maxReplicas = 1024
 	copies      = 3
 	// A process is restarted at most maxRestarts times within restartWindow.

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// demoName is the name of the sample namespace and of its user. The user has a random token and no
-// password, so it opens nothing if authentication is enabled later.
+// demoName is the name of the sample namespace and of its user. The user has a random token and no password, so no
+// known login remains if authentication is enabled later.
 const demoName = "demo"
 
 // demoPatience bounds the wait until the cluster can have namespaces.
@@ -24,8 +24,8 @@ const demoPatience = 10 * time.Second
 
 func (p plan) demoTokenFile() string { return filepath.Join(p.dir, demoName+".token") }
 
-// prepareDemo creates the sample namespace unless its name is taken, and sets hasDemo. An ephemeral
-// playground serves programs and a protected one has an administrator, so those get no user.
+// prepareDemo creates the sample namespace unless its name is taken, and sets hasDemo. An ephemeral playground
+// gets no sample user, because it is meant for programs, and neither does one with an administrator's password.
 func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.Ephemeral {
 		return nil
@@ -55,7 +55,8 @@ func hasDemoName(policy *pdpb.AccessPolicy) bool {
 	return access.Find(policy.GetNamespaces(), demoName) != nil || access.Find(policy.GetUsers(), demoName) != nil
 }
 
-// awaitNamespaces waits for the router's first check of the reserved prefixes.
+// awaitNamespaces waits until the cluster accepts namespaces. A router must first have checked that no key uses
+// their reserved prefixes.
 func awaitNamespaces(ctx context.Context, pd *pdclient.Client) error {
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		listed, err := pd.ListNamespaces(ctx)

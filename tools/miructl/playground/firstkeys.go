@@ -22,7 +22,8 @@ var firstKeys = [...]struct{ key, value string }{
 	{"fruit/lime", "green"},
 }
 
-// errMisread is a wrong answer. A retry would hide it.
+// errMisread says that a sample key was read back with a wrong value. It is not retried, because that would hide a
+// bug.
 var errMisread = errors.New("a first key was not read back as written")
 
 // awaitFirstKeys retries until ctx ends: the router may not listen or have

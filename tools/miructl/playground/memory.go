@@ -15,8 +15,8 @@ func (c Config) minStoreMemory() memory.Size {
 	return memory.MinStore
 }
 
-// defaultMemory leaves most of a large machine to its other programs. On a small machine it
-// exceeds what is available: a playground without heavy load uses far less.
+// defaultMemory returns the memory for all processes. It leaves most of a large machine to other programs. On a
+// small machine it may exceed what is available, because a playground without heavy load uses far less.
 func (c Config) defaultMemory(available memory.Size) memory.Size {
 	const extra = 512 * memory.MiB // per process
 	return max(c.minMemory(), min(available, c.minMemory()+memory.Size(c.processes())*extra))

@@ -17,23 +17,23 @@ type node struct {
 	addr  string   // where it serves gRPC
 	ports []string // every address it listens on
 
-	dataDir, raftLogDir string // of a store
-	// router is the one in the process of a combined store. Of its spec only Args is set.
+	dataDir, raftLogDir string // set only for a store
+	// router describes the router in the process of a combined store. Its spec has only Args.
 	router *node
 }
 
-// plan is all that will run. Everything follows from it.
+// plan lists the processes of a playground, with their binaries, flags, ports and directories.
 type plan struct {
-	dir    string // of the data, an absolute path
+	dir    string // the absolute path of the data directory
 	pd     node
 	stores []node
-	router node // in a combined cluster, that of the first store
+	router node // in a combined cluster, the router of the first store
 }
 
 // ports allocates addresses: at fixed offsets from the base, or on any free port.
 type ports struct {
 	base int
-	free []string // dealt in order if there is no base
+	free []string // free addresses, which are used in order if there is no base
 }
 
 const routerPorts, pdPorts, storePorts = 6, 4, 2
@@ -70,7 +70,8 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	driver := launch.Driver{
 		Addr: addrs[0], EtcdClientAddr: addrs[1], EtcdPeerAddr: addrs[2], MetricsAddr: addrs[3],
 		DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards,
-		// RaftLog has no default, or health would report the flag as ignored once the setting has changed.
+		// The flag is passed only if the user has given it. Otherwise health would report it as ignored after a
+		// change of the setting raft.log.
 		RaftLog: c.RaftLog,
 	}
 	made.pd = made.node(c, "placement driver", "pd-1", launch.DriverBinary, addrs,
@@ -95,8 +96,8 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	return made, nil
 }
 
-// routerNode moves the four ports for clients to Config.Listen. For a wildcard, the node keeps the
-// loopback addresses, under which this machine reaches it.
+// routerNode plans a router whose four client ports listen on Config.Listen. If that is a wildcard, the node
+// records the loopback addresses, at which this machine reaches the router.
 func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	at := func(n int) string { return ports.allocate(offset + n) }
 	addrs, masterAddr := []string{at(0), at(1), at(2), at(4), at(3)}, at(6)
@@ -116,7 +117,7 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 		addrs = slices.Insert(addrs, 4, router.SentinelMasterAddr)
 	}
 	n := node{addr: addrs[0], ports: addrs, spec: proc.Spec{Args: router.Args("--redis-allow-flush", "--admin-actions")}}
-	if c.Combined { // the store needs the rest of the time of a stop
+	if c.Combined { // the router must stop quickly, to leave the store time for its own stop
 		n.spec.Args = append(n.spec.Args, "--stop-timeout="+routerGrace.String())
 	} else {
 		n = p.node(c, "router", "router", launch.RouterBinary, addrs, append(n.spec.Args, c.memoryFlag(memory.MinRouter)))
@@ -133,8 +134,8 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	return n
 }
 
-// node completes a process: where it logs, and the pid file that also marks it
-// in the process table.
+// node plans a process, with its log file and pid file. The flag with the pid file also identifies the process in
+// the process table.
 func (p plan) node(c Config, name, file, binary string, addrs, args []string) node {
 	mark := "--pid-file=" + filepath.Join(p.dir, "run", file+".pid")
 	return node{

@@ -19,14 +19,14 @@ type Playground struct {
 	plan   plan
 	lock   *os.File
 
-	// children by name, as last started by this process.
+	// children has the process that this playground has last started under each name.
 	children map[string]*proc.Child
 	ready    launch.Ready
 	reused   bool // whether the data was there before
-	hasDemo  bool // whether the token file leads into the sample namespace
+	hasDemo  bool // whether the sample namespace exists, and the token file gives access to it
 	stopLogs func()
 
-	stage  atomic.Pointer[stage] // of the start
+	stage  atomic.Pointer[stage] // how far the start has come
 	saying sync.Mutex            // guards config.Out
 }
 

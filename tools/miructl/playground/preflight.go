@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// preflight finds what would go wrong, before anything is started.
+// preflight checks for problems that would make the start fail, before any process is started.
 func (p plan) preflight() error {
 	if err := p.checkBinaries(); err != nil {
 		return err
@@ -66,8 +66,8 @@ func (p plan) checkOrphans() error {
 		p.dir, strings.Join(names, ", "), strings.Join(ids, " "))
 }
 
-// checkStores refuses to start fewer stores than the data lies on: shards
-// would miss replicas, or all of them.
+// checkStores refuses to start fewer stores than the data directory has, because shards would then lack some or
+// all of their replicas.
 func (p plan) checkStores() error {
 	last := 0
 	dirs, _ := filepath.Glob(filepath.Join(p.dir, "store-*"))
@@ -95,8 +95,8 @@ func (p plan) checkPorts() error {
 	return errors.Join(errs...)
 }
 
-// lock takes the data directory for this process. The kernel gives it up with
-// the process, however that ends.
+// lock locks the data directory for this process. The kernel releases the lock when the process ends, even if it
+// is killed.
 func lock(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o644)
 	if errors.Is(err, os.ErrPermission) {

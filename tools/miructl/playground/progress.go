@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	// reportInterval is longer than a usual start, which therefore reports nothing.
+	// reportInterval is how often the progress of a start is printed. A usual start is shorter, and prints none.
 	reportInterval = 5 * time.Second
-	// slowReplicas on a store take about half a minute to create, and twice as many four times as long.
+	// slowReplicas is a number of replicas per store that takes about half a minute to create. Twice as many take
+	// four times as long.
 	slowReplicas = 256
 )
 
@@ -20,9 +21,9 @@ type stage struct {
 	led, shards uint32
 }
 
-// progress estimates the rest of a start.
+// progress estimates the remaining time of a start.
 type progress struct {
-	// base is the first report with a leader.
+	// base is the elapsed time at the first report in which a shard had a leader.
 	base    time.Duration
 	baseLed uint32
 }

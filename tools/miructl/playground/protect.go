@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// protect sets the administrator's password and enables authentication. It must precede the start of
-// the router. The driver's own flag would leave the data of an earlier, open run unprotected.
+// protect sets the administrator's password and enables authentication. It must run before the router starts. The
+// driver's --admin-password-file is not enough, because it would not protect a cluster that an earlier run has
+// created without a password.
 func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.AdminPassword == "" {
 		return nil
@@ -34,8 +35,9 @@ func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	})
 }
 
-// protectBeforeStores keeps the routers in the stores from serving an open cluster. A new cluster can have
-// no users before its stores have joined, so its driver creates it with a random password (plan.combine).
+// protectBeforeStores protects an existing combined cluster before its stores start, so that their routers never
+// serve without authentication. A new cluster cannot have users until its stores have joined. Its driver therefore
+// creates it with a random password (see plan.combine).
 func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Client) error {
 	if !p.plan.combined() || p.config.AdminPassword == "" {
 		return nil
@@ -52,8 +54,8 @@ func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Clien
 	return p.protect(ctx, pd)
 }
 
-// shareWithDefaultUser lets Redis clients log in with the password alone. It leaves a user of that
-// name alone that was set up for another purpose.
+// shareWithDefaultUser makes the user default an administrator with the same password, so that Redis clients can
+// log in without a user name. It does not change a user of that name that was set up for another purpose.
 func shareWithDefaultUser(policy *pdpb.AccessPolicy, password *pdpb.Secret) {
 	u := access.Find(policy.Users, access.DefaultUser)
 	if u == nil {

@@ -15,8 +15,8 @@ import (
 // directory refer to each other, so that orphaned logs can be removed.
 
 const (
-	placeFile = "raft-logs" // in the data directory: where the logs lie
-	ownerFile = "owner"     // beside the logs: whose they are
+	placeFile = "raft-logs" // this file in the data directory names the log directory
+	ownerFile = "owner"     // this file in the log directory names the data directory
 )
 
 // raftLogs returns the log directory of a data directory. A new one is in memory, unless space

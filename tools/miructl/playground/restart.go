@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// restart starts a process again if it has ended. It fails for one that keeps ending, so that a
-// container does not stay up without it. restarts has the times of the recent ones, by name.
+// restart starts a process again if it has ended. It fails if the process keeps ending, so that a container exits
+// instead of running without it. restarts has the times of the recent restarts of each process.
 func (p *Playground) restart(n node, restarts map[string][]time.Time) error {
 	name := n.spec.Name
 	how, ended := p.children[name].Ended()

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// rule says what becomes of a field.
+// rule says whether and how a field of a response goes into the report.
 type rule int
 
 const (
@@ -53,7 +53,8 @@ func nameOf(field protoreflect.FieldDescriptor) string {
 	return string(field.Parent().Name() + "." + field.Name())
 }
 
-// needsRule reports whether a field could hold users' data. Fixed-size numbers are hashes and checksums.
+// needsRule reports whether a field could hold users' data. That includes fixed-size numbers, which the protocols
+// use for hashes and checksums.
 func needsRule(field protoreflect.FieldDescriptor) bool {
 	switch field.Kind() {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.Fixed32Kind, protoreflect.Fixed64Kind:
@@ -65,7 +66,8 @@ func needsRule(field protoreflect.FieldDescriptor) bool {
 
 // fields applies allowedFields to a response, in place.
 func (f *filter) fields(m protoreflect.Message) {
-	// These quote the errors of a backup process, which handles keys and the secrets of S3, and is no server of the cluster.
+	// Issues of backups and standbys quote the errors of a backup process. It handles keys and the secrets of S3,
+	// and its messages are not those of a server.
 	if issue, ok := m.Interface().(*pdpb.Finding); ok && (strings.HasPrefix(issue.Kind, "backup") || strings.HasPrefix(issue.Kind, "standby")) {
 		defer func() { issue.What = hidden }()
 	}

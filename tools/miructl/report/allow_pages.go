@@ -23,7 +23,8 @@ var plainLabel = regexp.MustCompile(`^[\w./{}+ -]{0,64}$`)
 
 var versionPage = regexp.MustCompile(`^[\w.-]+ \S+ \(commit \S+, go[^,\n]+, \w+/\w+\)\n(  feature level \d+\n)?`)
 
-// cleanVersion also tells a Miruvor process from another program that listens at its address.
+// cleanVersion extracts the version from a page. It fails if there is none, which shows that another program
+// listens at the address.
 func cleanVersion(page []byte) ([]byte, error) {
 	if version := versionPage.Find(page); version != nil {
 		return version, nil
@@ -31,7 +32,8 @@ func cleanVersion(page []byte) ([]byte, error) {
 	return nil, errMalformed
 }
 
-// cleanFlags checks only the form, because the process has hidden the values itself.
+// cleanFlags checks only the structure of the page with the flags, because the process has already hidden the
+// secret values.
 func cleanFlags(page []byte) ([]byte, error) {
 	var flags struct {
 		Set     map[string]string `json:"set"`

@@ -36,7 +36,7 @@ var (
 // filter removes what is not allowed from the answers of servers.
 type filter struct {
 	words map[string]bool
-	hosts map[string]bool // of the cluster's processes; complete before the first use
+	hosts map[string]bool // the hosts of the cluster's processes, which are all known before the filter is used
 
 	mu      sync.Mutex
 	aliases map[string]string
@@ -56,7 +56,8 @@ func (f *filter) allowHostOf(addr string) {
 	}
 }
 
-// message cleans a sentence that a server has composed, of whichever release. It may contain any error text.
+// message removes users' data from a message of a server. The message may come from any release, and contain any
+// error text.
 //
 // Servers print keys and values in quotes or in hex. So the message ends at its first quote, and a key is hidden even if it
 // is an ordinary word. Of the text before it, only the servers' own words, quantities and the cluster's addresses remain.

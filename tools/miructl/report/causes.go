@@ -92,7 +92,8 @@ func causeOf(err error) string {
 	return string(errUnexpected)
 }
 
-// explain is causeOf, and shows the user an error that the summary cannot describe.
+// explain returns causeOf(err). It prints an unexpected error for the user, because its text must not go into the
+// archive.
 func (c *collector) explain(subject string, err error) string {
 	why := causeOf(err)
 	if why == string(errUnexpected) {

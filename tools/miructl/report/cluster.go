@@ -78,7 +78,8 @@ func (c *collector) findDriver(ctx context.Context, endpoints []string) (*pdclie
 	return pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: ident.ClusterID(c.clusterID), Credentials: c.creds, User: login.User, Secret: login.Secret})
 }
 
-// saveState runs once the processes are known, because messages may show only their addresses.
+// saveState writes the placement driver's responses to the archive. It must run after the processes are found,
+// because the filter hides all other addresses.
 func (c *collector) saveState(results []result, summary *Summary) {
 	for i, r := range results {
 		file := queries[i].file

@@ -39,8 +39,9 @@ var unsafeInFileName = regexp.MustCompile(`[^\w.]+`)
 
 func (p process) directory() string { return unsafeInFileName.ReplaceAllString(p.name(), "-") }
 
-// metricsPort returns where to connect to the metrics port, or "". A process reports the address on which it listens.
-// If that is a wildcard or loopback, it would lead to another process on this machine.
+// metricsPort returns the address at which to reach the metrics port, or "". A process reports the address on
+// which it listens. A wildcard or loopback host would lead to this machine, so it is replaced by the host of the
+// main address.
 func (p process) metricsPort() string {
 	host, port, err := net.SplitHostPort(p.addr)
 	if err != nil {
@@ -129,7 +130,8 @@ func (c *collector) findProcesses(ctx context.Context, answered []string, state 
 	}
 }
 
-// findRelays prefers the endpoints, because the routers' own addresses may lead nowhere from outside a tunnel.
+// findRelays looks for routers that can fetch the pages of other processes. It tries the endpoints first, because
+// the routers' own addresses may be unreachable from outside a tunnel.
 func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, endpoints)
 	if len(c.relays) > 0 {
@@ -191,7 +193,8 @@ func (c *collector) addListed(drivers []string, routers []*pdpb.RouterReport) {
 	}
 }
 
-// addLostRouters adds those that no longer report. They are in no list, but may still run.
+// addLostRouters adds the routers that health issues name as missing. The cluster no longer lists them, but they
+// may still run.
 func (c *collector) addLostRouters(issues []*pdpb.Finding) {
 	for _, issue := range issues {
 		if issue.Kind == pdpb.FindingRouterLost && plainAddress.MatchString(issue.Router) {

@@ -76,7 +76,8 @@ type page struct {
 	clean func([]byte) ([]byte, error)
 }
 
-// pages begins with the version, which is the first contact. The goroutines precede the pages that need locks.
+// pages lists the pages to read from each process. The version comes first, and tests the connection. The
+// goroutine profile precedes the pages that need locks, which a stuck process may never release.
 func (c *collector) pages() []page {
 	all := []page{
 		{diagpb.Page_PAGE_VERSION, "version.txt", cleanVersion},

@@ -21,7 +21,9 @@ type source struct {
 	get  func(context.Context, *diagpb.GetPageRequest) ([]byte, error)
 
 	contacted bool
-	failure   string // of the first contact. The source is not used again, so a frozen process costs one short wait.
+	// failure says why the first request has failed. The source is then not used again, so a frozen process costs
+	// only one short wait.
+	failure string
 }
 
 // sourcesOf returns the paths to a process in the order in which they are tried:

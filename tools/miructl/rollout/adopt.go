@@ -23,7 +23,7 @@ type Adoption struct {
 	Files []string
 	// Password replaces the one that the machines have for the user admin.
 	Password string
-	// From is as in BeginRotation.
+	// From is the directory of the new CA. If it is empty, a CA is created.
 	From authority.Dir
 }
 
@@ -48,7 +48,8 @@ func (r *Rollout) Adopt(ctx context.Context, a Adoption) (o Outcome, err error) 
 	return r.BeginRotation(ctx, a.From)
 }
 
-// discover asks one machine for the way to the cluster, and the cluster for its machines.
+// discover gets the cluster's endpoints and credentials from one machine, and then asks the cluster for all its
+// machines.
 func (r *Rollout) discover(ctx context.Context, a Adoption) (found []bundle.Found, password string, err error) {
 	known, err := r.firstDescriptions(ctx, a)
 	if err != nil {

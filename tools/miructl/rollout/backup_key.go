@@ -19,7 +19,8 @@ func (r *Rollout) RotateBackupKey(ctx context.Context) (Outcome, error) {
 	})
 }
 
-// announceBackupKey precedes the installations, because the backup may use the key even if one fails.
+// announceBackupKey tells the administrator to copy the new key. It runs before the installations, because the
+// backup may already use the key if one of them fails.
 func (r *Rollout) announceBackupKey(hasFormerKeys bool) {
 	r.sayf("%s has a new key. Copy it to a safe place now, and to each standby cluster.", r.Dir.BackupKey())
 	if !hasFormerKeys {

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// silentAfterMs is several intervals of a store's reports. The state of a draining store does not
-// say whether it runs.
+// silentAfterMs is the age of its last report at which a draining store counts as down. It covers several reports.
+// The state of such a store does not say whether it runs.
 const silentAfterMs = 5000
 
 // errLogin ends a wait, because no repetition would help.
@@ -24,7 +24,7 @@ var errLogin = errors.New("if the password of the user admin has changed, give i
 
 // Cluster is what a rollout asks of the placement drivers.
 type Cluster interface {
-	// Look fails while the placement drivers have an incomplete view.
+	// Look returns the cluster's current state. It fails while the placement drivers have an incomplete view.
 	Look(ctx context.Context) (View, error)
 	SteerStore(ctx context.Context, request *pdpb.SteerStoreRequest) error
 	// GrantStop fails unless every shard stays available without the store.
@@ -94,7 +94,7 @@ func (d Drivers) ForgetRouter(ctx context.Context, addr string) error {
 // View is the cluster at one moment.
 type View struct {
 	Status *pdpb.ClusterStatusResponse
-	// Stores lacks those that were removed.
+	// Stores lists all stores except the removed ones.
 	Stores []*pdpb.StoreStatus
 	Shards []*pdpb.ShardStatus
 }
@@ -120,7 +120,7 @@ func (v View) hasStore(m bundle.Machine) bool {
 
 func (v View) hasDriver(m bundle.Machine) bool { return slices.Contains(v.Status.Pds, m.DriverAddr()) }
 
-// checkDrivers names a placement driver of the plan that does not run.
+// checkDrivers fails if a placement driver of the plan does not run.
 func (v View) checkDrivers(p bundle.Plan) error {
 	for _, m := range p.Machines {
 		if m.Driver != "" && !v.hasDriver(m) {
@@ -130,7 +130,7 @@ func (v View) checkDrivers(p bundle.Plan) error {
 	return nil
 }
 
-// checkStopped names a daemon of a machine that runs, of those that hold data.
+// checkStopped fails if the store or the placement driver of a machine still runs.
 func (v View) checkStopped(m bundle.Machine) error {
 	switch {
 	case v.hasStore(m):
@@ -141,7 +141,7 @@ func (v View) checkStopped(m bundle.Machine) error {
 	return nil
 }
 
-// checkRebuilt counts the shards that lack a voter, or have one on a removed store.
+// checkRebuilt fails while shards have too few voters on existing stores. Its error counts these shards.
 func (v View) checkRebuilt() error {
 	exists := map[uint64]bool{}
 	for _, s := range v.Stores {
@@ -165,7 +165,7 @@ func (v View) checkRebuilt() error {
 	return nil
 }
 
-// looking returns a step that judges a new view each time.
+// looking returns a function for await or retry, which fetches the cluster's current state and passes it to judge.
 func looking(ctx context.Context, c Cluster, judge func(View) error) func() error {
 	return func() error {
 		v, err := c.Look(ctx)
@@ -176,7 +176,7 @@ func looking(ctx context.Context, c Cluster, judge func(View) error) func() erro
 	}
 }
 
-// grantStop fails if the machine's store runs, and a shard needs it.
+// grantStop takes the grant to stop the machine's store, if that runs. It fails if a shard needs the store.
 func grantStop(ctx context.Context, c Cluster, v View, m bundle.Machine) error {
 	running, _ := v.storesOf(m)
 	if len(running) == 0 {

@@ -39,7 +39,7 @@ func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, er
 	return o, cmp.Or(err, r.missed(o.State))
 }
 
-// checkSuccessors fails if a machine that gets a role cannot get its bundle.
+// checkSuccessors fails if a machine that must take over from the departing one cannot be given its bundle.
 func (r *Rollout) checkSuccessors(before, after bundle.State, d bundle.Departure) error {
 	if err := r.skipped[d.To]; err != nil {
 		return fmt.Errorf("%w\nGive the machine that address first. If ssh knows the key of a former machine there, run ssh-keygen -R %s", err, d.To)
@@ -88,8 +88,8 @@ func checkSpareDriver(v View, p bundle.Plan, m bundle.Machine) error {
 	return nil
 }
 
-// drain empties the machine's store before the plan changes, so store undrain cancels a retirement.
-// A store that is down cannot hand anything over, and its replicas are rebuilt after its removal.
+// drain moves all replicas off the machine's store. It runs before the plan changes, so that store undrain can
+// still cancel the retirement. A store that is down is not waited for: its replicas are rebuilt after its removal.
 func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.Machine) error {
 	err := r.retry(ctx, checkTimeout, looking(ctx, c, func(v View) error {
 		if err := v.checkStopped(m); err != nil && r.skipped[m.Host] != nil {
@@ -110,7 +110,8 @@ func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.
 				return remaining{int(s.Replicas), fmt.Sprintf("replicas to move off store %d", s.Store.Id)}
 			}
 		}
-		// Only while a store runs can the placement driver tell that it keeps no copy with lost writes.
+		// Ask about the removal while the store still runs. Only then can the placement driver tell that the store
+		// has no kept copy with writes that the cluster has lost.
 		err := steer(ctx, c, slices.Concat(running, silent), pdpb.StoreAction_STORE_ACTION_REMOVE, true)
 		return cmp.Or(err, checkSpareDriver(v, p, m))
 	}))

@@ -58,11 +58,13 @@ func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 	return v.checkDrivers(p)
 }
 
-// removeFormer relies on the placement driver, which refuses to remove a store that a shard may need.
+// removeFormer removes the stopped stores and the router of the former host from the cluster. The placement driver
+// refuses to remove a store that a shard may need.
 func (r *Rollout) removeFormer(ctx context.Context, c Cluster, v View, p bundle.Plan, d bundle.Departure) error {
 	old := bundle.Machine{Host: d.Host}
 	_, inUse := p.Machine(d.Host)
-	// In this view too the new store must run, or it might count among the silent ones at its address.
+	// Check again that the new store runs. If it has the same address and has stopped meanwhile, it would be
+	// removed with the old ones.
 	if err := checkFollowed(v, p, d); err != nil || inUse && d.Kind == bundle.Move {
 		return err
 	}

@@ -3,6 +3,7 @@
 // A change has four steps: check that it is safe, write it to the directory, install the bundles,
 // and wait until the cluster shows it. The package has no state of its own. The directory says what is
 // unfinished and the cluster says how far it has come, so a repeated command continues.
+// The plan, the bundles and their installation on one machine are in package bundle, which defines these terms.
 //
 //	to change                                  edit
 //	the order of installations; waiting        install.go; rollout.go

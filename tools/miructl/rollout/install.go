@@ -41,7 +41,8 @@ func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
 	return nil
 }
 
-// install stops at the first failure, so that a bad change harms one machine at most.
+// install installs the bundles one by one. It stops at the first failure, so that a bad change harms at most one
+// machine.
 func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	if err := r.inspect(ctx, result.State); err != nil || r.Machines == nil {
 		return err
@@ -65,7 +66,8 @@ func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	return nil
 }
 
-// deliver installs one bundle, and notes that no further one of this run switches the machine.
+// deliver installs one bundle. It records the machine's new mode, so that a later bundle of this run is not taken
+// for another switch.
 func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) error {
 	r.sayf("installing %s", b.File)
 	if err := r.Machines.Install(ctx, b); err != nil {
@@ -78,8 +80,9 @@ func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) 
 	return nil
 }
 
-// turnOf keeps the time short in which a placement driver's seat is vacant. The backup comes last,
-// because it needs the other machines, and because a failure of its location must not hold them up.
+// turnOf returns the rank of a bundle in the order of installation. A retired machine is directly followed by the
+// machines that move or take over its placement driver, so that a driver is missing only briefly. The backup's
+// machines come last, because the backup needs the others, and a failure of its location must not hold them up.
 func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
 	m, _ := s.Plan.Machine(b.Host)
 	switch d := r.described[b.Host]; {
@@ -127,7 +130,8 @@ func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, r
 	}))
 }
 
-// postpone leaves a machine as it is, and also the one that would take its placement driver's seat.
+// postpone skips a machine in this run. For a retired machine, it also skips the one that would take over its
+// placement driver.
 func (r *Rollout) postpone(p bundle.Plan, b bundle.Written, cause error) {
 	r.skipped[b.Host] = fmt.Errorf("%s: %w", b.Host, cause)
 	for _, m := range p.Machines {
@@ -137,7 +141,7 @@ func (r *Rollout) postpone(p bundle.Plan, b bundle.Written, cause error) {
 	}
 }
 
-// missed names the machines of the plan that have not got their bundles.
+// missed returns an error that names the machines of the plan that have not got their bundles, or nil.
 func (r *Rollout) missed(s bundle.State) (err error) {
 	for _, m := range s.Plan.Machines {
 		err = errors.Join(err, r.skipped[m.Host])

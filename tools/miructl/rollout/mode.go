@@ -67,7 +67,8 @@ func (r *Rollout) switchMachine(ctx context.Context, s bundle.State, m bundle.Ma
 	}
 	if state := r.described[m.Host].Mode; state.Switches(m.Mode) {
 		err := r.await(ctx, looking(ctx, c, func(v View) error {
-			// The way back stays open, because the router may be the reason why the store is down.
+			// Only a switch to Combined needs a running store. The switch back must work without one, because the
+			// embedded router may be the reason why the store is down.
 			if state.Configured == bundle.Separate && m.Mode == bundle.Combined && !v.hasStore(m) {
 				return fmt.Errorf("the store of %s does not run, so it cannot take over the router", m.Host)
 			}

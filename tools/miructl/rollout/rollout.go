@@ -40,7 +40,8 @@ type Rollout struct {
 // Outcome says how far a change has come.
 type Outcome struct {
 	bundle.Result
-	// AwaitsBundles is the sign that the administrator has yet to install them. It is empty if there is none.
+	// AwaitsBundles names the symptom which shows that the administrator has yet to install the bundles. It is
+	// empty if there is none.
 	AwaitsBundles string
 	// AwaitsClients says that a rotation goes on once the clients trust the new CA.
 	AwaitsClients bool
@@ -80,7 +81,7 @@ func (r *Rollout) Add(ctx context.Context, machines []string) (Outcome, error) {
 	})
 }
 
-// begin returns the directory's state, unless a machine shows that it is stale.
+// begin returns the directory's state. It fails if a machine has a revision that the directory lacks.
 func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 	s, err := r.Dir.State()
 	if err != nil {
@@ -109,13 +110,14 @@ func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() err
 func (r *Rollout) await(ctx context.Context, step func() error) error {
 	err := r.retry(ctx, stallTimeout, step)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errLogin) {
-		// The text alone is passed on, because a refusal would promise that nothing has changed.
+		// The error is not wrapped, because the exit code of a refusal would promise that nothing has changed.
 		return fmt.Errorf("no progress for %v: %s\nSee miructl cluster health, and repeat the command to go on", stallTimeout, err.Error())
 	}
 	return err
 }
 
-// remaining is the error of a step with a count of work, which may take any time while the count falls.
+// remaining is the error of a step that still has work to do. await waits without a limit for as long as the count
+// keeps falling.
 type remaining struct {
 	count int
 	what  string

@@ -28,8 +28,8 @@ func (r *Rollout) BeginRotation(ctx context.Context, from authority.Dir) (o Outc
 	return o, err
 }
 
-// FinishRotation is for when the clients trust the new CA. It never begins a rotation, so a
-// repetition cannot lock them out.
+// FinishRotation runs the remaining stages of a rotation, once the clients trust the new CA. It never begins a
+// rotation, so repeating the command cannot lock the clients out.
 func (r *Rollout) FinishRotation(ctx context.Context) (o Outcome, err error) {
 	if o.State, err = r.begin(ctx); err != nil || o.Rotation.Stage == "" {
 		return o, err

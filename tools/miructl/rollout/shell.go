@@ -32,7 +32,7 @@ var errOlderRelease = errors.New("upgrade that machine to the release of this mi
 
 // Machines runs miructl on the machines of a cluster.
 type Machines interface {
-	// Describe takes "" for this machine.
+	// Describe reports what is installed on a host. An empty host means this machine.
 	Describe(ctx context.Context, host string, setup bool) (bundle.Description, error)
 	Install(ctx context.Context, b bundle.Written) error
 }

@@ -69,7 +69,7 @@ func (f *File) Encode() (string, error) {
 	return result, err
 }
 
-// Keys are sorted, and include those that a merge key brings.
+// Keys returns the sorted keys, including those that are inherited through a YAML merge key (<<).
 func (m Mapping) Keys() []string { return slices.Sorted(maps.Keys(m.entries())) }
 
 // Text returns a single value, or "".
@@ -106,7 +106,7 @@ func (m Mapping) SetList(key string, items []string) {
 	m.put(key, list)
 }
 
-// Delete removes a key, unless a merge key brings it.
+// Delete removes a key, unless it is inherited through a YAML merge key (<<).
 func (m Mapping) Delete(key string) {
 	n := m.node()
 	if i := indexOf(n, key); i >= 0 {
@@ -115,7 +115,7 @@ func (m Mapping) Delete(key string) {
 }
 
 func (m Mapping) entries() (all map[string]yaml.Node) {
-	_ = m.node().Decode(&all) // what is no mapping has no entries
+	_ = m.node().Decode(&all) // a node that is not a mapping has no entries
 	return all
 }
 

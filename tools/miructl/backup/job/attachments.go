@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// readAttachments reads what a backup holds beside the keys. A backup of the keys alone is better than
-// none, so it only reports each outcome.
+// readAttachments reads the settings, the namespaces and, if asked to, the users. It passes the outcome of each to
+// report and never fails, because a backup of the keys alone is better than none.
 func readAttachments(ctx context.Context, c *admin.Cluster, users bool, report func(name string, err error)) backup.Attachments {
 	attached := backup.Attachments{}
 	attach := func(name string, save func(context.Context, *admin.Cluster) ([]byte, error)) {
@@ -70,7 +70,7 @@ func saveNamespaces(ctx context.Context, c *admin.Cluster) ([]byte, error) {
 	return accessfile.Encode(policy)
 }
 
-// saveUsers returns the attachment with users, roles and quotas: an export with the hashes.
+// saveUsers returns the attachment with users, roles and quotas. It includes the hashes of passwords and tokens.
 func saveUsers(ctx context.Context, c *admin.Cluster) (text []byte, err error) {
 	err = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		policy, err := pd.ExportAccess(ctx)

@@ -11,7 +11,7 @@ import (
 // errNoChange ends an edit of the policy without a write.
 var errNoChange = errors.New("no change")
 
-// backupError gives the errors that scripts branch on their exit codes.
+// backupError marks the errors of packages backup and s3 that have an exit code of their own.
 func backupError(err error) error {
 	for _, no := range []error{backup.ErrDamaged, backup.ErrPruned, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict, backup.ErrUserConflict} {
 		if errors.Is(err, no) {

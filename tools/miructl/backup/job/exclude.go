@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// warnOfUnknownExcluded does not fail, because the removal of a namespace must not stop the backups.
+// warnOfUnknownExcluded warns of each excluded namespace that the cluster does not have. That is not an error,
+// because the removal of a namespace must not stop the backups.
 func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backup.Excluded, warn func(message string)) {
 	if len(excluded) == 0 {
 		return

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// followPDTimeout bounds each call to the placement driver, without which the deltas go on.
+	// followPDTimeout bounds each call to the placement driver. It is short, because the deltas must go on while
+	// no driver answers.
 	followPDTimeout = 2 * time.Second
 	// followStartTimeout bounds the wait for a cluster that does not answer, and followStartPause separates the attempts.
 	followStartTimeout = 10 * time.Minute
@@ -43,11 +44,12 @@ type Follow struct {
 	reconnect context.CancelFunc
 	advanced  time.Time // when it last wrote a delta, or looked for routers
 	newest    *backup.Delta
-	// failing are the calls to the placement driver that were warned of, and have not succeeded since.
+	// failing has the warnings that warnOnce has logged, for as long as their calls keep failing.
 	failing map[string]bool
 	// unread is why the last delta lacks changes to the settings, namespaces or users.
 	unread error
-	// revision is that of the access policy before the last complete reading of the attachments.
+	// revision is the revision of the access policy that was read just before the attachments were last read
+	// completely.
 	revision uint64
 	// checkedNamespaces is the attachment with which the excluded namespaces were last checked.
 	checkedNamespaces []byte
@@ -67,7 +69,7 @@ func (r *Follow) run(ctx context.Context) error {
 	o.Attach, o.Report, o.Idle = r.attachments, r.report, r.reportIdle
 	o.AccessRevision = func() uint64 { return r.revision }
 	o.ConfirmCluster = func(ctx context.Context) error {
-		_, _, err := r.Cluster.FindRouters(ctx) // it refuses those of another cluster
+		_, _, err := r.Cluster.FindRouters(ctx) // FindRouters refuses the routers of another cluster
 		return err
 	}
 	o.Log = func(message string) { r.Log.Info(message) }
@@ -113,7 +115,8 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	defer cancel()
 	var namespacesKnown bool
 	r.unread = nil
-	revision, err := r.Cluster.AccessRevision(ctx) // first, so that the attachments are at least as new
+	// The revision is read first, so that the attachments are at least as new.
+	revision, err := r.Cluster.AccessRevision(ctx)
 	attached := readAttachments(ctx, r.Cluster, r.Options.Users, func(name string, err error) {
 		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
 		r.warnOnce("the deltas lack changes to the "+name, err)
@@ -154,7 +157,7 @@ func (r *Follow) report(ctx context.Context, s backup.Status) {
 	status := &pdpb.BackupStatus{Location: ReportedName(r.To.String()), IntervalMs: uint64(r.Options.Every.Milliseconds()), LacksBase: !s.HasBase}
 	if s.Err != nil {
 		status.Error = fmt.Sprintf("%.1000s", s.Err.Error())
-	} else if r.unread != nil && s.HasBase { // without a base, health would take it for the cause of that
+	} else if r.unread != nil && s.HasBase { // without a base, health would show this error as the reason why it is missing
 		status.Error = fmt.Sprintf("%.1000s", r.unread.Error())
 	}
 	if s.Newest != nil {
@@ -171,7 +174,8 @@ func (r *Follow) report(ctx context.Context, s backup.Status) {
 	r.checkRouters(ctx, s.Newest)
 }
 
-// reportIdle ignores a failure, because placement drivers up to release 0.5 refuse a report without a delta.
+// reportIdle tells the placement driver that this process runs, although it has no new delta. It ignores a
+// failure, because placement drivers up to release 0.5 refuse such a report.
 func (r *Follow) reportIdle(ctx context.Context, s backup.Status) {
 	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()

@@ -72,7 +72,7 @@ func (l *List) Check() error {
 	return cmp.Or(backupError(errors.Join(l.failures...)), l.Shortfalls.Err("the files are intact, but do not reach the present"))
 }
 
-// maxVerifications bounds how often a verification begins, if pruning overtakes it.
+// maxVerifications bounds the attempts at a verification, which starts over if its files are pruned meanwhile.
 const maxVerifications = 3
 
 func (l *List) add(ctx context.Context, at backup.Location) error {
@@ -95,19 +95,21 @@ func (l *List) add(ctx context.Context, at backup.Location) error {
 	return err
 }
 
-// isFollowed reports whether a location is that of backup follow, given the error of reading its manifest.
+// isFollowed reports whether a location holds a continuous backup. manifestErr is the result of reading the
+// manifest of a single backup there.
 func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool {
 	if !errors.Is(manifestErr, backup.ErrNoBackup) {
 		return false
 	}
-	followed, _ := backup.IsFollowed(ctx, at) // without the right to list, manifestErr says enough
+	// If the listing fails, the caller reports manifestErr.
+	followed, _ := backup.IsFollowed(ctx, at)
 	return followed
 }
 
 func (l *List) describeBackup(ctx context.Context, at backup.Location, m backup.Manifest) (Summary, error) {
 	attached, err := m.Check(ctx, at)
 	v := summarize(at, m, attached)
-	if err != nil { // only the attachments tell these
+	if err != nil { // the kind and the contents are unknown without the attachments
 		v.Kind, v.Holds = "", nil
 	}
 	if err == nil && l.Verify {
@@ -128,7 +130,7 @@ func stateAfter(err error, verified bool) string {
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		return "damaged"
-	case err != nil: // such as that of a disk or a network
+	case err != nil: // for example, an error of the disk or the network
 		return "unreadable"
 	case verified:
 		return "verified"

@@ -73,7 +73,7 @@ func (l *List) describeChains(ctx context.Context, at backup.Location) (views []
 	return views, failed
 }
 
-// lateGrace is the time after three intervals at which cluster health calls a backup late.
+// A backup is late if it has had no delta for three intervals plus lateGrace. cluster health uses the same rule.
 const lateGrace = 30 * time.Second
 
 func whyBehind(newest *backup.Chain, now time.Time) string {

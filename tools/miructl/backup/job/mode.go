@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// modeReportTimeout is the time of several reports of a router.
+	// modeReportTimeout bounds the wait in awaitReportedMode. A router reports several times within it.
 	modeReportTimeout = 5 * time.Second
 	modeReportPoll    = 100 * time.Millisecond
 )
@@ -96,7 +96,8 @@ func (m *Mode) handOver(ctx context.Context, kv *client.Client, at backup.Locati
 	m.Terminal.Notef("the cluster is read-only; waiting for miructl backup follow, whose last delta is %v old",
 		time.Since(newest.Time).Round(time.Second))
 	revision, err := m.Cluster.AccessRevision(ctx)
-	if err != nil { // a switch may be the way out of a region that has lost its placement drivers
+	// This is no reason to stop: the switch may be needed because the region has lost its placement drivers.
+	if err != nil {
 		m.Shortfalls.Addf("the last changes of users and namespaces may be missing: %v", err)
 	}
 	last, err := backup.AwaitDelta(ctx, kv, at, newest, revision)
@@ -118,8 +119,8 @@ func changeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 	return err
 }
 
-// awaitReportedMode waits until a router has told the placement driver of a mode, so that the next command
-// meets it there too. The shards enforce the mode in any case.
+// awaitReportedMode waits until a router has reported a mode to the placement driver, so that a following command,
+// such as cluster health, sees it. It only warns if that fails, because the shards enforce the mode in any case.
 func awaitReportedMode(ctx context.Context, c *admin.Cluster, terminal admin.Terminal, mode string) {
 	ctx, cancel := context.WithTimeout(ctx, modeReportTimeout)
 	defer cancel()

@@ -56,7 +56,7 @@ type Restore struct {
 type Restored struct {
 	Dir    string `json:"dir"`
 	DryRun bool   `json:"dry_run"`
-	// At is the moment that a continuous backup has reached.
+	// At is the time of the restored delta. It is zero for a single backup.
 	At time.Time `json:"at,omitzero"`
 	backup.Restored
 	Differences
@@ -114,7 +114,8 @@ func (r *Restore) CheckComplete() error {
 	return r.Shortfalls.Err("not everything was applied")
 }
 
-// prepare reads what describes the backup, and asks for confirmation.
+// prepare opens the backup, checks its namespaces and users against the cluster, and asks for confirmation if
+// needed. It changes nothing in the cluster.
 func (r *Restore) prepare(ctx context.Context) (err error) {
 	if r.attached, err = r.openSource(ctx); err != nil {
 		return err
@@ -192,7 +193,7 @@ func (r *Restore) howToResume(cause error) string {
 	if errors.Is(cause, backup.ErrPruned) {
 		return "The written keys are of the pruned time: remove them, or add --merge --existing overwrite."
 	}
-	resume := backup.Skip // Fail would meet the keys of this run
+	resume := backup.Skip // Fail would refuse the keys that this run has written
 	if r.Options.Existing == backup.Overwrite {
 		resume = backup.Overwrite
 	}
@@ -200,7 +201,7 @@ func (r *Restore) howToResume(cause error) string {
 	if r.Options.StringsOnly {
 		flags += " --strings-only"
 	}
-	if at := r.source.moment(); !at.IsZero() { // a relative time would move
+	if at := r.source.moment(); !at.IsZero() { // a time such as "10m ago" would select another delta in the next run
 		flags += " --at " + at.Format(backup.TimeFormat)
 	}
 	return bulk.ResumeText(cause, flags)

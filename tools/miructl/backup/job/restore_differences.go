@@ -31,7 +31,7 @@ func (d *differingKeys) add(key []byte) {
 	}
 }
 
-// sorted is for after the restore.
+// sorted returns the collected keys in order. Call it only after the restore, because it takes no lock.
 func (d *differingKeys) sorted() Differences {
 	slices.Sort(d.found.DifferingKeys)
 	return d.found

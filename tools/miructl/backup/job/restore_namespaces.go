@@ -30,13 +30,16 @@ type Scope struct {
 
 	// missing are the namespaces that the restored part needs, and that the cluster lacks.
 	missing []*pdpb.Namespace
-	// obstacle says why the cluster cannot have them.
+	// obstacle is the reason why the cluster cannot have namespaces, such as a low feature level. It is empty if
+	// it can.
 	obstacle string
-	// unrecorded are the namespaces that keys name, if the backup has no records of namespaces.
+	// unrecorded collects the namespaces that appear in the prefixes of restored keys. It is used only if the
+	// backup has no list of namespaces.
 	unrecorded map[keyspace.Namespace]bool
 }
 
-// partial reports whether the restore is meant for a cluster in use.
+// partial reports whether the scope selects or renames a part of the backup. Such a restore is meant for a cluster
+// that is in use.
 func (s *Scope) partial() bool {
 	return s.Prefix != "" || s.ToPrefix != "" || s.ToNamespace != ""
 }
@@ -92,8 +95,8 @@ func (r *Restore) savedNamespaces() ([]*pdpb.Namespace, error) {
 	return saved.Namespaces, nil
 }
 
-// targetNamespace returns the record that --to-namespace should have. A backup that was made without
-// a placement driver has keys of namespaces and no records.
+// targetNamespace returns the settings with which ToNamespace should exist. saved may be empty, because a backup
+// that was made without a placement driver has the keys of namespaces, but no list of them.
 func (r *Restore) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) (*pdpb.Namespace, error) {
 	s, source := &r.Scope, access.Find(saved, r.Scope.Namespace)
 	switch {
@@ -137,7 +140,8 @@ func (s *Scope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespace
 	return nil
 }
 
-// maxUnrecorded exceeds the namespaces that a cluster can have, so it refuses a list that was cut short.
+// maxUnrecorded bounds Scope.unrecorded. It exceeds the number of namespaces that a cluster can have, so the
+// cluster refuses a list that was cut short, and none is dropped silently.
 const maxUnrecorded = 10000
 
 func (s *Scope) noteKey(key []byte) {
@@ -146,8 +150,8 @@ func (s *Scope) noteKey(key []byte) {
 	}
 }
 
-// planUnrecorded adds the namespaces that only keys name to the missing ones. A backup that was made
-// without a placement driver has such keys.
+// planUnrecorded adds the namespaces that were found in the restored keys to those that must be created. It
+// matters for a backup that was made without a placement driver, which has no list of namespaces.
 func (r *Restore) planUnrecorded(ctx context.Context) {
 	s := &r.Scope
 	if len(s.unrecorded) == 0 {
@@ -169,8 +173,8 @@ func (r *Restore) planUnrecorded(ctx context.Context) {
 	}
 }
 
-// checkNothingSelected fails if a prefix or a name was probably mistyped. A namespace that the backup
-// records may be empty.
+// checkNothingSelected is called if a restore has selected no key. It fails if the prefix or the namespace was
+// probably mistyped. A namespace that the backup lists is accepted, because it may just be empty.
 func (r *Restore) checkNothingSelected() error {
 	saved, _ := r.savedNamespaces() // planNamespaces has checked them
 	if r.Scope.Prefix != "" || r.Scope.Namespace != "" && len(saved) == 0 {
@@ -208,7 +212,7 @@ func (r *Restore) restoreNamespaces(ctx context.Context) error {
 	return nil
 }
 
-// addMissing is an edit of the policy that may be repeated.
+// addMissing adds the missing namespaces to a policy. It skips those that the policy has, so it can be repeated.
 func (s *Scope) addMissing(p *pdpb.AccessPolicy) error {
 	for _, n := range s.missing {
 		existing := access.Find(p.Namespaces, n.Name)

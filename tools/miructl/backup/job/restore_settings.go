@@ -54,7 +54,8 @@ func (r *Restore) restoreSettings(ctx context.Context) error {
 	return nil
 }
 
-// reportSetting calls a difference skipped if the caller has not asked for the settings.
+// reportSetting adds a difference in the settings to the result. If the restore applies no settings, the outcome
+// becomes Skipped.
 func (r *Restore) reportSetting(change backup.Change) {
 	if !r.appliesSettings() {
 		change.Outcome, change.Note = backup.Skipped, cmp.Or(change.Note, "--settings applies it")
@@ -84,8 +85,8 @@ func (r *Restore) settingsTarget(ctx context.Context, pd *pdclient.Client) (to b
 	return to, nil
 }
 
-// restoreRootEvents gives the root the notify-keyspace-events of the backup, unless the cluster has its own.
-// Those of a namespace come with its record, and --users merges both.
+// restoreRootEvents applies the backup's notify-keyspace-events to the root, unless the cluster has its own value.
+// A namespace gets its value when it is created. With Users, restoreUsers applies both instead.
 func (r *Restore) restoreRootEvents(ctx context.Context) {
 	text, held := r.attached[backup.NamespacesAttachment]
 	if !held || r.Scope.partial() || r.NoKeys || r.Users {

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// Latest is after every delta.
+// Latest is the value of Restore.At that selects the newest state. It is later than every delta.
 var Latest = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // restoreSource is what backup restore reads: one backup, or a point of a continuous one.

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// restoreUsers merges the backup's users into the cluster's, all or none. Without write it only
-// checks that the caller may, and what would change.
+// restoreUsers merges the backup's users into the cluster's in one atomic change. Unless write is set, it only
+// checks the caller's permissions and returns what would change.
 func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backup.Change, err error) {
 	saved, err := r.savedUsers()
 	if err != nil {
@@ -38,7 +38,7 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 		var stop error
 		var sent bool
 		changed, err := pd.ChangeAccess(ctx, func(p *pdpb.AccessPolicy) error {
-			if stop = r.Scope.addMissing(p); stop != nil { // a check runs before they are created
+			if stop = r.Scope.addMissing(p); stop != nil { // during a check, the namespaces do not exist yet
 				return stop
 			}
 			changes, stop = backup.MergeUsers(p, saved, r.Options.Existing, caller)

@@ -29,8 +29,8 @@ type Standby struct {
 	Progress bulk.Progress
 
 	from backup.Location
-	// last is the previous status, and logged when one was last logged. unreported says that the
-	// placement driver has not got it.
+	// last is the previous status, and logged is when a status was last logged. unreported says that the last
+	// report to the placement driver has failed.
 	last       backup.StandbyStatus
 	logged     time.Time
 	unreported bool
@@ -63,7 +63,8 @@ func (r *Standby) Follow(ctx context.Context) error {
 	return standbyError(err)
 }
 
-// checkRaftLog refuses a cluster that could lose a part of a delta and keep the note of its progress.
+// checkRaftLog refuses a cluster whose Raft logs are in memory. After a power failure it could lack some writes of
+// a delta, and still record that delta as applied.
 func (r *Standby) checkRaftLog(ctx context.Context) error {
 	return r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// excludedTimeout keeps a lost location from delaying the result of a forced promotion.
+// excludedTimeout bounds the lookup of the excluded namespaces, so that an unreachable location does not delay the
+// result of a forced promotion.
 const excludedTimeout = 5 * time.Second
 
 // StandbyResult describes the state that a cluster has after a promotion or a reload.

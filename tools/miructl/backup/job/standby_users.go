@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// copyPolicy gives the standby the namespaces and users of a delta. The export of users has the namespaces too.
+// copyPolicy gives the standby the namespaces and users that have changed with a delta. It prefers the attachment
+// with the users, which contains the namespaces too.
 func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, confirm func() error) error {
 	text, hasUsers := changed[backup.UsersAttachment]
 	if !hasUsers {
@@ -25,7 +26,8 @@ func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, co
 	if err != nil {
 		return fmt.Errorf("cannot read the users and namespaces of the primary; upgrade this miructl: %w", err)
 	}
-	if r.last.Reloading { // a cluster that still counts as read-only removes no namespace
+	// The placement driver refuses to remove a namespace while it believes that the cluster is read-only.
+	if r.last.Reloading {
 		awaitReportedMode(ctx, r.Cluster, r.Terminal, pdpb.ModeStandby)
 	}
 	dropped, err := dropUnstorable(ctx, r.Cluster, saved)

@@ -64,7 +64,8 @@ func dropRedisCluster(policies []*pdpb.AccessPolicy) []backup.Change {
 	return []backup.Change{{What: "the Redis mode cluster", Outcome: backup.NotApplied, Note: note}}
 }
 
-// dropEviction keeps the limits of each cache. It reports a namespace once, although several policies may have it.
+// dropEviction turns eviction off in each cache, and leaves its quota. It reports a namespace once, although
+// several policies may have it.
 func dropEviction(policies []*pdpb.AccessPolicy) (dropped []backup.Change) {
 	note := fmt.Sprintf("the cluster evicts from feature level %d on; until then, the namespace refuses writes at its quota", level.Eviction)
 	for _, p := range policies {

@@ -33,15 +33,15 @@ type csvLayout struct {
 	begun     bool     // a record was read
 }
 
-// scanHeading looks for the layout in a line before the first record, and reports whether the line
-// holds nothing else. It also sees the lines before FromLine, so that a resumed load knows its
-// columns.
+// scanHeading learns the separator or the column names from a line before the first record. It reports whether the
+// line was such a heading, and so is no record. It is also called for the lines before FromLine, so that a resumed
+// load knows its columns.
 func (r *Reader) scanHeading(line []byte) bool {
 	if r.csv.named || r.csv.begun {
 		return false
 	}
 	if s, ok := bytes.CutPrefix(line, []byte("sep=")); ok && r.line == 1 && len(s) == 1 && bytes.ContainsAny(s, separators) {
-		r.csv.separator = string(s) // meant for Excel
+		r.csv.separator = string(s) // a line such as "sep=;" tells Excel the separator
 		return true
 	}
 	if r.options.Header == HeaderNo {
@@ -60,7 +60,7 @@ func (r *Reader) scanHeading(line []byte) bool {
 		return true
 	case r.options.Header == HeaderYes && r.csv.columns == nil && (skipped || slices.ContainsFunc(cells, filled)):
 		r.csv.columns = append([]string{fieldKey, fieldValue}, names[min(2, len(names)):]...)
-		if !skipped { // else it may be a title
+		if !skipped { // a skipped line may be a title instead of the header
 			r.csv.separator, r.csv.header, r.csv.headerAt = separator, cells, r.line
 		}
 		return true
@@ -150,7 +150,8 @@ func (r *Reader) checkForHeader(cells [][]byte) error {
 	return nil
 }
 
-// record refuses a cell that it would have to drop.
+// record converts the cells of a row. It refuses a filled cell in an unknown or repeated column, whose data would
+// be lost.
 func (l *csvLayout) record(cells [][]byte) (record Record, err error) {
 	if len(cells) <= slices.Index(l.columns, fieldValue) {
 		return Record{}, fmt.Errorf("the row has no value: are its columns separated by %q?", l.separator)
@@ -180,8 +181,8 @@ func (l *csvLayout) record(cells [][]byte) (record Record, err error) {
 	return record, nil
 }
 
-// explain names the column of a bad cell. It suspects a separator within a value only if no header
-// accounts for all cells of the row.
+// explain adds the column to the error of a cell. Unless the header names that column and is as wide as the row,
+// it suggests that a value contains an unquoted separator.
 func (l *csvLayout) explain(column, cells int, err error) error {
 	if cells <= len(l.header) && filled(l.header[column]) {
 		return fmt.Errorf("column %d, named %.64q in line %d: %w", column+1, l.header[column], l.headerAt, err)

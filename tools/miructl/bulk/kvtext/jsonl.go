@@ -20,7 +20,8 @@ type jsonInput struct {
 	Expires     json.RawMessage `json:"expires"`
 	TTL         json.RawMessage `json:"ttl"`
 
-	// A load cannot set versions. They only reveal `kv scan -o json`, whose strings are escaped.
+	// A load cannot set versions. These fields only show that the line comes from `kv scan -o json`, whose strings
+	// are escaped.
 	Version     json.RawMessage `json:"version"`
 	VersionText json.RawMessage `json:"version_text"`
 	// Type marks a collection in the output of a scan.
@@ -83,7 +84,8 @@ func textOf(raw json.RawMessage) (text string) {
 	return text
 }
 
-// lostSurrogate reports whether decoding made a replacement character that raw does not spell.
+// lostSurrogate reports whether decoding raw has produced a U+FFFD that the JSON does not contain. That happens
+// for an unpaired surrogate, and would silently change the data.
 func lostSurrogate(raw json.RawMessage, text string) bool {
 	const replacement = string(utf8.RuneError)
 	decoded := strings.Count(text, replacement)

@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxLine holds the longest key and value there may be with every byte
-// escaped as in JSON, and a little more. A longer line is refused, not buffered.
+// maxLine is a little more than the longest key and value need if every byte is escaped as in JSON. A longer line
+// is refused.
 const maxLine = 6*(4<<10+4<<20) + 1<<10
 
 const (

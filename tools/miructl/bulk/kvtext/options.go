@@ -11,9 +11,9 @@ import (
 type Format string
 
 const (
-	// Auto is Escaped, but reports what a spreadsheet would mean differently.
-	// It accepts bytes that are not UTF-8, with a warning. A file whose first
-	// record is not Escaped may be recognized as CSV or JSONL.
+	// Auto reads like Escaped, but reports quotes and backslashes that would mean something else in a
+	// spreadsheet's export. It accepts bytes that are not UTF-8, with a warning. A file whose first record is not
+	// Escaped may be recognized as CSV or JSONL.
 	Auto Format = "auto"
 	// Escaped is what `kv scan` prints: backslashes escape, quotes are data.
 	Escaped Format = "escaped"
@@ -44,9 +44,9 @@ const (
 // Options say how a file is read or written. The zero value reads all of it as Auto.
 type Options struct {
 	Format Format
-	// Name is that of the file. Auto takes its extension as a hint.
+	// Name is the file's name. Auto takes its extension as a hint.
 	Name string
-	// Separator is that of CSV. By default it is detected, and a comma is written.
+	// Separator separates the columns of CSV. By default a Reader detects it, and a Writer uses a comma.
 	Separator string
 	Header    Header
 	// FromLine is the first line to read, counted from 1.

@@ -92,7 +92,7 @@ func (r *Reader) isEmpty(line []byte) bool {
 		return true // tells Excel the separator
 	}
 	if r.options.Format != Keys && len(bytes.TrimLeft(line, " ")) == 0 {
-		return true // looks empty, and is no record without a tab
+		return true // the line looks empty, and without a tab it cannot be a record
 	}
 	return len(bytes.TrimLeft(line, "\t")) == 0
 }
@@ -128,8 +128,8 @@ func (r *Reader) parse(line []byte) (Record, error) {
 	}
 }
 
-// detect chooses the format by the first line to read. One tab means Auto, whatever the file is
-// called, because `kv scan` may have printed it.
+// detect chooses the format from the first line that is read. A line with exactly one tab keeps the format Auto
+// whatever the file's extension is, because `kv scan` may have printed it.
 func (r *Reader) detect(line []byte) Format {
 	extension := strings.ToLower(path.Ext(r.options.Name))
 	trial := *r // parseCSV must see the header again
@@ -174,8 +174,9 @@ func (r *Reader) parseTabbed(line []byte) (Record, error) {
 	return record, nil
 }
 
-// checkAmbiguity looks for what Escaped and TSV read differently. A file that
-// `kv scan` may have printed must load, so it gets only a warning.
+// checkAmbiguity looks for quotes and backslashes, which Escaped and TSV read differently. It refuses them in a
+// file that was saved by a Windows program. Any other file may come from `kv scan` and must load, so it gets at
+// most a warning.
 func (r *Reader) checkAmbiguity(key, value []byte) error {
 	const choose = "give --format tsv for a spreadsheet's export, or --format escaped for the output of kv scan"
 	quoted := bytes.HasPrefix(key, []byte{'"'}) || bytes.HasPrefix(value, []byte{'"'})
