@@ -18,7 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Mode says which side of a queue a Load plays.
+// Mode says whether a Load adds jobs, processes them, or does both.
 type Mode string
 
 // The modes of load.ts.
@@ -34,12 +34,12 @@ const InFlight = 64
 // Load is one run of load.ts. Its workers end when the queue is empty.
 type Load struct {
 	Mode Mode
-	// Addrs are on 127.0.0.1. The producer uses the first, and each has a worker.
+	// Addrs are the servers' addresses on 127.0.0.1. The producer connects to the first, and one worker connects to each.
 	Addrs []string
 	// Jobs is the number to add. With 0, the producer goes on until Stop is closed.
 	Jobs int
 	Stop <-chan struct{}
-	// Concurrency is that of all workers together. Default InFlight.
+	// Concurrency is the number of jobs that all workers together process at once. The default is InFlight.
 	Concurrency int
 	// Wait follows each script with WAIT 1.
 	Wait bool
@@ -49,10 +49,10 @@ type Load struct {
 // called while a load runs.
 type Ledger struct {
 	Queue  string
-	Errors []string // that the library reported
+	Errors []string // the errors that BullMQ reported
 
 	added []int       // the numbers of acknowledged jobs
-	runs  map[int]int // by number
+	runs  map[int]int // how often each job has run, by its number
 	ran   atomic.Int64
 }
 

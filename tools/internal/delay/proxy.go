@@ -59,7 +59,7 @@ func (p *Proxy) Close() {
 	p.running.Wait()
 }
 
-// serve ends both directions when one has ended.
+// serve forwards one connection. When either direction ends, it closes both.
 func (p *Proxy) serve(ctx context.Context, client net.Conn, target string) {
 	defer client.Close()
 	server, err := new(net.Dialer).DialContext(ctx, "tcp", target)
@@ -102,7 +102,8 @@ func (p *Proxy) receive(ctx context.Context, from io.Reader, chunks chan<- chunk
 	}
 }
 
-// deliver waits on a timerfd, because an idle Go program rounds its own timers up to a millisecond.
+// deliver writes each chunk when it is due. It waits on a timerfd, because an idle Go program rounds its own
+// timers up to a millisecond.
 func deliver(chunks <-chan chunk, to io.Writer) error {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {

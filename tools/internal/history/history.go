@@ -82,7 +82,7 @@ func (h *History) Do(ctx context.Context, d Client, caller int, in Input) (Outpu
 type Finding struct {
 	Key       string
 	Undecided bool
-	// Calls are the last of the history, as they ended.
+	// Calls are the last calls on the key, at most maxShown.
 	Calls []porcupine.Operation
 }
 

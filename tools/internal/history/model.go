@@ -12,7 +12,7 @@ type Call int
 
 const (
 	Read      Call = iota
-	Put            // whatever is there
+	Put            // put without a condition
 	Create         // put if the key is absent
 	Replace        // put if the key is present
 	Swap           // put if the key holds From
@@ -31,26 +31,27 @@ type Input struct {
 	Call   Call
 	Key    string
 	Client string // ignored by the model
-	From   int64  // of a Swap
-	// Version of From, for a Swap that goes by the version and not by the value.
-	// That is the same thing if no value is ever written twice.
+	From   int64  // the value that a Swap expects
+	// Version is the version at which the key held From. Some clients make a Swap compare the version instead of
+	// the value, which is equivalent as long as no value is written twice.
 	Version uint64
-	Value   int64 // that is written; what an Increment adds
+	Value   int64 // the value to write, or the amount that an Increment adds
 }
 
 // Output is the result that the caller received.
 type Output struct {
 	Unknown bool   // it may or may not have had its effect
-	Held    bool   // the key was there, or the condition held, or there was none
-	Value   int64  // read, or what was there, or the sum
-	Version uint64 // that the key has now, 0 if that was not told
+	Held    bool   // the key existed, or the write's condition held, or the write had no condition
+	Value   int64  // the value that was read or replaced, or the result of an Increment
+	Version uint64 // the key's version after the call, or 0 if the response has none
 }
 
-// state is that of one key.
+// state is the model's state of one key.
 type state struct {
 	found bool
 	value int64
-	// version is that of the value, if it is exact; else the value's is greater.
+	// If exact is set, version is the version of the current value. Otherwise no response has shown that version
+	// yet, and it is only known to be greater than this one.
 	version uint64
 	exact   bool
 }
@@ -84,8 +85,8 @@ func step(s state, in Input, out Output) (bool, state) {
 	return next.shows(out.Version)
 }
 
-// Apply computes a call for a client that does it by a read and a write. before and after are what
-// a read of the key shows, without a version.
+// Apply computes the effect and the output of a call, for a client that emulates the call with a read and a
+// write. before and after are what a read of the key returns, without a version.
 func Apply(before Output, in Input) (after, out Output) {
 	next, out := apply(state{found: before.Held, value: before.Value}, in)
 	return next.shown(), out
@@ -128,7 +129,8 @@ func holds(s state, in Input) bool {
 	}
 }
 
-// shows reports whether the key may have a version, and what is known then.
+// shows reports whether the version in a response is possible in this state, and returns the state with that
+// version known. Zero means that the response had no version.
 func (s state) shows(version uint64) (bool, state) {
 	switch {
 	case version == 0:

@@ -14,8 +14,8 @@ type Ready struct {
 	Routers []ReadyRouter `json:"routers"`
 }
 
-// ReadyPD is a placement driver. Command, here and below, starts the process
-// again after it was killed.
+// ReadyPD describes a placement driver. In this type, ReadyStore and ReadyRouter, Command is the shell command
+// that restarts the process after it was killed.
 type ReadyPD struct {
 	Addr    string `json:"addr"`
 	PID     int    `json:"pid"`

@@ -39,8 +39,9 @@ func environment() Source {
 	}
 }
 
-// BesideCertificate returns what remains of a profile when flags give a certificate and no other
-// credentials: nothing, unless the environment asks for a login.
+// BesideCertificate returns the profile's credentials to use when the flags give only a client certificate.
+// Normally it returns none, so that the certificate identifies the user. If the environment has credentials,
+// they take precedence over the certificate: it then warns, and returns the profile unchanged.
 func BesideCertificate(profile Source, warn func(string)) Source {
 	if environment() == (Source{}) {
 		return Source{}
@@ -85,7 +86,7 @@ func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, e
 			if c.Secret, err = prompt.Ask(ctx, "Password of "+c.User); !errors.Is(err, ErrNoTerminal) {
 				return c, err
 			}
-			// A script cannot answer, and may keep only its secret in the profile.
+			// There is no terminal to ask on. A script's profile may hold a secret without a user name, so try that secret.
 			prompt.warn("trying the profile's secret for " + c.User + ": give --password-file, or name the user in the profile")
 		}
 		switch password, token := s.PasswordFile+s.password != "", s.TokenFile+s.token != ""; {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Case is an ordered pair with a seed, which chooses the victims and the times.
+// Case is an ordered pair of faults with a seed. The seed chooses the stores that they hit, and the timing.
 type Case struct {
 	first, second kind
 	Seed          uint64
@@ -27,8 +27,8 @@ func (c Case) String() string { return fmt.Sprint(c.Pair(), ",", c.Seed) }
 
 // Campaign selects cases and runs them.
 type Campaign struct {
-	// Only is a regular expression for the whole name of a pair. Empty means all pairs in the
-	// simulator, and with real processes those of two kinds that depend on RocksDB's files.
+	// Only is a regular expression that must match the whole name of a pair. If it is empty, the simulator runs
+	// all pairs, and real processes run the pairs in which both faults depend on RocksDB's files.
 	Only        string
 	Real        bool
 	From, Seeds uint64

@@ -6,9 +6,9 @@ import "slices"
 // A row states a limit of the design, never a bug, and docs/internals/pairs.md repeats it for users.
 func expectations() []expectation {
 	var (
-		// destroys a store's data for good.
+		// These faults destroy a store's data for good.
 		destroys = []string{"lost-disk", "lost-machine", "unusable-directory", "replacement"}
-		// unmounts leaves a store's data intact, but out of reach.
+		// These faults leave a store's data intact, but on a volume that is no longer mounted.
 		unmounts = []string{"old-copy", "empty-volume", "remount"}
 		losesLog = []string{"power-loss", "power-loss-all", "recovery", "restore-all"}
 		replaces = []string{"unusable-directory", "replacement", "old-copy", "remount"}

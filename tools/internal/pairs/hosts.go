@@ -17,7 +17,7 @@ type host struct {
 	Machine
 	name string
 	dir  string // where its volume is mounted
-	// snapshot is a copy of dir from before the faults, "" if the machine is younger.
+	// snapshot is a copy of dir from before the faults. It is empty if the machine was added later.
 	snapshot string
 	// unmounted are its former volumes, the oldest first.
 	unmounted []string
@@ -76,7 +76,7 @@ func (h *host) ended() error {
 	return nil
 }
 
-// kill ends the processes at one instant. They start again as soon as the trial waits.
+// kill ends the hosts' processes at one instant. The next call of trial.await restarts them.
 func (t *trial) kill(hosts ...*host) error {
 	for _, h := range hosts {
 		h.Kill()
@@ -159,7 +159,7 @@ func (t *trial) restore(hosts ...*host) error {
 	return nil
 }
 
-// owner is the file STORE of a data directory.
+// owner is the content of the file STORE, which names the cluster and the store that a data directory belongs to.
 type owner struct {
 	Cluster, Store uint64
 }

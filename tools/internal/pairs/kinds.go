@@ -14,9 +14,10 @@ import (
 // kind is a fault, an administrator's mistake, or an operation.
 type kind struct {
 	name string
-	// strike begins it. What passes by itself is given to trial.lasts.
+	// strike injects the fault or starts the operation. A temporary fault registers its end with trial.lasts.
 	strike func(t *trial, victim *host) error
-	// underWay, if set, must hold of a shard before a second kind strikes.
+	// underWay, if set, reports whether a shard shows the operation in progress. The second fault of the pair
+	// waits for that.
 	underWay func(*pdpb.ShardStatus) bool
 	// onFiles says that the result depends on RocksDB's files, which the simulator lacks.
 	onFiles bool
@@ -80,7 +81,8 @@ func loseMachine(t *trial, h *host) error {
 	return loseDisk(t, h)
 }
 
-// damageCopies leaves the damage for a snapshot, a split or the final verification to find.
+// damageCopies corrupts old data in the host's replicas. The damage stays unnoticed until a snapshot, a split
+// or the final verification reads it.
 func damageCopies(t *trial, h *host) error { return t.ledger.destroy(h.DamageCopies) }
 
 func damageDatabase(t *trial, h *host) error { return errors.Join(t.kill(h), h.DamageDatabase()) }
@@ -144,7 +146,7 @@ func restart(t *trial, h *host) error {
 func move(t *trial, h *host) error {
 	t.request(func() error {
 		if shards, _ := t.load.shards(); len(shards) > 0 && hasLearner(shards[0]) {
-			return nil // a scheduler has begun one
+			return nil // the placement driver has already begun a move
 		}
 		return t.miructl("shard", "move", t.load.firstShard(), "--from", fmt.Sprint(storeOn(h.dir)))
 	})

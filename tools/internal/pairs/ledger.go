@@ -7,7 +7,8 @@ import (
 	"slices"
 )
 
-// ledger checks that no acknowledged write leaves its last disk without a command.
+// ledger checks that the cluster never deletes the last copy of an acknowledged write, unless an administrator
+// asks for that.
 //
 // It searches all volumes, mounted or not, before and after each fault that destroys data. What
 // vanishes between these two searches is excused. What vanishes at any other time, the cluster has
@@ -18,7 +19,8 @@ type ledger struct {
 	volumes      []string
 	// unsyncedMayVanish says that the guarantees allow a power failure to lose writes.
 	unsyncedMayVanish bool
-	// destroyed keys are excused until they reappear, as from a Raft log. discarded ones stay excused.
+	// These keys may be missing from all disks. A fault has removed the destroyed keys, which are checked again if
+	// they reappear, for example from a Raft log. The administrator has given up the discarded keys for good.
 	destroyed, discarded []string
 }
 
@@ -53,7 +55,8 @@ func (l *ledger) losePower(fault func() error) error {
 	return fault()
 }
 
-// missing searches a second time for what it has not found, because files move meanwhile.
+// missing returns the acknowledged keys that are on no volume. It searches the volumes twice, because running
+// stores move data between files during a search.
 func (l *ledger) missing() ([]string, error) {
 	missing := map[string]bool{}
 	for _, key := range l.acknowledged() {

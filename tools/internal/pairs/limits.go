@@ -10,10 +10,11 @@ const (
 	writeInterval   = 500 * time.Millisecond
 	healthInterval  = 2 * time.Second
 
-	// snapshotAge lets the witnesses persist that the stores have gone beyond their snapshots (R1).
+	// snapshotAge is how long the cluster runs after its volumes were copied. In that time other processes record
+	// each store's progress, by which they later recognize the copy as outdated (R1).
 	snapshotAge = 8 * time.Second
-	// A fault that passes lasts for one of these times after the second strike. The longer one
-	// exceeds the 30 s after which a recovery no longer waits for a store.
+	// A temporary fault ends one of these times after the second fault of the pair has begun. longFault exceeds
+	// the 30 s for which a recovery waits for a store.
 	shortFault, longFault = 4 * time.Second, 40 * time.Second
 
 	// downAfter is the setting store.down-after.

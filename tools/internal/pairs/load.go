@@ -24,7 +24,8 @@ import (
 const (
 	keyPrefix = "pair/"
 	keyDigits = 6
-	// valueBytes keeps RocksDB from compressing a block, so that the ledger finds the keys in the values.
+	// valueBytes is so much random data that RocksDB does not compress its blocks. The ledger can therefore find
+	// the key that each value contains by searching the raw files.
 	valueBytes = 1 << 10
 )
 
@@ -36,10 +37,10 @@ type load struct {
 
 	mu      sync.Mutex
 	addrs   []string
-	routes  []*pdpb.Route      // the last complete ones
-	idle    map[uint64]*stream // to the last leader of each shard
+	routes  []*pdpb.Route      // the last complete list from the placement driver
+	idle    map[uint64]*stream // an open stream to the last known leader of each shard
 	begun   int
-	written []string // acknowledged
+	written []string // the keys whose writes were acknowledged
 }
 
 type stream struct {
@@ -67,7 +68,7 @@ func (l *load) knownRoutes() []*pdpb.Route {
 
 func (l *load) firstShard() string { return fmt.Sprint(l.knownRoutes()[0].Shard) }
 
-// shards asks the placement driver, and keeps the routes.
+// shards fetches the shards from the placement driver, and updates the cached routes.
 func (l *load) shards() ([]*pdpb.ShardStatus, error) {
 	ctx, cancel := context.WithTimeout(l.ctx, callTimeout)
 	defer cancel()
@@ -203,7 +204,7 @@ func (l *load) callAt(addr string, req *kvpb.Request) (*kvpb.Response, error) {
 	return l.exchange(&stream{s, cancel}, req)
 }
 
-// exchange keeps the stream for the next call if this one succeeds.
+// exchange sends one request and returns its response. After a success it keeps the stream for the next call.
 func (l *load) exchange(s *stream, req *kvpb.Request) (*kvpb.Response, error) {
 	resp, err := s.roundTrip(req)
 	l.mu.Lock()

@@ -8,7 +8,7 @@ import (
 
 // Outcome is how a cluster has come through a case.
 type Outcome struct {
-	// Remedies are those that the administrator has followed.
+	// Remedies names the advice of cluster health that the simulated administrator has followed.
 	Remedies []string
 	// Lost counts the acknowledged writes that the cluster no longer serves.
 	Lost int
@@ -60,12 +60,12 @@ type loss int
 
 const (
 	noLoss       loss = iota
-	reportedLoss      // health names it
+	reportedLoss      // cluster health reports the loss
 	silentLoss
 )
 
-// expectation is the worst that a kind of one list may do together with a kind of the other, in
-// either order. An empty list means every kind.
+// expectation is the worst outcome that is allowed when a fault of the list one meets a fault of the list
+// other, in either order. An empty list stands for every fault.
 type expectation struct {
 	one, other []string
 	remedies   []string
@@ -78,7 +78,8 @@ func (e expectation) covers(c Case) bool {
 	return has(e.one, c.first) && has(e.other, c.second) || has(e.one, c.second) && has(e.other, c.first)
 }
 
-// judge fails if the outcome is worse than the expectations that cover the case. Without one, it must heal.
+// judge fails if the outcome is worse than the expectations for this case allow. If there is no such
+// expectation, the cluster must have healed by itself.
 func (c Case) judge(o Outcome) error {
 	unexpected, allowed := o.Remedies, noLoss
 	for _, e := range expectations() {

@@ -26,16 +26,17 @@ const (
 	checkWrites    = "check the last writes"
 )
 
-// remedy is something that the administrator understands in health's text. The administrator
-// knows the machines and their volumes, but not which faults have struck.
+// remedy is a piece of advice from cluster health that the simulated administrator can recognize and follow.
+// The administrator knows the machines and their volumes, but not which faults were injected.
 type remedy struct {
 	name string
-	// pattern matches an issue in the form "what => to do". follow gets its first group.
+	// pattern is a regular expression for a health issue, written as "problem => advice". Its first capture group
+	// is passed to follow.
 	pattern string
 	follow  func(t *trial, text string) error
 }
 
-// remedies lists the harmless ones first.
+// remedies lists the remedies in the order in which they are tried, the harmless ones first.
 func remedies() []remedy {
 	return []remedy{
 		{recoverDriver, "=> .*`miructl (pd recover)`", recoverRecords},
@@ -91,7 +92,9 @@ func (t *trial) followHealth() (followed bool) {
 
 func command(t *trial, line string) error { return t.miructl(strings.Fields(line)...) }
 
-// recoverRecords also follows the command's advice if a store with an empty volume has joined the empty placement driver.
+// recoverRecords runs the command that rebuilds the placement driver's records. A store with an empty volume
+// may have formed a new cluster with the empty placement driver. Then both first get empty volumes again, as
+// the command's preview advises.
 func recoverRecords(t *trial, line string) error {
 	preview, _ := t.miructlWith("", strings.Fields(line)) // it fails if it names an obstacle
 	match := newCluster.FindStringSubmatch(preview)
@@ -141,7 +144,8 @@ func commit(t *trial, line string) error {
 	return command(t, line+" --commit")
 }
 
-// mountStores mounts the oldest unmounted volume of each store, which is its original. It does so once on a machine.
+// mountStores gives each of the listed stores its original volume back, which is its oldest unmounted one. It
+// does that at most once for each machine.
 func mountStores(t *trial, ids string) error {
 	err := errors.New("no such volume is unmounted")
 	for _, h := range t.stores {
@@ -185,8 +189,9 @@ func startWithoutLog(t *trial, id string) error {
 	return errors.New("no such store lacks the flag")
 }
 
-// saveAndDiscard runs the first and the last command of a text.
-// A discard is the one command after which writes may leave their last disk: those that the cluster does not serve.
+// saveAndDiscard runs the first and the last command in a piece of advice: one saves data, and the other
+// discards it. Only a discard may delete the last copy of a write, so the ledger stops expecting the writes
+// that the cluster does not serve at this point.
 func saveAndDiscard(t *trial, text string) (err error) {
 	quoted := strings.Split(text, "`")
 	save, line := strings.Fields(quoted[0]), strings.TrimPrefix(quoted[len(quoted)-1], "miructl ")

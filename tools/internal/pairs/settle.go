@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// settle waits until the cluster is whole. If that takes long, it follows the remedies that health names.
+// settle waits until the cluster has fully recovered. If that takes long, it follows the advice of cluster health.
 func (t *trial) settle() error {
 	since, wait := time.Now(), patience
 	for followed := 0; t.ctx.Err() == nil; {
@@ -78,7 +78,8 @@ func (t *trial) serves() error {
 	return t.load.writeToEveryShard(valueBytes)
 }
 
-// status leaves out the reports of possible losses, which stay for a day, and notes them in the outcome.
+// status returns the cluster's status without the warnings of possibly lost writes, because those stay for a
+// day. It records in the outcome that there was such a warning.
 func (t *trial) status() (*pdpb.ClusterStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, callTimeout)
 	defer cancel()

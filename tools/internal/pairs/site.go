@@ -18,13 +18,13 @@ type Site interface {
 	// NewDriver and NewStore return a machine with an address of its own. Its process is not started.
 	NewDriver(name, dataDir string) (Machine, error)
 	NewStore(name, dataDir, driverAddr string) (Machine, error)
-	// Dial is the network of clients.
+	// Dial returns the function with which clients connect to the machines.
 	Dial() dial.Func
 	// Miructl runs a command, and fails unless it exits with 0.
 	Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error
 	// Search passes to visit all that is stored below a directory, whether or not a replica uses it.
 	Search(dir string, visit func(data []byte)) error
-	// BallastBytes is the data that makes a snapshot take a few seconds.
+	// BallastBytes is how much data a trial must write so that a snapshot takes a few seconds.
 	BallastBytes() int
 }
 
@@ -37,7 +37,7 @@ type Machine interface {
 	// Kill and Terminate send SIGKILL and SIGTERM, and do not wait.
 	Kill()
 	Terminate()
-	// Reboot loses what a power failure does. The process has ended.
+	// Reboot discards the data that a power failure would lose. The process must have ended.
 	Reboot() error
 	// Snapshot copies the data directory at one instant.
 	Snapshot(to string) error
@@ -47,7 +47,7 @@ type Machine interface {
 	DamageDatabase() error
 }
 
-// Trouble is a state of a machine that passes.
+// Trouble is a temporary fault of a machine, such as a partition or a wrong clock.
 type Trouble int
 
 // The troubles.

@@ -32,15 +32,15 @@ type trial struct {
 
 	driver     *host
 	stores     []*host
-	supervised []*host // with the clones
+	supervised []*host // all hosts that are restarted after an exit, including clones
 	mounts     int
 
 	load       *load
 	ledger     ledger
 	background sync.WaitGroup
 
-	ends        []func()       // of the faults that pass
-	requests    []func() error // of operations that the cluster has not yet accepted
+	ends        []func()       // each function ends one temporary fault
+	requests    []func() error // commands that the cluster has not yet accepted
 	lastRequest time.Time
 	startErr    error
 
@@ -143,7 +143,8 @@ func (t *trial) strikeBoth(c Case) error {
 	return nil
 }
 
-// victims chooses by the roles in the first shard. Four seeds in a row cover all choices.
+// victims chooses the stores that the two faults hit, by their roles as leader or follower of the first shard.
+// Four consecutive seeds cover all choices.
 func (t *trial) victims(seed uint64) (first, second *host) {
 	leads := uint64(ident.PeerID(t.load.knownRoutes()[0].Leader).Store())
 	i := max(0, slices.IndexFunc(t.stores, func(h *host) bool { return storeOn(h.dir) == leads }))
@@ -152,7 +153,8 @@ func (t *trial) victims(seed uint64) (first, second *host) {
 	return choice[0], choice[1]
 }
 
-// strike comes just after writes that only the leaders have applied, if the shards serve.
+// strike injects one fault. It writes to every shard just before, so that the fault meets writes that only the
+// leaders have applied.
 func (t *trial) strike(k kind, victim *host) error {
 	written := make(chan struct{})
 	t.background.Go(func() {
@@ -177,7 +179,7 @@ func (t *trial) underWay(k kind) error {
 	return nil
 }
 
-// lasts notes how a fault ends.
+// lasts registers the function that ends a temporary fault.
 func (t *trial) lasts(end func()) { t.ends = append(t.ends, end) }
 
 func (t *trial) endFaults() {

@@ -106,7 +106,7 @@ func (c *Child) Ended() (how string, ended bool) {
 // process has ended.
 func (c *Child) Signal(s os.Signal) error { return c.cmd.Process.Signal(s) }
 
-// Running lets a child be stopped like any other process.
+// Running returns the child in the form that Stop takes.
 func (c *Child) Running() Running {
 	return Running{Name: c.Spec.Name, Pid: c.Pid(), signal: c.cmd.Process.Signal, done: c.done}
 }

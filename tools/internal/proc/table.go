@@ -43,8 +43,8 @@ func Find(specs []Spec) []Running {
 	return found
 }
 
-// matches compares by the name of the binary, for it may have been started
-// from another directory, and by the mark, "--flag=value" or "--flag value".
+// matches reports whether a command line belongs to this Spec. It compares the binary's name without its
+// directory, and looks for the Mark as "--flag=value" or "--flag value".
 func (s Spec) matches(args []string) bool {
 	if len(args) == 0 || filepath.Base(args[0]) != filepath.Base(s.Path) {
 		return false
@@ -76,7 +76,7 @@ func (r Running) wait(ctx context.Context) bool {
 	return true
 }
 
-// alive is also true for a zombie. A process started by hand is reaped by its shell.
+// alive reports whether the process still runs. A zombie counts as ended, because only its parent can reap it.
 func (r Running) alive() bool {
 	return r.signal(syscall.Signal(0)) == nil && !zombie(r.Pid)
 }
@@ -96,7 +96,7 @@ func pids() []int {
 	return found
 }
 
-// pidsByPs serves systems without /proc.
+// pidsByPs lists the processes with the command ps, for systems without /proc.
 func pidsByPs() []int {
 	out, err := exec.Command("ps", "-xo", "pid=").Output()
 	if err != nil {

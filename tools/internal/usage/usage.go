@@ -47,7 +47,7 @@ type Sample struct {
 	Process
 	CPU      time.Duration // user and system, of all its threads
 	RSSBytes int64
-	born     uint64 // in ticks since the machine started; tells who has the number
+	born     uint64 // the start time in ticks since boot, which shows whether the pid was reused
 }
 
 // Take samples all processes, one after another.
@@ -70,7 +70,8 @@ type Spent struct {
 	RSSBytes int64 // at the second sample
 }
 
-// Between subtracts; the samples must be of the same processes in one order.
+// Between returns what each process has used between two samples. Both lists must have the same processes in
+// the same order.
 func Between(before, after []Sample) ([]Spent, error) {
 	if len(before) != len(after) {
 		return nil, fmt.Errorf("%d processes were sampled before and %d after", len(before), len(after))
@@ -115,13 +116,14 @@ const (
 )
 
 func parse(line string) (Sample, error) {
-	// The name is in parentheses and may hold anything, those included.
+	// The program's name is in parentheses, and may itself contain parentheses.
 	end := strings.LastIndexByte(line, ')')
 	fields := strings.Fields(line[end+1:])
 	if end < 0 || len(fields) <= fieldRSS {
 		return Sample{}, fmt.Errorf("not understood: %q", line)
 	}
-	// The first thread is also a zombie while another one executes the program again, as the daemons do.
+	// A zombie state alone does not prove an exit. The daemons re-execute themselves, and the main thread is a
+	// zombie while another thread calls exec.
 	if fields[fieldState] == "Z" && fields[fieldThreads] == "1" {
 		return Sample{}, errors.New("the process has ended")
 	}

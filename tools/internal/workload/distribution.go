@@ -51,8 +51,8 @@ func newZipfian(n uint64) *zipfian {
 	return z
 }
 
-// Next follows a growing n in steps of 1 %: a step costs a power for each key
-// it adds.
+// Next draws a key. It adapts to a growing n only in steps of 1 %, because that takes one exponentiation for
+// each added key.
 func (z *zipfian) Next(r *rand.Rand, n uint64) uint64 {
 	if n > z.n+z.n/100 {
 		z.grow(n)

@@ -6,14 +6,14 @@ import (
 	"sync/atomic"
 )
 
-// Population counts the keys. Those below Size are there; inserts that are
-// still under way are above it.
+// Population counts the keys of a load. All keys with an index below Size have been inserted, and inserts in
+// progress have higher indexes.
 type Population struct {
 	size atomic.Uint64
 	next atomic.Uint64
 
 	mu   sync.Mutex
-	done map[uint64]bool // inserted, above size
+	done map[uint64]bool // finished inserts that size does not include yet
 }
 
 // NewPopulation begins with n keys.
@@ -30,8 +30,8 @@ func (p *Population) Size() uint64 { return p.size.Load() }
 // New gives out the index of a key to insert.
 func (p *Population) New() uint64 { return p.next.Add(1) - 1 }
 
-// Inserted records a finished insert, even one with an unknown outcome: a gap would stop the
-// growth permanently.
+// Inserted records that an insert has finished. Call it also after an unknown outcome, because Size never
+// grows past an unfinished index.
 func (p *Population) Inserted(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// maxDigits is how much of a key tells it from others; the rest is filler.
+// maxDigits is the most bytes of a key that encode its index. The rest of the key is padding.
 const maxDigits = 16
 
 // Keys names the keys of a data set. Neighbouring indexes give keys that are
@@ -83,8 +83,8 @@ func (k Keys) format(b []byte, x uint64) []byte {
 // Key returns the key of an index in a new slice.
 func (k Keys) Key(index uint64) []byte { return k.Append(make([]byte, 0, k.size), index) }
 
-// scatter permutes the numbers of the given width: each step can be undone, so
-// no two indexes meet.
+// scatter maps a number of width bits to a pseudo-random number of the same width. Each step is reversible, so
+// different indexes give different results.
 func scatter(x uint64, width uint) uint64 {
 	mask := ^uint64(0) >> (64 - width)
 	half := width/2 + 1

@@ -25,13 +25,13 @@ func (k Kind) String() string {
 	return [Kinds]string{"read", "update", "insert", "scan", "rmw"}[k]
 }
 
-// Mix is how often each kind comes, as shares of 1.
+// Mix gives the share of each kind of operation in a load. The shares add up to 1.
 type Mix struct {
 	Share        [Kinds]float64
-	Distribution string // the one that belongs to the mix
+	Distribution string // the default distribution of keys for this mix
 }
 
-// mixes are those with names; those of YCSB are its core workloads.
+// mixes lists the named mixes, which include the core workloads of YCSB.
 var mixes = map[string]Mix{
 	"get":    {[Kinds]float64{Read: 1}, "uniform"},
 	"put":    {[Kinds]float64{Update: 1}, "uniform"},

@@ -30,10 +30,11 @@ const (
 	auditWriters = 4
 )
 
-// audited adds those writes to a fault. The search follows at the end of each round.
+// audited wraps a fault so that new keys are written, once each, while it lasts. The replicas are searched for
+// these keys at the end of each round.
 func audited(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
-		if c.config.Bank { // its counters show lost writes
+		if c.config.Bank { // the bank's own counters already show lost writes
 			return do(ctx, c, r)
 		}
 		writing, stop := context.WithCancel(ctx)
@@ -63,7 +64,7 @@ func (c *cluster) writeOnce(ctx context.Context, prefix string) (acknowledged []
 	return acknowledged
 }
 
-// audit waits until every replica has those of the keys that belong to its shard.
+// audit waits until each of the keys is in every replica of its shard.
 func (c *cluster) audit(ctx context.Context, prefix string, keys []string) error {
 	return c.expect(ctx, "the audit of the replicas failed", func(ctx context.Context) error {
 		routes, err := c.routes(ctx)
@@ -113,7 +114,7 @@ func owns(route *pdpb.Route, key string) bool {
 
 var errIncomplete = errors.New("a scan ended without an error and lacks acknowledged keys")
 
-// searchReplica scans one replica, past the router, for the keys of its shard.
+// searchReplica scans one replica directly, without the router, for the keys of its shard.
 func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store uint64, prefix string, keys []string) error {
 	if store > uint64(len(c.stores)) {
 		return launch.Fatal(fmt.Errorf("a store lost its identity and registered again as store %d", store))
@@ -136,7 +137,8 @@ func scanKeys(ctx context.Context, addr string, route *pdpb.Route, prefix string
 	return found, err
 }
 
-// scanReplica reads one replica, past the router. It advances scan.Start, so a second call resumes a failed one.
+// scanReplica reads one replica directly, without the router. It advances scan.Start, so a second call resumes
+// a failed one.
 func scanReplica(ctx context.Context, addr string, route *pdpb.Route, scan *kvpb.ScanPageRequest, visit func(*kvpb.Record)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -26,7 +26,7 @@ type BadDisksConfig struct {
 	Out          io.Writer
 }
 
-// Validate reports the first thing that cannot work.
+// Validate returns an error for the first invalid setting.
 func (c *BadDisksConfig) Validate() error {
 	if c.Passes < 1 || c.Parallel < 1 {
 		return fmt.Errorf("--passes %d, --parallel %d: at least one of each", c.Passes, c.Parallel)
@@ -98,8 +98,8 @@ func (c diskCase) name() string {
 	return strings.Join([]string{c.kind(), state, role, c.raftLog}, ":")
 }
 
-// cases lists every fault once for each pass. Two passes give it both roles and both places of
-// the Raft log, and four give it all combinations.
+// cases lists every fault once for each pass. Over two passes, a fault hits a leader and a follower, and a
+// Raft log in memory and one on disk. Four passes cover all combinations.
 func (c *BadDisksConfig) cases() (all []diskCase) {
 	only := regexp.MustCompile(c.Only)
 	for pass := range c.Passes {

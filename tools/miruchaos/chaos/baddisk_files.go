@@ -26,15 +26,16 @@ type fileKind struct {
 	when    timing
 	// fits, if set, chooses among the files by their content.
 	fits func(t *diskTrial, content []byte) bool
-	// provoke, if set, brings about a file that a store seldom has. resume follows the harm.
+	// provoke, if set, makes the store create a file that it seldom has. The trial calls resume after it has
+	// damaged the file.
 	provoke func(ctx context.Context, t *diskTrial) (resume func() error, _ error)
-	// changesAtStart says that a copy is old only after a restart.
+	// changesAtStart says that the file changes when the store starts, so a copy of it is outdated only after a restart.
 	changesAtStart bool
 }
 
 const raftLogKind = "raft-log"
 
-// fileKinds lists every kind of file of a store. A file of no kind fails the run.
+// fileKinds lists every kind of file of a store. The run fails if a store has a file that matches none.
 func fileKinds() []fileKind {
 	damage := []harm{
 		{name: "flip", do: onFile(flipBit)},
@@ -56,7 +57,7 @@ func fileKinds() []fileKind {
 		{name: raftLogKind, pattern: `raft/[\d-]+\.segment`, harms: and(old, unwritable)},
 		{name: "spill", pattern: `spill/.*\.spill`, harms: damage, when: whileRunning, provoke: provokeSpill},
 		{name: "staged", pattern: `db/staged/\d+/\d+\.sst`, harms: damage, when: whileRunning, provoke: provokeSnapshot},
-		// Only a start can read the others.
+		// A store reads the following files only when it starts, if at all.
 		{name: "options", pattern: `db/OPTIONS-\d+`, harms: damage, when: whileStopped},
 		{name: "identity", pattern: `db/IDENTITY`, harms: damage, when: whileStopped},
 		{name: "info-log", pattern: `db/LOG(\.old\.\d+)?`, harms: damage[1:3], when: whileStopped},
@@ -87,7 +88,8 @@ func holdsColdData(t *diskTrial, table []byte) bool {
 	})
 }
 
-// ofFamily looks for the property rocksdb.column.family.name, whose prefix is shared with the one before it.
+// ofFamily returns a test for whether a table file belongs to a column family. It looks for the end of the
+// property name rocksdb.column.family.name, because the file stores these names with prefix compression.
 func ofFamily(family string) func(*diskTrial, []byte) bool {
 	return func(_ *diskTrial, table []byte) bool { return bytes.Contains(table, []byte("name"+family)) }
 }
@@ -152,7 +154,8 @@ func (t *diskTrial) chooseFile() (chosen string, content []byte, _ error) {
 	return chosen, content, nil
 }
 
-// provokeSpill keeps another store away until the entries that it lacks have left memory.
+// provokeSpill makes the victim spill log entries to disk. It keeps another store down until the entries that
+// this store lacks have left memory.
 func provokeSpill(ctx context.Context, t *diskTrial) (func() error, error) {
 	away := t.bystander()
 	away.shutDown(ctx)
@@ -169,8 +172,9 @@ func provokeSpill(ctx context.Context, t *diskTrial) (func() error, error) {
 	})
 }
 
-// provokeSnapshot has the victim's replica rebuilt, and holds the snapshot when it is opened for the
-// import. During a hung sync the kernel would lock the file against the harm.
+// provokeSnapshot makes the victim receive a snapshot, and blocks the call that opens the staged file for the
+// import. Blocking a sync instead would not work: the kernel would lock the file, and the trial could not
+// damage it.
 func provokeSnapshot(ctx context.Context, t *diskTrial) (func() error, error) {
 	d := t.victim.disk
 	if err := d.SetTrouble(disk.Trouble{Calls: disk.Opens, Once: true, Files: t.victim.onDisk(t.victim.dataDir) + "/db/staged/*/*", Hang: true}); err != nil {

@@ -20,7 +20,7 @@ type harm struct {
 	prepare   func(context.Context, *diskTrial) error
 	do        func(*diskTrial) error
 	needsFUSE bool
-	// lasts says that no store can heal until the disk works again.
+	// lasts says that the fault persists until the trial ends it, so the store cannot repair itself before then.
 	lasts bool
 }
 
@@ -118,7 +118,8 @@ func failWrites(t *diskTrial, path string, _ int64) error {
 	return t.victim.disk.SetTrouble(disk.Trouble{Calls: disk.Writes | disk.Syncs, Files: t.victim.onDisk(path), Fail: true})
 }
 
-// garbageIn is the harm for a file that exists only after another fault, or in a large store.
+// garbageIn returns a harm that creates the named file with random content. It is for files that a small,
+// healthy store does not have.
 func garbageIn(name string) []harm {
 	return []harm{{name: "garbage", when: whileStopped, do: func(t *diskTrial) error {
 		return createFile(filepath.Join(t.victim.dataDir, name), valueOf(fmt.Sprint(t.random.Uint64())))
@@ -132,7 +133,8 @@ func createFile(path string, content []byte) error {
 	return os.WriteFile(path, content, 0o600)
 }
 
-// agingWrites make a copy old. They take over 3 s, in which the store syncs and reports that.
+// agingWrites is the number of writes after which a copy of a store's files is outdated. They take over 3 s,
+// in which the store syncs and reports its progress.
 const agingWrites = int(3 * time.Second / loadPause)
 
 func copyFile(ctx context.Context, t *diskTrial) (err error) {
@@ -173,7 +175,7 @@ func putAllFilesBack(t *diskTrial) error {
 	for path, content := range t.oldFiles {
 		err = errors.Join(err, createFile(path, content))
 	}
-	if t.raftLog == "memory" { // it is on no volume
+	if t.raftLog == "memory" { // a snapshot of the volume does not include a log in memory
 		err = errors.Join(err, t.victim.loseLog())
 	}
 	return err

@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// healTakes includes the minute in which a store that has restarted often gets no replicas.
+	// healTakes bounds the wait for a repair. It includes the minute in which a store that has restarted often
+	// gets no replicas.
 	healTakes = 2 * time.Minute
-	// crashLoop is the number of restarts on a working disk after which no more are awaited.
+	// crashLoop is the number of restarts on a working disk after which the trial stops waiting and fails.
 	crashLoop = 10
 )
 
 var errNeedsPerson error = Found{"the cluster asks for an administrator"}
 
-// heal lets the cluster meet the damage, and waits for three good replicas of each shard.
+// heal makes the cluster read the damaged data, and waits for three good replicas of each shard.
 func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	began := time.Now()
 	if err := t.awaitRepair(ctx, t.victimServes); err != nil {
@@ -65,7 +66,7 @@ func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context)
 		}
 		err := holds(ctx)
 		if err != nil {
-			time.Sleep(probeEvery) // the conditions are too expensive for the pace of await
+			time.Sleep(probeEvery) // the check is too expensive to repeat as often as Await would
 		}
 		return err
 	})
@@ -93,7 +94,7 @@ func (t *diskTrial) victimServes(ctx context.Context) error {
 	return err
 }
 
-// verify stands in for the background pass, which takes a day.
+// verify runs a verification now, because the one in the background takes a day.
 func (t *diskTrial) verify(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, mendTakes)
 	defer cancel()
@@ -144,7 +145,7 @@ var (
 	usualComplaint = regexp.MustCompile(`TLS|reachable`)
 )
 
-// noteEffect records the first sign that the store met the fault, from an offset in its log on.
+// noteEffect records the first sign that the store has noticed the fault. It searches the store's log from logOffset on.
 func (t *diskTrial) noteEffect(logOffset int64) {
 	text, _ := os.ReadFile(t.victim.spec.Log) // without it, the fault counts as one without effect
 	for _, match := range complaint.FindAllSubmatch(text[min(int(logOffset), len(text)):], -1) {

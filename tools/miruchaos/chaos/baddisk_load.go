@@ -33,7 +33,7 @@ type diskLoad struct {
 	// cold keys are in table files, and are not read before the fault.
 	cold []string
 
-	// Only step uses these. The counter lies between the two bounds.
+	// Only the method step uses these fields. The counter's value must lie between the two bounds.
 	steps                 int
 	leastCount, mostCount int64
 
@@ -104,7 +104,7 @@ func (l *diskLoad) violation() error {
 	return l.wrong
 }
 
-// keys returns all that were acknowledged so far.
+// keys returns the keys whose writes have been acknowledged so far.
 func (l *diskLoad) keys() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -143,7 +143,8 @@ func (l *diskLoad) readAll(ctx context.Context) error {
 	return l.read(ctx, l.keys())
 }
 
-// createCold makes every replica read the cold keys as it applies writes, whose condition must fail.
+// createCold sends a put-if-absent for each cold key. The puts must fail, but every replica has to read the
+// key to apply them.
 func (l *diskLoad) createCold(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -161,7 +162,8 @@ func (l *diskLoad) createCold(ctx context.Context) error {
 	return err
 }
 
-// checkReplica reads one replica past the router. It may still lack keys, but never has a wrong value.
+// checkReplica reads one replica directly, without the router. The replica may still lack keys, but must never
+// have a wrong value.
 func (l *diskLoad) checkReplica(ctx context.Context, addr string, route *pdpb.Route, keys []string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -20,9 +20,10 @@ type diskResult struct {
 	effect string // empty if the store did not meet the fault
 	err    error
 
-	// healing is the longer of the two waits for three checked replicas.
+	// healing is the time until each shard had three good replicas. A trial waits for that twice, and the longer
+	// wait counts.
 	healing                    time.Duration
-	outage                     time.Duration // of a probe, the longest
+	outage                     time.Duration // the longest time for which a probe failed
 	restarts                   int           // by the supervisor
 	newStoreID, needsPerson    bool
 	writes                     int

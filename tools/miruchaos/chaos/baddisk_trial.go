@@ -33,7 +33,7 @@ type diskTrial struct {
 	load    *diskLoad
 
 	victim     *process
-	shard      *pdpb.Route // in which the victim has the case's role
+	shard      *pdpb.Route // the shard in which the victim is leader or follower, as the case demands
 	supervisor *supervisor
 
 	oldFile  []byte
@@ -114,7 +114,7 @@ func (t *diskTrial) prepare(ctx context.Context) error {
 	if err := c.audit(ctx, loadPrefix, t.load.cold); err != nil {
 		return err
 	}
-	// A new placement driver does not hold this restart against the stores.
+	// The placement driver restarts too, so that it does not count this restart of the stores as a sign of instability.
 	if err := errors.Join(killAll(c.stateful()), startAll(c.stateful())); err != nil {
 		return err
 	}
@@ -179,7 +179,8 @@ func (t *diskTrial) harmAndHeal(ctx context.Context) error {
 			return err
 		}
 	}
-	// A grant cannot foresee damage that only a start finds, so the stop follows the first start.
+	// Some trials also stop a store that ok-to-stop allows. They do so only after the victim has restarted,
+	// because ok-to-stop cannot know of damage that only a start finds.
 	withStop := t.random.IntN(stopOdds) == 0
 	if err := t.heal(ctx, withStop && t.stopped); err != nil {
 		return err
@@ -227,8 +228,9 @@ func (t *diskTrial) endure(ctx context.Context) error {
 	if err := c.expect(ctx, "writes do not resume beside the bad disk", t.load.createCold); err != nil {
 		return err
 	}
-	time.Sleep(noticeTakes) // ok-to-stop promises nothing about a younger fault
-	// Health may stay silent, if the probes and the stop below prove it right.
+	time.Sleep(noticeTakes) // ok-to-stop need not know of the fault before this time
+	// Give cluster health time to report the fault. It need not do so if the cluster serves all the same, which
+	// the probes and the stop below check.
 	_ = launch.Await(ctx, c.config.HealthWithin, func(ctx context.Context) error {
 		status, err := t.pd.ClusterStatus(ctx)
 		if err == nil && isHealthy(status) {

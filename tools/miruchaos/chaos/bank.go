@@ -31,11 +31,11 @@ type bank struct {
 	writes  counts
 	reads   map[string]int // by interface
 	backups int
-	// Of the rounds in which no router restarted.
+	// routed sums the routers' counters over the rounds in which no router restarted.
 	routed routerCounts
 }
 
-// capital is not zero, so that a read or a backup that finds nothing has a wrong sum.
+// capital is the sum of all balances. It is not zero, so that a read or a backup that finds nothing has a wrong sum.
 const capital = 1_000_000
 
 // Few accounts make transactions conflict. MSET and DEL cannot add to a balance, so they overwrite
@@ -55,7 +55,7 @@ func numbered(prefix string, n int) (keys []string) {
 
 // runBank is Run with the bank as the workload.
 func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
-	// The start of the vault leaves time for the sync of this write.
+	// No fault can lose this write, because the stores sync it while the second cluster (the vault) starts.
 	if err := c.put(ctx, transferAccounts[0], fmt.Append(nil, capital)); err != nil {
 		return err
 	}

@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// backupEvery leaves time for transactions: each backup pauses them.
+// backupEvery is the pause between backups. It leaves time for transactions, which each backup holds up.
 const backupEvery = 300 * time.Millisecond
 
-// A backup of so few accounts would get them all in the first page of each shard, at nearly one
-// moment even without a cut. Padding behind each account and a low rate spread them over time.
+// A backup would read so few accounts at nearly one moment, and so look consistent even if it were no
+// snapshot. A padding key after each account and a low rate limit spread its reads over time.
 const (
 	paddingBytes = 64 << 10
 	backupRate   = "--rate=2MiB"
@@ -23,7 +23,7 @@ const (
 
 func (c *cluster) padAccounts(ctx context.Context) error {
 	for _, account := range transferAccounts {
-		// The tag puts it into the account's shard.
+		// The tag puts the padding key into the account's shard.
 		if err := c.put(ctx, account+"/{"+account+"}", make([]byte, paddingBytes)); err != nil {
 			return err
 		}
@@ -31,7 +31,7 @@ func (c *cluster) padAccounts(ctx context.Context) error {
 	return nil
 }
 
-// backups are those of one round.
+// backups takes the backups of one round, either single ones or a continuous one.
 type backups interface {
 	// succeeded returns a check that a backup has succeeded since this call.
 	succeeded() func(context.Context) error
@@ -41,11 +41,10 @@ type backups interface {
 	restores(ctx context.Context) ([]restore, error)
 }
 
-// restore is a backup, or one time of a continuous one.
+// restore names a state to restore: a backup's directory and, for a continuous backup, a point in time.
 type restore struct{ dir, at string }
 
-// backupGroup takes one backup of one moment after another, through the routers in turn. During a
-// fault they may fail.
+// backupGroup takes consistent backups one after another, through the routers in turn. A backup may fail during a fault.
 type backupGroup struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -108,7 +107,8 @@ func (g *backupGroup) stop() {
 	<-g.done
 }
 
-// restore replaces all keys by those of a backup, and returns the balances. The time may lie in a gap.
+// restore replaces all keys by those of a backup, and returns the balances. It also accepts a time that falls
+// into a gap of a continuous backup.
 func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
 	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
 		return nil, err

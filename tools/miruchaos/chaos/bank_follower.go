@@ -11,20 +11,20 @@ import (
 const (
 	// followEvery makes one round in so many run a continuous backup instead of single ones.
 	followEvery = 3
-	// The first follower of a round is killed after firstFollowerTime, which is about when the fault begins.
+	// firstFollowerTime is when a round's first `backup follow` process is killed, which is about when the fault begins.
 	firstFollowerTime = 600 * time.Millisecond
-	// restoredTimes of each chain are checked.
+	// restoredTimes is the number of points in time that are restored and checked for each backup chain.
 	restoredTimes = 4
 )
 
-// follower runs backup follow.
+// follower runs `miructl backup follow`, the process of a continuous backup.
 type follower struct {
 	*service
 	cluster *cluster
 	dir     string
 }
 
-// startFollower starts the bank's, which is killed once.
+// startFollower starts the continuous backup of one round of the bank. Its process is killed once, and restarted.
 func startFollower(ctx context.Context, c *cluster) *follower {
 	dir := filepath.Join(c.dir, fmt.Sprint("continuous-", c.round))
 	f := &follower{c.startService(ctx, "backup", "follow", "--every=150ms", dir), c, dir}
@@ -32,7 +32,7 @@ func startFollower(ctx context.Context, c *cluster) *follower {
 	return f
 }
 
-// chain is a part of the output of backup ls.
+// chain describes a base backup and its deltas, as `miructl backup ls` prints them.
 type chain struct {
 	From, To time.Time
 	EndedBy  string `json:"ended_by"`

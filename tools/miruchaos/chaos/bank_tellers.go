@@ -27,7 +27,7 @@ type tellerGroup struct {
 	closers []func()
 }
 
-// teller makes one call at a time.
+// teller is a client of the bank that makes one call at a time.
 type teller struct {
 	protocols.Teller
 	router  string
@@ -72,8 +72,8 @@ func (g *tellerGroup) stop() {
 	g.closers = nil
 }
 
-// work calls until the group finishes. A quarter of the calls read all accounts. The teller ends
-// with a read and a write that succeed, for which it competes with ever fewer others.
+// work runs one teller until the group finishes. A quarter of its calls read all accounts. At the end the
+// teller retries until one read and one write have succeeded, which gets easier as the other tellers stop.
 func (g *tellerGroup) work(ctx context.Context, t *teller, r *rand.Rand) {
 	read, write := t.read, func(ctx context.Context) error { return t.write(ctx, r) }
 	for ctx.Err() == nil && !g.finishing.Load() {
@@ -139,10 +139,10 @@ func (t *teller) write(ctx context.Context, r *rand.Rand) (err error) {
 	return err
 }
 
-// drawAmount draws from so many amounts that two errors hardly ever cancel out.
+// drawAmount returns a random amount. The range is so wide that two errors hardly ever cancel out in the sum.
 func drawAmount(r *rand.Rand) int64 { return 1 + r.Int64N(100_000) }
 
-// drawBalances returns balances that add up to zero, or none.
+// drawBalances returns random balances that add up to zero, or nil, which asks to delete the accounts.
 func drawBalances(r *rand.Rand) []int64 {
 	if r.IntN(3) == 0 {
 		return nil

@@ -35,9 +35,9 @@ const (
 	blackoutShards = 16
 	// blackoutDiskShare is how full the disks are at each power failure.
 	blackoutDiskShare = 0.8
-	// blackoutSlackBytes hold the ballast, the write-ahead log and the compactions of the fill.
+	// blackoutSlackBytes is the extra disk space for the ballast, the write-ahead log and the compactions during the fill.
 	blackoutSlackBytes = 3 << 30
-	// blackoutLoadTime precedes each power failure.
+	// blackoutLoadTime is how long the load runs before each power failure.
 	blackoutLoadTime = 3 * time.Second
 	wordPrefix       = "word/"
 	wordWriters      = 256
@@ -178,7 +178,7 @@ func (b blackouts) cutAllPower() error {
 	return startAll(c.all())
 }
 
-// awaitRecoveryBegun waits until the placement driver has chosen the base of a shard.
+// awaitRecoveryBegun waits until the placement driver has chosen the replica from which some shard is recovered.
 func (b blackouts) awaitRecoveryBegun(ctx context.Context, before []*pdpb.Route) error {
 	generations := map[uint64]uint32{}
 	for _, route := range before {

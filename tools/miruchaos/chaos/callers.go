@@ -49,7 +49,7 @@ func startCallers(ctx context.Context, c *cluster, names []string, round int, r 
 		g.calling.Go(func() { g.call(ctx, d, source, caller) })
 	}
 	for i := range hammers {
-		d := g.opened[i%len(names)] // the first callers have one of each
+		d := g.opened[i%len(names)] // the first clients cover each protocol once
 		g.calling.Go(func() { g.hammer(ctx, d, callers+i, hammerKey(g.round, i)) })
 	}
 	if c.config.Combined {
@@ -76,7 +76,7 @@ func (g *callerGroup) stop() {
 	g.cancel()
 	g.calling.Wait()
 	for _, d := range g.opened {
-		_ = d.Close() // what it would tell, the calls have told
+		_ = d.Close() // the calls have already reported every failure
 	}
 }
 
@@ -91,7 +91,7 @@ func (g *callerGroup) call(ctx context.Context, d protocols.Client, r *rand.Rand
 		}
 		out, err := g.do(via, caller, in)
 		last.note(in, out, err)
-		time.Sleep(time.Duration(5+r.IntN(10)) * time.Millisecond) // or its keys' histories grow too long to judge
+		time.Sleep(time.Duration(5+r.IntN(10)) * time.Millisecond) // keeps the histories short enough to check
 	}
 }
 
@@ -100,7 +100,7 @@ func (g *callerGroup) call(ctx context.Context, d protocols.Client, r *rand.Rand
 func (g *callerGroup) hammer(ctx context.Context, d protocols.Client, caller int, key string) {
 	for ctx.Err() == nil {
 		if _, err := g.do(d, caller, history.Input{Call: history.Increment, Key: key, Value: 1}); err != nil {
-			time.Sleep(10 * time.Millisecond) // the history has the error; who is refused at once would be so all the time
+			time.Sleep(10 * time.Millisecond) // avoids a busy loop of refusals; the history has recorded the error
 		}
 	}
 }

@@ -24,13 +24,13 @@ import (
 // and the standby must equal the cluster. The chain must end if a recovery may have lost writes, and only then.
 type chainRun struct {
 	cluster *cluster
-	// vault takes the restores.
+	// vault is a second cluster, into which the backups are restored.
 	vault    *cluster
 	follower *follower
 	standby  *standby
 	writers  []*itemWriter
 
-	// capital changes if a forced recovery takes a part of a transfer.
+	// capital is the expected sum of the balances. It changes if a forced recovery loses one half of a transfer.
 	capital int64
 	chains  int
 	// roundBegan is the time of the oldest state that the round restores.
@@ -122,7 +122,7 @@ func (b *chainRun) runRound(ctx context.Context, fault namedFault, r *rand.Rand)
 	return fmt.Sprintf("%s; %s restored; chain %d", said, plural.Of(b.restored-restored, "delta"), b.chains), nil
 }
 
-// cutMargin lets the clocks of all shards pass an expiry.
+// cutMargin is an extra wait after a TTL, so that the key has expired by the clock of every shard.
 const cutMargin = 300 * time.Millisecond
 
 func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost, forced bool) error {
@@ -161,7 +161,7 @@ func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost,
 	return b.standby.expect(ctx, live)
 }
 
-// checkEnd expects the end of a chain to be shown, and the standby to stop there.
+// checkEnd checks that the end of a backup chain is reported, and that the standby stops at that point.
 func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
 	if ended.EndedBy == "" {
 		return Found{"backup ls does not say why the chain has ended"}
@@ -187,7 +187,7 @@ func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
 	return b.standby.replace(ctx)
 }
 
-// checkDeltas restores those of the round, from the newest back.
+// checkDeltas restores and checks each delta of this round, the newest first.
 func (b *chainRun) checkDeltas(ctx context.Context, chains []chain, live state, sumHolds func(time.Time, int64) bool) error {
 	newest := chains[len(chains)-1].To
 	for at := newest; at.After(b.roundBegan); at = at.Add(-time.Millisecond) {

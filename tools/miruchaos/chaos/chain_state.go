@@ -21,7 +21,7 @@ func (c *cluster) state(ctx context.Context) (state, error) {
 	s, items := state{}, protocols.OpenItems(c.router.entry)
 	defer items.Close()
 	for record, err := range c.kv.Scan(ctx, client.Range{WithTypes: true}) {
-		if err == nil && keyspace.InNamespace(record.Key) { // see writeCounted
+		if err == nil && keyspace.InNamespace(record.Key) { // writeCounted writes these keys, and they have a check of their own
 			continue
 		}
 		if err == nil && record.Type != client.TypeString {
@@ -51,7 +51,7 @@ func (c *cluster) restoreState(ctx context.Context, dir string, at time.Time) (s
 	if err != nil {
 		return nil, at, err
 	}
-	_, object, _ := strings.Cut(string(out), "{") // it follows the messages
+	_, object, _ := strings.Cut(string(out), "{") // the JSON result follows the progress messages
 	if err := json.Unmarshal([]byte("{"+object), &restored); err != nil {
 		return nil, at, fmt.Errorf("%w in the output of a restore: %s", err, out)
 	}

@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// itemTTL is what is left to a key that is removed by an expiry.
+	// itemTTL is the TTL that a writer sets to remove a key by expiry.
 	itemTTL = 700 * time.Millisecond
-	// paddingElements make a collection so large that deltas have edits of it (B10).
+	// paddingElements makes a collection so large that a delta stores its changes instead of the whole collection (B10).
 	paddingElements = 1100
-	// itemsPerRange are removed by one range deletion.
+	// itemsPerRange is the number of items that one range deletion removes.
 	itemsPerRange = 10
 )
 
@@ -30,7 +30,7 @@ type itemWriter struct {
 	create, remove func(key string, n int) []any
 	isCollection   bool
 
-	items []verdict.Lifetime // by their number, less one
+	items []verdict.Lifetime // item n is at index n-1
 	live  []int              // the numbers of those that are created and not being removed
 }
 
@@ -51,7 +51,7 @@ func newItemWriters() []*itemWriter {
 	}
 }
 
-// itemNumber has a fixed length, so that keys ascend with their numbers.
+// itemNumber returns a number with a fixed count of digits, so that keys sort in the order of n.
 func itemNumber(n int) int { return 10_000_000 + n }
 
 func itemName(key string, n int) string { return fmt.Sprint(key, "/", itemNumber(n)) }
@@ -70,7 +70,7 @@ func (w *itemWriter) pad(ctx context.Context, to protocols.Items) error {
 	return to.Do(ctx, commands...)
 }
 
-// write makes one call. It repeats none, so an item whose call has failed stays undecided.
+// write creates or removes items with one call. It never retries, so after a failure the item may or may not exist.
 func (w *itemWriter) write(ctx context.Context, to protocols.Items, kv *client.Client, r *rand.Rand) error {
 	if len(w.live) < 2*itemsPerRange || r.IntN(2) == 0 {
 		n := len(w.items) + 1
@@ -102,7 +102,7 @@ func (w *itemWriter) write(ctx context.Context, to protocols.Items, kv *client.C
 	return err
 }
 
-// doubt gives up what is known of the items from a time on.
+// doubt records that the cluster may have lost the writes of all items so far, from the given time on.
 func (w *itemWriter) doubt(from time.Time) {
 	for i := range w.items {
 		if item := &w.items[i]; item.DoubtedFrom.IsZero() {
@@ -111,7 +111,8 @@ func (w *itemWriter) doubt(from time.Time) {
 	}
 }
 
-// startWriters runs the writers of the items and two of transfers until stop, which may be called again.
+// startWriters starts the item writers, and two writers of transfers. They run until stop is called, which is
+// safe to repeat.
 func (b *chainRun) startWriters(ctx context.Context, r *rand.Rand) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var writing sync.WaitGroup

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// changeCycle leads from the default durability back to it, through each change of wal.sync and raft.log
-// under each value of the other.
+// changeCycle is a sequence of settings that starts and ends at the default durability. It changes wal.sync in
+// both directions under each value of raft.log, and the other way round.
 var changeCycle = []struct{ name, value string }{
 	{"wal.sync", "interval"},
 	{"raft.log", "disk"},
@@ -46,7 +46,7 @@ func runChanges(ctx context.Context, c *cluster, r *rand.Rand) error {
 	return err
 }
 
-// durabilityChange is one round.
+// durabilityChange holds the state of one round, which changes one setting.
 type durabilityChange struct {
 	*cluster
 	request *pdpb.SetConfigRequest
@@ -80,11 +80,11 @@ func (d *durabilityChange) run(ctx context.Context, r *rand.Rand) (string, error
 	return said, errors.Join(d.audit(ctx, auditPrefix, d.writtenOnce), d.finish(ctx))
 }
 
-// interrupt begins the change, lets it get anywhere up to its end, and cuts the power.
+// interrupt starts the change of the setting, and cuts the power at a random point during or after it.
 func (d *durabilityChange) interrupt(ctx context.Context, _ *cluster, r *rand.Rand) (string, error) {
 	said := fmt.Sprintf("set %s to %s", d.request.Name, d.request.Value)
 	late, _ := oneOf(r, d.stores)
-	if r.IntN(2) == 0 { // it cannot confirm the change, which therefore stays under way
+	if r.IntN(2) == 0 { // a hung store cannot confirm the change, which therefore stays in progress
 		said += " while " + late.name + " hung"
 		if err := late.signal(syscall.SIGSTOP); err != nil {
 			return said, err

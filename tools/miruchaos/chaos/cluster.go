@@ -26,9 +26,9 @@ type cluster struct {
 	router  *process
 	routers []*process
 
-	kv *client.Client // for the writes of faults
+	kv *client.Client // the client that faults use for their own writes
 
-	namespaces []keyspace.Namespace // that it has created
+	namespaces []keyspace.Namespace // the namespaces that the test has created
 
 	writtenOnce, ballast []string // acknowledged keys
 
@@ -36,10 +36,10 @@ type cluster struct {
 	lock    verdict.Lock // the grants of the mutex, over all rounds
 	watched watchCounts
 
-	localReads map[int]int // by the ID of a store's process
+	localReads map[int]int // each store's count of local reads, by pid
 
 	promise                    *promise // nil in a cluster that gets no faults
-	stopsAllowed, stopsRefused int      // by ok-to-stop
+	stopsAllowed, stopsRefused int      // how often ok-to-stop gave each answer
 }
 
 // Timeouts.
@@ -59,7 +59,8 @@ func (c *cluster) placement() (*pdclient.Client, error) {
 	return pdclient.Open([]string{c.pd.addr}, pdclient.Options{})
 }
 
-// expect waits for something that the cluster promises, while all processes run.
+// expect waits until holds succeeds. After a timeout, or if a process exits, it returns a violation that
+// begins with the text broken.
 func (c *cluster) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		if err := c.running(); err != nil {

@@ -42,8 +42,9 @@ func (c *cluster) routerCount() int {
 	return len(c.routers)
 }
 
-// startReaders reads each register at each store. A caller would soon wait for a write or for another
-// store, and so miss the time in which an isolated leader could serve an old value.
+// startReaders starts clients that only read, for each register at each store's router. An ordinary caller
+// would soon block on a write or on another store, and so miss the time in which an isolated leader could
+// serve an old value.
 func (g *callerGroup) startReaders(ctx context.Context, names []string) error {
 	for i := range registers * len(g.cluster.stores) {
 		d, err := g.open(ctx, names[i%len(names)], g.cluster.stores[i/registers])
@@ -53,7 +54,7 @@ func (g *callerGroup) startReaders(ctx context.Context, names []string) error {
 		g.calling.Go(func() {
 			for ctx.Err() == nil {
 				_, _ = g.do(d, callers+hammers+len(names)+i, history.Input{Call: history.Read, Key: registerKey(g.round, i%registers)})
-				time.Sleep(30 * time.Millisecond) // or the history, which has the error, grows too long to judge
+				time.Sleep(30 * time.Millisecond) // keeps the history short enough to check
 			}
 		})
 	}
@@ -69,7 +70,7 @@ func countingLocalReads(do fault) fault {
 	}
 }
 
-// countLocalReads skips a store that does not answer.
+// countLocalReads records each store's counter of local reads. It skips a store that does not answer.
 func (c *cluster) countLocalReads(ctx context.Context) {
 	for _, p := range c.stores {
 		page, err := scrape.Read(ctx, p.metricsAddr)
@@ -82,7 +83,8 @@ func (c *cluster) countLocalReads(ctx context.Context) {
 	}
 }
 
-// reportLocalReads fails a run that has not tested them.
+// reportLocalReads prints the number of local reads. It fails if there was none, because the run has then not
+// tested them.
 func (c *cluster) reportLocalReads(ctx context.Context) error {
 	c.countLocalReads(ctx)
 	sum := 0

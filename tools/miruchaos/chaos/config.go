@@ -18,12 +18,12 @@ type Config struct {
 	Stores, Shards int
 	Rounds         int
 	Faults         []string
-	InOrder        bool          // the faults take turns and are not drawn
+	InOrder        bool          // the faults run in the listed order instead of at random
 	Splits         bool          // shards split beside every fault
 	Combined       bool          // each store also runs a router, and leases are on
 	Bank           bool          // the workload is the bank
 	Queues         bool          // the workload is the queues
-	InNamespace    bool          // their keys are in a namespace of one shard
+	InNamespace    bool          // the queues' keys are in a namespace of one shard
 	Pipelines      bool          // the workload is the ordered pipelines
 	Backups        bool          // the workload is that of a continuous backup
 	Changes        bool          // the durability changes in each round, and the power fails; Faults are not used
@@ -39,15 +39,15 @@ type Config struct {
 	storeFlags []string
 	// logRoot, if set, holds the Raft logs that are in memory.
 	logRoot string
-	// storesOnFUSE gives the stores such disks although no fault in Faults needs them.
+	// storesOnFUSE gives the stores FUSE disks even if no fault in Faults needs them.
 	storesOnFUSE bool
 	// loopBytes, if set, gives the stores and the placement driver ext4 disks of that size.
 	loopBytes uint64
-	// plainData keeps the data directories off those disks, which saves CPU.
+	// plainData keeps the data directories off the FUSE disks, which saves CPU.
 	plainData bool
 }
 
-// Validate reports the first thing that cannot work.
+// Validate returns an error for the first invalid setting.
 func (c *Config) Validate() error {
 	switch {
 	case c.Rounds < 1:

@@ -27,9 +27,11 @@ import (
 var countedNamespaces = []keyspace.Namespace{{Name: "counted"}, {Name: "counted-spread", Spread: true}}
 
 const (
-	// countedKeys are in each of two databases, and countedLastWrites follow the last fault.
+	// countedKeys is the number of keys in each of a namespace's two databases. countedLastWrites is the number of
+	// writes after the last fault.
 	countedKeys, countedLastWrites = 32, 20
-	// A list of countedElements of up to 400 bytes has nodes, so each element counts elementBytes more than its value.
+	// A list with countedElements elements of up to 400 bytes is stored as a tree. There, each element counts
+	// elementBytes more than the length of its value.
 	countedElements, elementBytes = 100, 2
 )
 
@@ -97,7 +99,8 @@ func (c *cluster) writeCounted(ctx context.Context, r *rand.Rand) (err error) {
 	return err
 }
 
-// checkCounters repeats its comparison for a while, because keys expire between the scan and the read.
+// checkCounters compares each namespace's usage counters with a scan. It retries for a while, because keys can
+// expire between the scan and the read of the counters.
 func (c *cluster) checkCounters(ctx context.Context, r *rand.Rand) error {
 	for range countedLastWrites {
 		if err := c.expect(ctx, "a namespace takes no write", func(ctx context.Context) error { return c.writeCounted(ctx, r) }); err != nil {
@@ -133,7 +136,8 @@ func (c *cluster) checkCounters(ctx context.Context, r *rand.Rand) error {
 	return nil
 }
 
-// scanNamespace knows the bytes of strings, and of the lists of writeCounted.
+// scanNamespace counts the keys and bytes of a namespace. It can size only strings and the lists that
+// writeCounted writes, and sets Unsized for any other key.
 func (c *cluster) scanNamespace(ctx context.Context, n keyspace.Namespace) (*verdict.NamespaceScan, error) {
 	scan := &verdict.NamespaceScan{Namespace: n}
 	for record, err := range c.kv.Scan(ctx, client.Range{Prefix: n.Prefix(), WithTypes: true}) {

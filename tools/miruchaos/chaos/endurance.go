@@ -37,11 +37,11 @@ type endurance struct {
 	logRoot   string // on a tmpfs
 	backupDir string
 	backup    *process // runs backup follow; nil until it is started
-	markers   int      // the number of the last one
+	markers   int      // the number of the last marker that writeMarkers wrote
 
 	kv        target.KV
 	load      *load.Load
-	filled    atomic.Int64 // keys
+	filled    atomic.Int64 // the number of keys written so far
 	loadBegan time.Time
 	wrong     int64 // wrong values that have been reported
 	queues    *pacedQueues

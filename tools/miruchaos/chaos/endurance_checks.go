@@ -68,7 +68,7 @@ func (e *endurance) stableRoutes(ctx context.Context) ([]*pdpb.Route, error) {
 	}
 	routes, err := e.cluster.routes(ctx)
 	for _, route := range routes {
-		if len(route.Peers) != e.cluster.config.Stores { // each of the first stores had a replica
+		if len(route.Peers) != e.cluster.config.Stores { // a shard has as many replicas as the cluster had stores at first
 			return nil, fmt.Errorf("shard %d has %s", route.Shard, plural.Of(len(route.Peers), "replica"))
 		}
 	}
@@ -120,7 +120,8 @@ func (e *endurance) checkData(ctx context.Context) error {
 	return failures
 }
 
-// checkReplica walks the load's keys beside a scan, so it holds one page in memory.
+// checkReplica checks every value of one replica. It compares a scan with the load's keys in order, so it
+// holds only one page in memory.
 func (e *endurance) checkReplica(ctx context.Context, route *pdpb.Route, store *process) error {
 	name := fmt.Sprintf("shard %d on %s", route.Shard, store.name)
 	e.report.setStatus("reading " + name)

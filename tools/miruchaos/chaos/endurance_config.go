@@ -37,7 +37,7 @@ type enduranceScale struct {
 	// Only the test of blackouts sets these two.
 	shards    int
 	loopBytes uint64
-	// storeFlags must make the log in memory smaller than the writes of the absence.
+	// storeFlags must make the log in memory too small for the writes that a stopped store misses.
 	storeFlags []string
 
 	// The steady phase lasts until the load has run for total, and at least for minSteady.

@@ -48,7 +48,7 @@ func (k *expiringKeys) write(ctx context.Context) {
 	k.pending = append(k.pending, life)
 }
 
-// read accepts a result that was right at either end of the call.
+// read checks whether a key exists. It accepts a result that was right at the start or at the end of the call.
 func (k *expiringKeys) read(ctx context.Context, life verdict.Lifetime) (answered bool) {
 	began := time.Now()
 	_, found, err := k.kv.Get(ctx, []byte(life.Name))

@@ -38,7 +38,8 @@ var (
 
 const mib = 1 << 20
 
-// growthLimits leaves out what may grow for longer than a run: caches, the number of tables, and the backup.
+// growthLimits says how much each resource may grow. It omits those that may rightly grow for longer than a
+// run: caches, the number of table files, and the backup.
 func growthLimits(dataBytes uint64) map[resource]verdict.Growth {
 	// Overwritten values stay until a compaction, and each of four stores has a write-ahead log.
 	diskMiB := 1.4*replicas*float64(dataBytes)/mib + 4*512
@@ -53,7 +54,7 @@ func growthLimits(dataBytes uint64) map[resource]verdict.Growth {
 // monitor samples the resources of processes. It is safe for concurrent use.
 type monitor struct {
 	began  time.Time
-	rounds atomic.Int64 // of sampling
+	rounds atomic.Int64 // how often all processes have been sampled
 
 	mu        sync.Mutex
 	processes []process // copies, because the run changes the originals
@@ -98,7 +99,8 @@ func (m *monitor) sample(ctx context.Context) {
 	m.diskBytes = all
 }
 
-// sampleProcess skips what it cannot read, as of a process that is starting.
+// sampleProcess records the resources of one process. It skips those that it cannot read, for example while
+// the process starts.
 func (m *monitor) sampleProcess(ctx context.Context, p *process) {
 	if _, ended := p.child.Ended(); ended {
 		for _, r := range []resource{residentMemory, uncachedMemory, openFiles, nonTableFiles, goroutines} {
@@ -133,7 +135,7 @@ func (m *monitor) sampleProcess(ctx context.Context, p *process) {
 	}
 }
 
-// cacheBytes returns an error unless the page is of a store.
+// cacheBytes sums a store's caches and memtables from its metrics. It fails for the metrics of another daemon.
 func cacheBytes(page scrape.Page) (float64, error) {
 	blocks, blocksErr := page.Count("miruvor_rocksdb_block_cache_bytes")
 	memtables, memtablesErr := page.Count("miruvor_rocksdb_memtable_bytes")
@@ -141,7 +143,8 @@ func cacheBytes(page scrape.Page) (float64, error) {
 	return blocks + memtables + hot, errors.Join(blocksErr, memtablesErr, hotErr)
 }
 
-// countFiles does not count a deleted table as a table, so that keeping those open shows as a leak.
+// countFiles counts the open files of a process. A deleted table file does not count as a table, so that
+// keeping such files open shows as a leak.
 func countFiles(pid int) (files, tables int) {
 	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
 	for _, link := range links {
@@ -195,7 +198,7 @@ func (m *monitor) checkGrowth(since time.Time, dataBytes uint64) (failures error
 	return failures
 }
 
-// charts may be called after the last sample.
+// charts returns a chart for each resource. Call it only after sampling has stopped.
 func (m *monitor) charts() (all []result.Chart) {
 	for _, r := range resources {
 		all = append(all, *m.samples[r])

@@ -70,7 +70,8 @@ func (e *endurance) runPhases(ctx context.Context) (failures error) {
 	return failures
 }
 
-// loadTail lets the calls that the end of a phase has delayed count for that phase.
+// loadTail is how long the load goes on after a phase, so that calls delayed by the phase's last step count
+// for that phase.
 const loadTail = time.Second
 
 func (e *endurance) stepUnderLoad(ctx context.Context, name string, do func(context.Context) error) error {
@@ -100,7 +101,7 @@ func (e *endurance) hold(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// split asks again if an attempt is given up, and reports how many it took.
+// split splits a shard. It asks again if the cluster abandons the split, and reports the number of attempts.
 func (e *endurance) split(ctx context.Context) error {
 	const parent = 1
 	attempts := 0
@@ -240,7 +241,7 @@ func shareOf(store uint64, routes []*pdpb.Route) (share float64) {
 	return share
 }
 
-// minSteadySamples prolongs the steady phase on a starved machine.
+// minSteadySamples is the fewest samples that the steady phase must collect. A busy machine makes the phase longer.
 const minSteadySamples = 16
 
 func (e *endurance) holdSteady(ctx context.Context) error {

@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// queuesEvery also bounds the verdicts' memory, to 18,000 elements an hour.
+// queuesEvery is the pause between two steps of the queue load. It also bounds the checkers' memory, to 18,000
+// elements an hour.
 const queuesEvery = 200 * time.Millisecond
 
 // pacedQueues passes elements through one queue of each kind in turn. Each keeps a backlog that is larger
@@ -63,7 +64,7 @@ func (p *pacedQueues) step(ctx context.Context) {
 	}
 }
 
-// push adds the backlog at first, and then one element.
+// push adds one element to a queue, or as many as it takes to fill its backlog.
 func (p *pacedQueues) push(ctx context.Context, q *pacedQueue) error {
 	var elements []protocols.Element
 	var texts []string
@@ -129,7 +130,8 @@ func (p *pacedQueues) check(ctx context.Context, addr string) error {
 	return nil
 }
 
-// check compares the first contents with the calls, and later ones with the first.
+// check verifies the contents of a queue. The first time, it compares them with the recorded pushes and takes.
+// Later contents must equal the first.
 func (q *pacedQueue) check(c protocols.Contents) error {
 	slices.Sort(c.Held)
 	if q.final == nil {

@@ -24,7 +24,7 @@ type enduranceReport struct {
 	began    time.Time
 	steps    []enduranceStep
 	figures  [][]string
-	clusters int // whose logs are saved
+	clusters int // the number of clusters whose logs have been saved
 
 	mu              sync.Mutex // for the progress lines
 	out             io.Writer
@@ -76,7 +76,7 @@ func (r *enduranceReport) end(err error) {
 	r.printf("%s: done in %.1f s", s.name, s.took.Seconds())
 }
 
-// addLoad adds to the last step.
+// addLoad attaches the result of a load to the latest step.
 func (r *enduranceReport) addLoad(run *result.Run) {
 	s := &r.steps[len(r.steps)-1]
 	s.load = run
@@ -86,7 +86,7 @@ func (r *enduranceReport) addLoad(run *result.Run) {
 	}
 }
 
-// puts returns the acknowledged ones of a step.
+// puts returns the count and latency of the acknowledged puts during a step.
 func (r *enduranceReport) puts(step string) result.Latency {
 	for _, s := range r.steps {
 		if s.name == step && s.load != nil {

@@ -22,13 +22,13 @@ type fault func(ctx context.Context, c *cluster, r *rand.Rand) (said string, err
 type class int
 
 const (
-	ofProcesses class = iota // nothing; these are the default
-	ofTime                   // to be named, because it takes longer
-	ofLinks                  // a firewall before each store, which hides the refused connections of a dead one
-	ofSpace                  // FUSE
-	ofPower                  // FUSE, and settings or stores enough to survive it
-	ofLoss                   // FUSE, and the bank or the backups, because it may lose acknowledged writes
-	ofClocks                 // a special build of the store, and the bank or the queues, because the mutex relies on clocks
+	ofProcesses class = iota // needs nothing, and runs by default
+	ofTime                   // runs only if it is named, because it takes longer
+	ofLinks                  // needs a firewall before each store, which hides that a dead store refuses connections
+	ofSpace                  // needs FUSE
+	ofPower                  // needs FUSE, and settings or enough stores to survive a power cut
+	ofLoss                   // needs FUSE, and the bank or backup workload, because it may lose acknowledged writes
+	ofClocks                 // needs a special build of the store, and the bank or queue workload, because the mutex relies on clocks
 )
 
 type namedFault struct {
@@ -68,7 +68,7 @@ var faults = []namedFault{
 // AllFaults lists every fault. Only power-failure and forced-recovery may lose an acknowledged write.
 func AllFaults() []string { return faultsUpTo(ofClocks) }
 
-// DefaultFaults names those that are quick and work on any machine.
+// DefaultFaults lists the faults that are quick and work on any machine.
 func DefaultFaults() []string { return faultsUpTo(ofProcesses) }
 
 func faultsUpTo(last class) []string {
@@ -144,7 +144,7 @@ func startAll(processes []*process) error {
 // sleepRandom sleeps for a random time.
 func sleepRandom(r *rand.Rand, leastMs, moreMs int) time.Duration {
 	length := time.Duration(leastMs+r.IntN(moreMs)) * time.Millisecond
-	time.Sleep(length) // see above
+	time.Sleep(length) // the pause itself is the purpose
 	return length
 }
 
@@ -261,7 +261,7 @@ func startLater(r *rand.Rand, processes []*process) error {
 	return nil
 }
 
-// some draws any number of processes, few more often than many.
+// some picks a random subset of the processes. Small subsets are more likely than large ones.
 func some(r *rand.Rand, all []*process) []*process {
 	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	return all[:1+min(r.IntN(len(all)), r.IntN(len(all)))]

@@ -97,7 +97,7 @@ func (c *cluster) expectStatus(ctx context.Context, broken string, check func(*p
 	})
 }
 
-// expectStopRefused asks for the grant to stop a store that every majority needs.
+// expectStopRefused checks that ok-to-stop refuses to stop a store without which there is no majority.
 func (c *cluster) expectStopRefused(ctx context.Context, store *process) error {
 	pd, err := c.placement()
 	if err != nil {

@@ -19,7 +19,8 @@ const (
 	lockMargin = 300 * time.Millisecond
 )
 
-// hold takes the mutex again and again, until ctx ends. Some turns need renewals.
+// hold takes and releases the mutex repeatedly, until ctx ends. Sometimes it holds the mutex so long that it
+// must be renewed.
 func (o *observers) hold(ctx context.Context, r *rand.Rand) error {
 	mutex := coord.NewMutex(o.cluster.kv, lockKey, coord.Options{TTL: lockTTL, Margin: lockMargin})
 	for {
@@ -44,7 +45,8 @@ func (o *observers) hold(ctx context.Context, r *rand.Rand) error {
 	}
 }
 
-// checkHolders expects a grant beyond those given, and no violation.
+// checkHolders waits until the mutex has been granted more than grants times. It fails if a grant has broken a
+// guarantee.
 func (o *observers) checkHolders(ctx context.Context, grants int) error {
 	lock := &o.cluster.lock
 	return o.expect(ctx, "the mutex is broken", func(context.Context) error {

@@ -181,7 +181,7 @@ func (c *cluster) startProcesses(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.awaitRecovery(ctx); err != nil {
-		return errors.New(err.Error()) // not Found: nothing was promised yet
+		return errors.New(err.Error()) // a failed start is an error of the test, and not a violation (Found)
 	}
 	if err := c.configure(ctx); err != nil {
 		return err
@@ -232,7 +232,7 @@ func (c *cluster) startStores(ctx context.Context) error {
 	return nil
 }
 
-// showLogs prints the last lines of every process, which stop removes.
+// showLogs prints the end of each process's log. Call it before stop, which deletes the logs.
 func (c *cluster) showLogs() {
 	for _, p := range c.all() {
 		fmt.Fprintf(c.config.Out, "the log of %s ends with:\n%s\n", p.name, proc.Tail(p.spec.Log, 20))

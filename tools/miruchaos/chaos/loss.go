@@ -89,7 +89,8 @@ func hasNewLoss(before, after []*metapb.Shard) bool {
 	})
 }
 
-// showsReboots says that the stores learn of a power failure, as on real machines. It needs their special build.
+// showsReboots reports whether the stores must see a new boot ID after a power failure, as on real machines.
+// That needs a special build of the store.
 func (c *Config) showsReboots() bool {
 	return c.Changes || c.Backups && slices.Contains(c.Faults, "power-failure")
 }

@@ -17,8 +17,8 @@ func move(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) == 1 {
 		return "moved nothing, because there is one store", nil
 	}
-	// A store that earlier faults have restarted often gets no replica for a minute. A new
-	// placement driver does not know of them.
+	// A store that earlier faults have restarted often gets no replica for a minute. Restart the placement driver,
+	// so that it forgets those restarts.
 	if err := errors.Join(c.pd.kill(), c.pd.start()); err != nil {
 		return "", err
 	}

@@ -160,7 +160,7 @@ func (m *pairMachine) Reboot() error { return m.loseLog() }
 func (m *pairMachine) Snapshot(to string) error {
 	m.signalIfRunning(syscall.SIGSTOP)
 	defer m.signalIfRunning(syscall.SIGCONT)
-	// A rename that was under way at the signal can fail the first attempt.
+	// The first attempt can fail if the process was renaming a file when it got the signal.
 	return launch.Await(context.Background(), startTakes, func(context.Context) error {
 		return errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(m.dataDir)))
 	})

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// pipelineNamespace has one shard.
+	// pipelineNamespace is the name of the workload's namespace, which has one shard.
 	pipelineNamespace = "pipelines"
 	pipelineCommands  = 8
 	sendersPerRouter  = 2
@@ -32,7 +32,7 @@ var pipelineRouterFlags = []string{"--redis-pipelines=ordered", "--redis-namespa
 // other connections wait for a later key and then read the earlier ones.
 type pipelines struct {
 	cluster      *cluster
-	acknowledged []int // commands, by the flag of their router
+	acknowledged []int // the number of acknowledged commands for each of pipelineRouterFlags
 }
 
 // runPipelines is Run with the pipelines as the workload.
@@ -105,7 +105,7 @@ type sender struct {
 	finished atomic.Bool
 }
 
-// run ends when a whole pipeline is acknowledged that began after the repair.
+// run sends pipelines until one that began after the fault's repair is acknowledged in full.
 func (s *sender) run(ctx context.Context, r *rand.Rand, repaired *atomic.Bool) {
 	for ctx.Err() == nil {
 		last := repaired.Load()

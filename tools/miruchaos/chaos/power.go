@@ -89,7 +89,7 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	sleepRandom(r, 200, 100) // every shard applies something behind the gap
+	sleepRandom(r, 200, 100) // lets every shard write to the new log
 	return c.cutPower(r, []*process{victim}, disk.LoseLogTail)
 }
 

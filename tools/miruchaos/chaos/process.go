@@ -27,15 +27,15 @@ type process struct {
 	loop    *disk.Loop // mounted there instead, if the data is large
 	dataDir string
 
-	entry protocols.Addrs // of a router, or of a store that runs one
+	entry protocols.Addrs // the addresses for clients, if the process runs a router
 
 	// Of a store only.
 	storeID      uint64
 	logDir       string             // its Raft log
 	firewallAddr string             // what it advertises, if a fault breaks links
-	firewall     *firewall.Firewall // listens there
+	firewall     *firewall.Firewall // listens at firewallAddr
 	workers      *rand.Rand         // if set, draws --workers for each start
-	supervised   bool               // it may exit, and a supervisor owns child
+	supervised   bool               // the process may exit, and a supervisor owns the field child
 }
 
 // maxWorkers is the default of a store with 32 cores.
@@ -88,7 +88,7 @@ func (p *process) powerOff() (err error) {
 	return err
 }
 
-// ended says how a process ended that should run, "" if it runs.
+// ended describes how a process has exited unexpectedly. It returns "" while the process runs.
 func (p *process) ended() string {
 	if p.child == nil {
 		return ""

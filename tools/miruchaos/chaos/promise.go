@@ -52,8 +52,8 @@ func puts(keys [][]byte) (ops []client.Op) {
 	return ops
 }
 
-// promise checks what "healthy" promises, beside every workload and fault. It repeats the probes,
-// polls cluster health, and lets verdict.Outage compare the two.
+// promise checks that the cluster serves requests whenever cluster health says "healthy". It runs beside every
+// workload and fault: it repeats the probes, polls the health, and lets verdict.Outage compare the two.
 type promise struct {
 	kv      *client.Client
 	pd      *pdclient.Client
@@ -104,8 +104,8 @@ func (p *promise) stop() {
 	_ = p.pd.Close()
 }
 
-// pauseTransactions stops the probe of transactions, whose commits would otherwise keep a decision
-// in their home nearly all the time.
+// pauseTransactions stops the probe of transactions until resume is called. While that probe runs, some shard
+// nearly always holds the commit record of an unfinished transaction.
 func (p *promise) pauseTransactions() (resume func()) {
 	set := func(paused bool) {
 		p.mu.Lock()
@@ -186,7 +186,7 @@ func isHealthy(s *pdpb.ClusterStatusResponse) bool {
 	return adminview.HealthOf(s).Health == adminview.Healthy
 }
 
-// violation returns Found once health has broken the promise.
+// violation returns Found if cluster health has said "healthy" during an outage.
 func (p *promise) violation() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

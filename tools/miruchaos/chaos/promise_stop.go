@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// One in stopOdds repairs has a stop. The others show that a repair needs no restart to end.
+	// In one of stopOdds repairs, the test also stops a store. The other repairs show that none needs a restart to finish.
 	stopOdds = 3
-	// How long the grant is asked for: during a repair, and while a fault lasts.
+	// These say for how long the test keeps asking ok-to-stop: during a repair, and while a fault lasts.
 	askDuringRepair = 5 * time.Second
 	askDuringFault  = time.Second
 )
 
-// thenStop may stop a store after a fault, at the first moment of the repair at which ok-to-stop allows it.
+// thenStop wraps a fault so that sometimes a store is stopped afterwards, as soon as ok-to-stop allows it.
 func thenStop(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		said, err := do(ctx, c, r)
@@ -31,10 +31,10 @@ func thenStop(do fault) fault {
 	}
 }
 
-// stopIfAllowed asks for the grant to stop a store. If it comes, the store stops until every probe
-// has succeeded without it, and the description of the fault says so.
+// stopIfAllowed asks ok-to-stop whether a store may stop. If so, it keeps the store stopped until every probe
+// has succeeded without it, and adds that to the fault's description.
 //
-// No new fault may begin meanwhile, because a grant cannot foresee one.
+// No new fault may begin meanwhile, because ok-to-stop cannot foresee one.
 func (c *cluster) stopIfAllowed(ctx context.Context, said *string, store *process, askFor time.Duration) error {
 	pd, err := c.placement()
 	if err != nil {
@@ -65,7 +65,7 @@ func (c *cluster) stopIfAllowed(ctx context.Context, said *string, store *proces
 	return errors.Join(err, store.start())
 }
 
-// shutDown stops a process gracefully. It does not count as ended by itself.
+// shutDown stops a process gracefully. The exit is not reported as unexpected.
 func (p *process) shutDown(ctx context.Context) {
 	proc.Stop(ctx, mendTakes, p.child.Running())
 	<-p.child.Done()

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// queueNamespace has one shard.
+// queueNamespace is the name of the workload's namespace, which has one shard.
 const queueNamespace = "queues"
 
 // queues is the workload for collections.

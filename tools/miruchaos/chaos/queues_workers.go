@@ -24,11 +24,11 @@ type workerGroup struct {
 	hash        protocols.Hash
 	hashVerdict verdict.Hash
 
-	elements atomic.Int64 // numbers them
+	elements atomic.Int64 // the number of the latest element
 	found    atomic.Pointer[Found]
 	failure  atomic.Pointer[error] // the latest
-	// finishing is set once the fault is repaired. unfinished counts the workers that have yet to
-	// stop for it.
+	// finishing is set once the fault is repaired, and asks the workers to stop. unfinished counts the workers
+	// that have not stopped yet.
 	finishing  atomic.Bool
 	unfinished atomic.Int64
 
@@ -51,9 +51,10 @@ const (
 )
 
 const (
-	// A burst of elements outgrows one record, and so makes a tree.
+	// burstElements is more elements than fit into one record, so the queue is then stored as a tree.
 	burstElements = 30
-	// mostPadding is above the size from which a value is a node of its own.
+	// mostPadding is the largest padding of an element. It exceeds the size from which a collection stores a value
+	// in a node of its own.
 	mostPadding = 400
 	// shortWaitMs bounds the wait of hasty and leaving consumers.
 	shortWaitMs = 60
@@ -154,7 +155,7 @@ func (g *workerGroup) produce(ctx context.Context, r *rand.Rand, q *queue, route
 	return in("a push for "+q.Name, err)
 }
 
-// in names the call in its error.
+// in adds the name of a call to its error.
 func in(call string, err error) error {
 	if err == nil {
 		return nil
@@ -162,8 +163,8 @@ func in(call string, err error) error {
 	return fmt.Errorf("in %s: %w", call, err)
 }
 
-// startConsumer starts a worker that takes and finishes elements. Only patient ones go on after the
-// repair: the others would hide a consumer that is not woken.
+// startConsumer starts a worker that takes and finishes elements. Only consumers without a timeout go on after
+// the repair. The others would empty the queue, and so hide a blocked consumer that is never woken.
 func (g *workerGroup) startConsumer(ctx context.Context, source *rand.Rand, q *queue, router int, h habit) {
 	r, number := rand.New(rand.NewPCG(source.Uint64(), 0)), len(g.routers)*int(h)+router
 	c := &protocols.Consumer{
@@ -259,7 +260,7 @@ func (g *workerGroup) outdateCache(ctx context.Context, r *rand.Rand) error {
 	return nil
 }
 
-// violation returns the first that a call has shown.
+// violation returns the first violation that a call has shown, or nil.
 func (g *workerGroup) violation() error {
 	if found := g.found.Load(); found != nil {
 		return *found
@@ -296,7 +297,8 @@ func (g *workerGroup) finish(context.Context) error {
 	return fmt.Errorf("%d workers have not succeeded", left)
 }
 
-// awaitDrained waits until no element waits. A slow machine gets more time with each that is taken.
+// awaitDrained waits until the consumers have taken all elements. Each taken element extends the timeout,
+// which allows for a slow machine.
 func (g *workerGroup) awaitDrained(ctx context.Context) error {
 	for _, q := range g.queues {
 		for empty := false; !empty; {

@@ -38,7 +38,7 @@ func logVanishes(ctx context.Context, c *cluster, r *rand.Rand) (string, error) 
 	return said, nil
 }
 
-// missedFile matches the line of a replica that takes a new ID for want of a file.
+// missedFile matches the log line of a replica that rejoins with a new ID because a file of its Raft log is missing.
 var missedFile = regexp.MustCompile(`msg="log lost.*(it is missing|no file holds it).*`)
 
 // removeLogAtOnce removes a log directory, and returns the number of workers that had files in it.

@@ -37,7 +37,8 @@ func diskFull(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return "filled the disk of " + victim.name + " at once", err
 }
 
-// fillUntilExit returns how the store ended, and starts it again with room.
+// fillUntilExit leaves freeBytes on a store's disk and waits for the store to exit. It then frees the disk,
+// restarts the store, and returns how it had exited.
 func fillUntilExit(ctx context.Context, store *process, freeBytes int64) (how string, err error) {
 	if err := store.disk.Fill(freeBytes); err != nil {
 		return "", err

@@ -19,7 +19,7 @@ const (
 	mostShards = 64
 	// splitsPerRound bounds the splits that begin beside one fault.
 	splitsPerRound = 3
-	// cancelEvery is the share of these that is cancelled at a random moment.
+	// One in cancelEvery splits is cancelled at a random moment.
 	cancelEvery = 5
 )
 
@@ -72,8 +72,8 @@ func hashes(route *pdpb.Route) uint64 {
 	return uint64(route.Range.GetLast()-route.Range.GetFirst()) + 1
 }
 
-// besideSplits lets a fault hit splits at a random step. Afterwards each of them must end or be
-// given up.
+// besideSplits wraps a fault so that shards are splitting while it lasts. Afterwards each split must finish or
+// be abandoned.
 func besideSplits(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		pd, err := c.placement()
@@ -127,8 +127,8 @@ func noSplitRuns(ctx context.Context, pd *pdclient.Client) error {
 	return nil
 }
 
-// reportSplits says how many splits have ended beside the faults. None is an error, because
-// nothing was tested.
+// reportSplits prints how many splits have finished during the faults. It fails if none has, because the run
+// has then not tested them.
 func (c *cluster) reportSplits(ctx context.Context) error {
 	if !c.config.Splits {
 		return nil

@@ -75,8 +75,9 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	return said, errors.New("no scan met a damaged table, so nothing is known")
 }
 
-// writeBallast writes the ballast once in a run. Its first key is written again
-// and again, so that no flushed table begins with another.
+// writeBallast writes the ballast keys, once in a run. It rewrites the lowest key after each of them, so that
+// every flushed table file begins with that key. Only a compaction then makes a file that begins within the
+// ballast.
 func (c *cluster) writeBallast(ctx context.Context) error {
 	source := rand.NewChaCha8([32]byte{})
 	for len(c.ballast) < ballastKeys {

@@ -15,7 +15,7 @@ import (
 // lateWatchers bounds the delay of the watchers that begin during a fault.
 const lateWatchers = 800 * time.Millisecond
 
-// watcher follows the keys of a round by one protocol, with the state first.
+// watcher watches the keys of a round over one protocol. It receives their current state first, and then the changes.
 type watcher struct {
 	name   string
 	mirror *verdict.Mirror
@@ -27,7 +27,7 @@ type watchCounts struct {
 	verdict.Counts
 }
 
-// startWatchers starts two for each protocol that has watches: one now, and one during the fault.
+// startWatchers starts two watchers for each protocol that has watches: one now, and one during the fault.
 func (o *observers) startWatchers(ctx context.Context, names []string, r *rand.Rand) error {
 	var first []*watcher
 	for _, name := range names {
@@ -112,12 +112,12 @@ func (o *observers) checkWatchers(ctx context.Context) error {
 	return nil
 }
 
-// histories is what decides whether watches may lose their history. A round is too short and too
-// small for a history to be trimmed.
+// histories records which shards have had a recovery that may have lost writes. Only such a recovery allows a
+// watch to lose its history, because a round is too short and too small for a history to be trimmed.
 type histories struct {
 	// newestLoss has each shard's newest generation that may have lost writes, or zero.
 	newestLoss map[uint64]uint32
-	parents    map[uint64]uint64 // by child
+	parents    map[uint64]uint64 // the parent of each shard that a split has made
 }
 
 func (c *cluster) histories(ctx context.Context) (histories, error) {

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// Loss says which unsynced changes a power cut takes.
+// Loss says which unsynced changes are lost in a power cut.
 type Loss string
 
 // The kinds of loss.
 const (
 	LoseAll  Loss = "everything unsynced"
 	LoseSome Loss = "random unsynced pages and names"
-	// LoseLogTail keeps everything else, the newest log included.
+	// LoseLogTail loses only the unsynced end of the older write-ahead log. The newest log and all other files survive.
 	LoseLogTail Loss = "the unsynced end of the older write-ahead log"
 )
 
@@ -77,7 +77,8 @@ func (d *Disk) PowerOn(loss Loss, seed uint64) error {
 // one before it is unsynced. From then on their syncs block until PowerOff.
 func (d *Disk) StallAtLogSwitch() error { return d.do(request{Op: opArm}) }
 
-// Stalled reports whether that has happened, so that LoseLogTail leaves a gap.
+// Stalled reports whether the syncs are blocked as StallAtLogSwitch describes. LoseLogTail then leaves a gap
+// between the two logs.
 func (d *Disk) Stalled() (bool, error) {
 	answer, err := d.ask(request{Op: opStatus})
 	return answer.Stalled, err
@@ -89,7 +90,7 @@ func (d *Disk) Fill(freeBytes int64) error { return d.do(request{Op: opFill, Fre
 // MakeRoom undoes Fill.
 func (d *Disk) MakeRoom() error { return d.Fill(capacityBytes) }
 
-// SetTrouble replaces the disk's trouble. Calls that hang go on.
+// SetTrouble replaces the fault that the disk injects. Calls that the previous fault has blocked continue.
 func (d *Disk) SetTrouble(t Trouble) error { return d.do(request{Op: opTrouble, Trouble: t}) }
 
 // Spoil makes the page at an offset unreadable until it is written, like a bad sector. The file's

@@ -116,7 +116,7 @@ func (n *node) Rename(_ context.Context, name string, parent fs.InodeEmbedder, n
 	default:
 		to.change(names{newName: child})
 		n.inode.change(names{name: nil})
-		if child.isDir() { // half of such a move could leave a cycle
+		if child.isDir() { // persist both directories, because a power cut that undoes only one could leave a cycle
 			to.sync()
 			n.inode.sync()
 		}

@@ -100,7 +100,7 @@ func (s *server) apply(r request) response {
 	return response{Stalled: v.stalled, Hits: v.hits}
 }
 
-// mount avoids fs.Mount, which opens a file of the new mount.
+// mount mounts the volume. It avoids fs.Mount, which opens a file of the new mount and could so deadlock this process.
 func (s *server) mount() error {
 	cached := time.Hour // all changes pass through the kernel
 	options := &fs.Options{

@@ -24,7 +24,7 @@ type Trouble struct {
 	Calls Calls
 	// Files is a pattern for path.Match, relative to the mount point. Empty means all files.
 	Files string
-	// Once spares all calls after the disk's first hit.
+	// Once limits the fault to the first call that the disk counts in Hits.
 	Once bool
 
 	Hang  bool // until the next trouble is set, or the power goes off

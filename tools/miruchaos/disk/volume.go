@@ -18,7 +18,7 @@ type volume struct {
 	root   *inode
 	inodes uint64
 	off    bool
-	wake   sync.Cond // of hung calls, when the power goes off or the trouble changes
+	wake   sync.Cond // wakes hung calls when the power goes off or the trouble changes
 
 	free    int64
 	trouble Trouble

@@ -23,8 +23,8 @@ type Teller struct {
 	Name string
 	// Read returns the balances of one moment.
 	Read func(ctx context.Context, keys []string) ([]int64, error)
-	// A teller has one of these. Overwrite sets the balances of all keys, or deletes them all if
-	// there are none.
+	// A teller has either Transfer or Overwrite. Overwrite sets the balances of all keys, or deletes the keys if
+	// it gets no balances.
 	Transfer  func(context.Context, Transfer) error
 	Overwrite func(ctx context.Context, keys []string, balances []int64) error
 }
@@ -69,7 +69,7 @@ var ErrMalformed = errors.New("the response is malformed")
 // errConflict means that the balances changed between a teller's read and its write.
 var errConflict = refused{errors.New("the balances have changed")}
 
-// amount is what a teller that has read the balance of From moves.
+// amount returns how much to move, given the balance of From.
 func (t Transfer) amount(balance int64) int64 {
 	if t.Close {
 		return balance

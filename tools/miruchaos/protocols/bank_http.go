@@ -16,7 +16,8 @@ type httpOperation struct {
 	Delta int64  `json:"delta,omitempty"`
 }
 
-// teller reads with a transaction of gets. It writes with a transaction or an atomic batch, by the amount.
+// teller returns the bank's client for HTTP. It reads with a transaction of gets. The amount of a transfer
+// decides whether it writes with a transaction or an atomic batch.
 func (d httpClient) teller() Teller {
 	return Teller{Name: "HTTP", Read: d.readBalances, Transfer: d.transfer}
 }

@@ -17,7 +17,7 @@ type Client interface {
 	Close() error
 }
 
-// Addrs are those of one router.
+// Addrs holds a router's address for each protocol.
 type Addrs struct{ GRPC, Redis, HTTP string }
 
 // All names all protocols.

@@ -60,7 +60,7 @@ func (d grpcClient) ask(ctx context.Context, in history.Input) (history.Output, 
 	return out, err
 }
 
-// condition is that of a put.
+// condition returns the options that express the condition of a put.
 func condition(in history.Input) []client.WriteOption {
 	switch in.Call {
 	case history.Create:
@@ -77,7 +77,7 @@ func condition(in history.Input) []client.WriteOption {
 	}
 }
 
-// wasThere tells what a write found, and the version that the key has now.
+// wasThere converts the result of a write to an Output with the key's previous value and its new version.
 func wasThere(w client.Write, err error) (history.Output, error) {
 	if err != nil || w.Previous == nil {
 		return history.Output{Version: w.Version}, err

@@ -13,7 +13,7 @@ import (
 type Hash string
 
 const (
-	// HashFields makes a tree of three levels from values of 100 bytes.
+	// HashFields is the number of fields. With values of 100 bytes, the hash is stored as a tree of three levels.
 	HashFields = 600
 	// SampledFields is the number of fields that Sample reads.
 	SampledFields = 10

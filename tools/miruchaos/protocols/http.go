@@ -28,7 +28,7 @@ type httpClient struct {
 const (
 	// httpCallers bounds the connection pool.
 	httpCallers = 64
-	// maxAnswer bounds an answer: values are numbers.
+	// maxAnswer bounds the size of a response. It can be small, because all values are numbers.
 	maxAnswer = 64 << 10
 )
 
@@ -74,7 +74,7 @@ func (d httpClient) Ask(ctx context.Context, in history.Input) (history.Output, 
 	return outputOf(in, body)
 }
 
-// request writes a call.
+// request builds the HTTP request for a call.
 func (d httpClient) request(ctx context.Context, in history.Input) (*http.Request, error) {
 	path, ask := d.base+"/v1/kv/"+url.PathEscape(in.Key), url.Values{}
 	method, body := http.MethodPut, number(in.Value)
@@ -106,7 +106,8 @@ func (d httpClient) request(ctx context.Context, in history.Input) (*http.Reques
 	return r, nil
 }
 
-// routerTimeout lets the router say what happened before the caller stops listening.
+// routerTimeout returns a timeout for the router that ends before ctx does, so that the caller still receives
+// the router's error.
 func routerTimeout(ctx context.Context) string {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -115,7 +116,7 @@ func routerTimeout(ctx context.Context) string {
 	return (time.Until(deadline) * 9 / 10).Round(time.Millisecond).String()
 }
 
-// guard writes the condition of a put.
+// guard sets the headers that express the condition of a put.
 func guard(h http.Header, in history.Input) {
 	switch {
 	case in.Call == history.Create:
@@ -186,7 +187,8 @@ func outputOf(in history.Input, body []byte) (history.Output, error) {
 	return out, nil
 }
 
-// unsent distinguishes a failed dial from a broken connection.
+// unsent marks the error of a failed dial as a refusal, because nothing was sent. After any other error the
+// outcome is unknown.
 func unsent(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {

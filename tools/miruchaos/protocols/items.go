@@ -8,13 +8,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Items writes and reads keys and elements with names of their own, through Redis.
+// Items is the Redis client of the backup workload. An item is a key, or an element of a collection, with a unique name.
 type Items struct{ redisClient }
 
 // OpenItems connects to a router.
 func OpenItems(at Addrs) Items { return Items{redisClient{redis.NewClient(redisOptions(at.Redis))}} }
 
-// Do runs commands. Several are one transaction.
+// Do runs one command, or several as one transaction.
 func (d Items) Do(ctx context.Context, commands ...[]any) error {
 	if len(commands) == 1 {
 		return d.client.Do(ctx, commands[0]...).Err()
@@ -27,7 +27,7 @@ func (d Items) Do(ctx context.Context, commands ...[]any) error {
 	return err
 }
 
-// Elements returns those of a collection as "key/element", each with its value, score or rank.
+// Elements adds each element of a collection to the map into, as "key/element" with its value, score or rank.
 func (d Items) Elements(ctx context.Context, key string, into map[string]string) error {
 	kind, err := d.client.Type(ctx, key).Result()
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// CreateInOrder sends one pipeline that creates each key, by commands of several kinds. kind chooses
-// that of the nth key. The result says which were acknowledged.
+// CreateInOrder sends one pipeline that creates the keys in order. kind chooses the command for the nth key.
+// The result says which commands were acknowledged.
 func (r Redis) CreateInOrder(ctx context.Context, keys []string, kind func(nth int) int) (acknowledged []bool) {
 	p := r.client.Pipeline()
 	last := make([]redis.Cmder, len(keys))

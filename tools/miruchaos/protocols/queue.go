@@ -14,7 +14,7 @@ import (
 // error matches history.ErrRefused had no effect.
 type Redis struct{ client *redis.Client }
 
-// OpenRedis connects when it is first used.
+// OpenRedis returns a pool that connects when it is first used.
 func OpenRedis(addr string) Redis { return Redis{redis.NewClient(redisOptions(addr))} }
 
 // Close closes the connections.
@@ -50,7 +50,7 @@ type Element struct {
 // Delivery is an element that a consumer has taken.
 type Delivery struct {
 	Text string
-	id   string // by which it is finished
+	id   string // identifies the element in Queue.Finish
 }
 
 // Contents are the elements of a queue at one moment.

@@ -21,7 +21,8 @@ import (
 type Consumer struct {
 	Queue      Queue
 	Addr, Name string
-	// Abrupt closes both sides instead. It suits reliable queues, which may lose nothing anyway.
+	// Abrupt makes the consumer close the whole connection when it leaves. That suits reliable queues, which must
+	// not lose an element even then.
 	Abrupt bool
 
 	// These are nil while it is not connected.
@@ -33,7 +34,7 @@ type Consumer struct {
 // ErrEmpty says that a take has surely taken nothing.
 var ErrEmpty = errors.New("the queue is empty")
 
-// replyTimeout is how long a consumer that has left waits for the router's last word.
+// replyTimeout is how long a consumer waits for a last reply after it has closed its sending side.
 const replyTimeout = 5 * time.Second
 
 // Take waits for an element, without a limit if wait is zero. It leaves when ctx ends, and may
@@ -88,7 +89,7 @@ func (c *Consumer) connect(ctx context.Context) (err error) {
 	return c.client.Ping(ctx).Err() // a failed handshake must not count as a take
 }
 
-// leave runs beside the take, which reports what goes wrong with the connection.
+// leave disconnects during a take. It ignores errors, because the take reports them.
 func (c *Consumer) leave(conn *net.TCPConn) {
 	if c.Abrupt {
 		_ = conn.Close()

@@ -10,12 +10,12 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// implicit is part of the queues that exist without being created.
+// implicit is embedded by the queues that need no command to create them.
 type implicit struct{}
 
 func (implicit) create(context.Context, *redis.Client) error { return nil }
 
-// popping is part of the queues that hold nothing.
+// popping is embedded by the queues that forget an element as soon as a consumer takes it.
 type popping struct{ implicit }
 
 func (popping) finish(context.Context, *redis.Client, Delivery) (bool, error) { return false, nil }
@@ -60,7 +60,7 @@ func readTwoLists(ctx context.Context, c *redis.Client, firstKey, secondKey stri
 	return first.Val(), second.Val(), err
 }
 
-// sortedSet has the elements' numbers as scores.
+// sortedSet is a queue in a sorted set, with the elements' numbers as scores.
 type sortedSet struct {
 	popping
 	key string

@@ -25,7 +25,7 @@ const redisCallers = 64
 func openRedis(addr string) Client { return redisClient{redis.NewClient(redisOptions(addr))} }
 
 func redisOptions(addr string) *redis.Options {
-	logging.Disable() // a router that is down is what is meant to happen
+	logging.Disable() // go-redis would log each failed dial, and routers are killed on purpose
 	return &redis.Options{
 		Addr: addr, PoolSize: redisCallers,
 		Dialer: dialRedis, DialerRetries: 1, MaxRetries: -1, ContextTimeoutEnabled: true,
@@ -33,7 +33,7 @@ func redisOptions(addr string) *redis.Options {
 	}
 }
 
-// dialRedis marks that nothing was sent.
+// dialRedis connects to a router. It marks a failure as a refusal, because nothing was sent.
 func dialRedis(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := (&net.Dialer{Timeout: dialTakes}).DialContext(ctx, network, addr)
 	if err != nil {
@@ -46,7 +46,7 @@ const dialTakes = time.Second
 
 func (d redisClient) Name() string { return redisName }
 
-// Can leaves out what Redis has no command for.
+// Can reports true for every call but Swap, for which this client has no Redis command.
 func (d redisClient) Can(c history.Call) bool { return c != history.Swap }
 
 func (d redisClient) Close() error { return d.client.Close() }

@@ -23,7 +23,7 @@ type Watcher interface {
 	Watch(ctx context.Context, prefix string, apply func(client.Event)) error
 }
 
-// Watch starts again only if no router has ever answered: from then on the client must hold on.
+// Watch retries only until the first event has arrived. After that, the Go client must keep the watch alive by itself.
 func (d grpcClient) Watch(ctx context.Context, prefix string, apply func(client.Event)) error {
 	for established := false; ; {
 		var failure error
@@ -58,7 +58,8 @@ func (d httpClient) Watch(ctx context.Context, prefix string, apply func(client.
 	}
 }
 
-// readEvents makes one request. It returns an error only if a browser would give up, or should.
+// readEvents reads the events of one HTTP request. A failed connection is no error, because the caller
+// reconnects as a browser would.
 func (d httpClient) readEvents(ctx context.Context, prefix string, source *eventSource) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, d.base+"/v1/watch?with_state=true&prefix="+url.QueryEscape(prefix), nil)
 	if err != nil {

@@ -1,5 +1,7 @@
-// Package verdict checks what watchers and the holders of a mutex see: a [Mirror] follows one
-// watch, and a [Lock] the grants of one mutex. They make no calls, and keep the first violation.
-// [CheckSum] and [Ledger] check the bank, [Queue] and [Hash] the collections, and
-// [Pipeline] the order of commands.
+// Package verdict holds the checkers of miruchaos. They judge what clients have seen, and never talk to a
+// cluster themselves: package protocols makes the calls, and package chaos injects the faults. The check of
+// linearizability is in tools/internal/history.
+//
+// A [Mirror] checks one watch, and a [Lock] the grants of one mutex. [CheckSum] and [Ledger] check the bank's
+// transfers, [Queue] and [Hash] the collections, and [Pipeline] the order of commands.
 package verdict

@@ -13,7 +13,7 @@ import (
 // It is safe for concurrent use.
 type Hash struct {
 	mu     sync.Mutex
-	writes []*hashWrite // number n at n-1
+	writes []*hashWrite // write n is at index n-1
 	// floor is the newest write that was acknowledged or read.
 	floor int
 	reads int
@@ -75,8 +75,8 @@ func (h *Hash) Read(fields int, read func() ([]string, error)) error {
 	return nil
 }
 
-// mayShow reports whether a read that began at a floor may show a write. One with an unknown
-// outcome may take effect late.
+// mayShow reports whether a read may return the write with this number. floor is the newest write that was
+// known when the read began. A write with an unknown outcome may take effect late.
 func (h *Hash) mayShow(floor, number int) bool {
 	outcome := h.writes[number-1].outcome
 	return outcome == unknown || outcome == acknowledged && number >= floor

@@ -14,10 +14,10 @@ type Lifetime struct {
 	DoubtedFrom time.Time
 }
 
-// cutSlack covers the rounding of a cut's time.
+// cutSlack allows for the rounding of the time at which a backup was taken.
 const cutSlack = 5 * time.Millisecond
 
-// Check compares the lifetime with the state of one moment.
+// Check fails if the item's presence at the given time contradicts what its writer knows.
 func (l *Lifetime) Check(at time.Time, present bool) error {
 	surelyBy := func(t time.Time) bool { return !t.IsZero() && t.Before(at.Add(-cutSlack)) }
 	perhapsBy := func(t time.Time) bool { return !t.IsZero() && t.Before(at.Add(cutSlack)) }

@@ -22,7 +22,8 @@ type Lock struct {
 	violation error
 }
 
-// Grant takes a new claim. One that has already ended is ignored: its successor may have come first.
+// Grant records and checks a new claim. It ignores a claim that has already ended, because the next claim may
+// have been recorded first.
 func (l *Lock) Grant(c Claim) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -37,14 +37,15 @@ type entry struct {
 // Counts says what a mirror has seen.
 type Counts struct {
 	Changes int // after a complete state
-	// HistoryGone counts the states that began after a complete one.
+	// HistoryGone counts how often the watch began again with a full state, after it had received a complete one.
 	HistoryGone int
 }
 
 // NewMirror expects that the keys with the prefix are only ever incremented by one.
 func NewMirror(counterPrefix string) *Mirror { return &Mirror{counterPrefix: counterPrefix} }
 
-// Apply takes the next event of a watch with the state first, whose values are all small.
+// Apply checks and applies the next event. The watch must have asked for the initial state, and all values
+// must be small.
 func (m *Mirror) Apply(e client.Event) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -20,13 +20,13 @@ type Outage struct {
 	Longest time.Duration
 
 	since       time.Time // when the first of the failed attempts began; zero after a success
-	healthyAt   time.Time // the first verdict beyond the limit
-	lastSuccess time.Time // when that attempt began
-	lastFailure time.Time // likewise
+	healthyAt   time.Time // when health first said "healthy" after the request had failed for Limit
+	lastSuccess time.Time // when the last successful attempt began
+	lastFailure time.Time // when the last failed attempt began
 	cause       error
 }
 
-// Healthy records that health said so, in answer to a question that was asked at a time.
+// Healthy records that cluster health said "healthy", with the times of the request and of its response.
 func (o *Outage) Healthy(asked, answered time.Time) {
 	if o.Ongoing() && asked.Sub(o.since) >= o.Limit && o.healthyAt.IsZero() {
 		o.healthyAt = answered

@@ -30,7 +30,7 @@ func (p *Pipeline) Absent(nth, later int) {
 	p.passedBy[nth] = later
 }
 
-// Check takes whether the nth key exists in the end, and returns the violation, if any.
+// Check is told whether the nth key exists at the end. It returns an error if that shows a violation.
 func (p *Pipeline) Check(nth int, exists bool) error {
 	later, passed := p.passedBy[nth]
 	switch {

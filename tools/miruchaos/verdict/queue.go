@@ -33,7 +33,8 @@ type QueueCounts struct {
 	Pushed  int // elements whose push was acknowledged
 	Taken   int
 	InDoubt int // takes with an unknown outcome
-	// These elements went to such takes. The stranded ones are still held.
+	// Lost and Stranded count the elements that went to takes with an unknown outcome. The queue still holds the
+	// stranded ones.
 	Lost, Stranded int
 }
 
@@ -156,14 +157,14 @@ func (q *Queue) fail(format string, args ...any) {
 	q.found = cmp.Or(q.found, fmt.Errorf(format, args...))
 }
 
-// Violation returns the first one so far.
+// Violation returns the first violation so far, or nil.
 func (q *Queue) Violation() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.found
 }
 
-// Counts returns those so far. Lost and Stranded are known only after Check.
+// Counts returns the counts so far. Lost and Stranded are known only after Check.
 func (q *Queue) Counts() QueueCounts {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -47,7 +47,7 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 	return b.out, nil
 }
 
-// bench is a Run under way.
+// bench holds the state of one call of Run.
 type bench struct {
 	Config
 	began  time.Time
@@ -172,7 +172,7 @@ func (b *bench) record(j job, r *result.Run) error {
 // errNotServed means that a cluster does not serve a target's protocol.
 var errNotServed = errors.New("the protocol is not served")
 
-// note says something once.
+// note adds a note to the report, unless it is already there.
 func (b *bench) note(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(b.out.Notes, text) {
 		b.out.Notes = append(b.out.Notes, text)

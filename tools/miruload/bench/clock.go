@@ -10,8 +10,8 @@ const (
 	between  = 200 * time.Millisecond
 )
 
-// Bounds of a window. CPU time is counted in ticks of 10 ms for each process:
-// in a second that is 1 % or less.
+// These bound the time for which one load is measured. CPU time is counted in ticks of 10 ms, so a window of a
+// second keeps the error for each process at 1 % of a core.
 const (
 	minWindow = time.Second
 	maxWindow = 15 * time.Second
@@ -20,7 +20,7 @@ const (
 // clock divides the time budget among the jobs.
 type clock struct {
 	deadline time.Time
-	starts   int // of contenders, still to come
+	starts   int // the number of clusters still to be started
 	jobs     int // still to be measured
 }
 

@@ -43,7 +43,7 @@ type Config struct {
 	// Rounds is how often each cell is measured. Default 3, or 1 if the budget
 	// is small.
 	Rounds int
-	// Keys are there before the load begins. Default 100,000.
+	// Keys is the number of keys that are written before the load begins. Default 100,000.
 	Keys uint64
 	// KeyBytes and ValueBytes are the sizes. Default 16 and 100.
 	KeyBytes, ValueBytes int

@@ -33,7 +33,7 @@ const (
 	Get = "get"
 )
 
-// Few and Many are the callers.
+// Few and Many are numbers of concurrent callers.
 const (
 	Few  = 64
 	Many = 256
@@ -44,7 +44,7 @@ type contender struct {
 	name  string
 	start func(context.Context) (*cluster.Cluster, error)
 	ways  []variant
-	loads []Load // of all contenders; empty means the usual ones
+	loads []Load // the loads selected for all contenders; empty selects the default loads
 }
 
 // variant is one client configuration.
@@ -52,8 +52,8 @@ type variant struct {
 	system      string
 	target      string
 	connections int
-	wait        int  // replicas
-	first       bool // ask the first endpoint alone
+	wait        int  // the number of replicas that a Redis write waits for
+	first       bool // connect only to the first endpoint
 	works       []string
 }
 
@@ -118,7 +118,7 @@ func contenders(c Config) []contender {
 	return all
 }
 
-// build is a Miruvor whose binaries lie in a directory.
+// build returns the contender for the build of Miruvor in binDir.
 func build(name, binDir, stream, unary string, more ...variant) contender {
 	return contender{
 		name:  name,
@@ -150,7 +150,7 @@ func (j job) String() string {
 	return fmt.Sprintf("%s, %s, %s", j.system, j.work, plural.Of(j.callers, "caller"))
 }
 
-// endpoints chooses among those of the cluster.
+// endpoints returns the cluster's addresses that the job's clients connect to.
 func (j job) endpoints(on *cluster.Cluster) []string {
 	all := on.Endpoints(j.target)
 	if j.first && len(all) > 0 {

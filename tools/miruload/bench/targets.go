@@ -12,9 +12,9 @@ type goal struct {
 	metric  result.Metric
 
 	peer   string
-	than   result.Metric // of the peer
-	factor float64       // of the peer's figure
-	least  bool          // that much at least; else at most
+	than   result.Metric // the peer's figure to compare with
+	factor float64       // the target for the ratio of Miruvor's figure to the peer's
+	least  bool          // factor is a lower bound instead of an upper one
 }
 
 func goals() []goal {
@@ -57,7 +57,7 @@ func judge(b *result.Bench) []result.Verdict {
 		if kindest, ok := b.Cell(EtcdLeader, g.work, g.callers); ok && g.peer == Etcd {
 			v.Kindest = own.Ratio(g.metric, kindest, g.than)
 		}
-		v.Met = v.Ratio.Median > 0 && v.Ratio.Median <= g.factor // 0 is not known
+		v.Met = v.Ratio.Median > 0 && v.Ratio.Median <= g.factor // a ratio of 0 was not measured
 		if g.least {
 			v.Met = v.Ratio.Median >= g.factor
 		}

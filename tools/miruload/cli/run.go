@@ -104,7 +104,7 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 		return err
 	}
 	if f.load.Warmup == 0 {
-		f.load.Warmup = -1 // none was asked for, which is not to leave it out
+		f.load.Warmup = -1 // --warmup=0 asks for none, but in load.Config 0 selects the default
 	}
 	f.load.Target = f.target
 	f.load.Progress = progress(errOut)
@@ -235,7 +235,7 @@ func (f *runFlags) connect(ctx context.Context) error {
 	return nil
 }
 
-// terminal is where progress is shown, on one line; nil if it is a file.
+// terminal returns out if it is a terminal, and otherwise nil. Progress is shown only on a terminal.
 func terminal(out io.Writer) *os.File {
 	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		return f
@@ -243,7 +243,7 @@ func terminal(out io.Writer) *os.File {
 	return nil
 }
 
-// filling shows how far filling is, a hundred times in all.
+// filling returns a callback that shows the progress of the fill in steps of 1 %, or nil without a terminal.
 func filling(out io.Writer, keys uint64) func(int) {
 	f := terminal(out)
 	if f == nil {
@@ -258,7 +258,7 @@ func filling(out io.Writer, keys uint64) func(int) {
 	}
 }
 
-// progress shows how it goes.
+// progress returns a callback that shows the figures of each interval on a terminal.
 func progress(out io.Writer) func(result.Interval) {
 	f := terminal(out)
 	if f == nil {

@@ -23,9 +23,9 @@ type Cluster struct {
 
 	endpoints func(target string) []string
 	combined  Router   // the router in the first store, if the Layout has one
-	pds       []string // of Miruvor
+	pds       []string // the addresses of the placement drivers; empty for a peer
 	dir       string
-	grace     time.Duration // to end before it is killed
+	grace     time.Duration // how long a process may take to stop before it is killed
 	children  []*proc.Child
 	hosts     []*host
 	proxies   []*delay.Proxy
@@ -63,7 +63,7 @@ func (c *Cluster) run(name, binary string, args ...string) (*proc.Child, error) 
 	return child, err
 }
 
-// started is run for a process that is measured.
+// started starts a process as run does, and adds it to the processes whose CPU time is measured.
 func (c *Cluster) started(kind, name, binary string, args ...string) error {
 	child, err := c.run(name, binary, args...)
 	if err == nil {

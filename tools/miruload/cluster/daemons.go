@@ -31,7 +31,7 @@ type Layout struct {
 	// TLS encrypts every connection, with certificates on both sides. Like Delays, it is for local daemons.
 	TLS    bool
 	Delays Delays
-	// Flags are for all daemons, and the others for one kind. They override the defaults.
+	// Flags go to all daemons, and each other list to one kind of daemon. They override the defaults.
 	Flags, PDFlags, StoreFlags, RouterFlags []string
 	// SSH names the machines. Without any, all runs on loopback.
 	SSH SSH
@@ -40,7 +40,7 @@ type Layout struct {
 // Remote reports whether the daemons run on other machines.
 func (l Layout) Remote() bool { return len(l.SSH.Hosts) > 0 }
 
-// memoryFlag gives local daemons what they have in a playground.
+// memoryFlag returns the --memory flag that gives a local daemon as much as it has in a playground.
 func (l Layout) memoryFlag(kind string) string {
 	if l.Remote() {
 		return "--memory=" + map[string]string{"pd": "10%", "kvnode": "50%", "router": "20%"}[kind]
@@ -63,7 +63,7 @@ func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (
 	return c, nil
 }
 
-// starter is one call of Daemons.
+// starter holds the state of one call of Daemons.
 type starter struct {
 	Layout
 	cluster  *Cluster
@@ -233,7 +233,8 @@ func (s *starter) takePorts(n int) (ports []int, _ error) {
 	return ports, nil
 }
 
-// balanceTimeout bounds the wait for even leaders. A store that seems slow gets none.
+// balanceTimeout bounds the wait for the leaders to be spread evenly. That may never happen, because a store
+// that seems slow gets no leaders.
 const balanceTimeout = 20 * time.Second
 
 // awaitLeaders waits until all shards have leaders, and then until no store has two more than another.

@@ -65,7 +65,8 @@ func openHost(name string, shell proc.Spec, warnings io.Writer) (_ *host, err er
 	return h, nil
 }
 
-// cleanUpAtExit checks the parent of each pid, because that of a daemon which has ended may be reused.
+// cleanUpAtExit is a script that makes the shell kill its daemons and remove their data when it exits. It
+// kills only its own children, because the pid of a daemon that has ended may have been reused.
 const cleanUpAtExit = `
 pids='' data='' logs='' bin=''
 finish() {
@@ -81,7 +82,8 @@ trap finish EXIT
 trap 'exit 1' HUP INT TERM PIPE
 unset CDPATH $(env | sed -n 's/^\(MIRUVOR_[A-Z0-9_]*\)=.*/\1/p')`
 
-// prepare makes the directories, and enters that of the data. An empty binDir stands for the PATH.
+// prepare creates the temporary directories, and makes the data directory the shell's working directory. With
+// an empty binDir, the daemons are found on the PATH.
 func (h *host) prepare(ctx context.Context, binDir, dataParent string) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = h.out.SetReadDeadline(time.Now()) })() // a pipe has deadlines
 	if _, err := h.do(cleanUpAtExit); err != nil {

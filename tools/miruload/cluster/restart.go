@@ -13,8 +13,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// Ready is what the playground of a Miruvor cluster says now: process ids
-// change when stores come back.
+// Ready reads the playground's ready file again, because the pids in it change when stores restart.
 func (c *Cluster) Ready() (Ready, error) { return ReadReady(filepath.Join(c.dir, readyFile)) }
 
 // Kill sends SIGKILL to a store and waits for its exit.
@@ -40,7 +39,7 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
-	const often = time.Millisecond // what is measured begins at the end
+	const often = time.Millisecond // poll often, because measurements start at the exit
 	return poll(ctx, often, func() error {
 		if alive(s.PID) {
 			return fmt.Errorf("store %d (pid %d) still runs after %v", store, s.PID, how)

@@ -65,7 +65,8 @@ func (s SSH) args(name string) []string {
 	return append(args, "--", name, "sh")
 }
 
-// prepare gives the daemons the address at which ssh has reached the machine, and describes that.
+// prepare sets up a remote machine, and returns its description for the report. The daemons will listen on the
+// address at which ssh has reached the machine.
 func (s SSH) prepare(ctx context.Context, h *host) (description string, _ error) {
 	if err := h.prepare(ctx, s.BinDir, s.Dir); err != nil {
 		return "", err

@@ -11,13 +11,13 @@ import (
 // afterError is the backoff that prevents a busy loop on errors.
 const afterError = 10 * time.Millisecond
 
-// caller is one goroutine's work.
+// caller is one goroutine of the load. It makes one operation at a time.
 type caller struct {
 	number  int
 	kv      target.KV
 	ops     *workload.Generator
 	shared  *shared
-	written uint64 // writes so far, where there is no ledger
+	written uint64 // the number of writes so far; used if reads are not verified
 	missing bool   // the last operation read a key that was not there
 }
 
@@ -141,8 +141,8 @@ func (c *caller) record(op workload.Op, due time.Time, err error) {
 	})
 }
 
-// unsent counts an operation that waited until the end of the window, with the
-// time that it waited: it would have taken longer.
+// unsent records an operation that was due, but that no caller was free to send before the window ended. Its
+// waiting time counts as its latency, which is a lower bound.
 func (c *caller) unsent(op workload.Op, due time.Time) {
 	now := time.Now()
 	if op.Kind == workload.Insert {

@@ -26,7 +26,7 @@ type Config struct {
 	Mix string
 	// Distribution is uniform, zipfian or latest. Default: that of the mix.
 	Distribution string
-	// Keys are there before the load begins. Default 100,000.
+	// Keys is the number of keys that exist before the load begins. Default 100,000.
 	Keys uint64
 	// KeyBytes is the size of a key. Default 16.
 	KeyBytes int
@@ -37,8 +37,7 @@ type Config struct {
 	// Seed determines the keys and operations.
 	Seed uint64
 
-	// Callers work at the same time. Default 64. In an open loop they bound the
-	// operations under way.
+	// Callers is the number of concurrent callers. Default 64. In an open loop it bounds the operations in flight.
 	Callers int
 	// Rate is how many operations are due per second in an open loop; 0 is a
 	// closed loop.
@@ -116,7 +115,7 @@ func (c Config) Validate() error {
 	return err
 }
 
-// keys leaves room for as many inserts as there could be.
+// keys returns the generator of the load's keys. Keys of 16 bytes or more reserve room for 2^32 inserts.
 func (c Config) keys() (workload.Keys, error) {
 	const room = 1 << 32
 	if c.KeyBytes >= 16 {

@@ -15,7 +15,7 @@ import (
 // same value twice does no harm.
 const fillAttempts = 20
 
-// fillPause passes between attempts, times the number of those made.
+// fillPause is the backoff between attempts. It is multiplied by the number of attempts so far.
 const fillPause = 50 * time.Millisecond
 
 // preloaders is enough callers to fill a store quickly.
@@ -31,7 +31,7 @@ func Preload(ctx context.Context, c Config) error {
 	return l.Fill(ctx)
 }
 
-// Fill writes all keys. With Verify the load that follows knows of them.
+// Fill writes all keys. With Config.Verify it records these writes, so that later reads are checked against them.
 func (l *Load) Fill(ctx context.Context) error {
 	var next atomic.Uint64
 	group, ctx := errgroup.WithContext(ctx)

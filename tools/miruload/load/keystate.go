@@ -7,27 +7,27 @@ import (
 
 // keyState is the ledger's state of one key.
 type keyState struct {
-	writing chan struct{} // full from the begin of a write to its end
+	writing chan struct{} // a semaphore that is held during each write of the key
 
 	mu      sync.Mutex
 	last    uint64 // the sequence of the last write that began
-	floor   uint64 // the highest that was acknowledged or seen
-	seen    uint64 // the highest that was seen
+	floor   uint64 // the highest sequence that was acknowledged or read
+	seen    uint64 // the highest sequence that was read
 	refused map[uint64]bool
 	late    map[uint64]*late
 
 	// A logical clock that orders the completions of reads and writes.
 	ends  uint64
-	began uint64 // ends when the last write began
-	// shown are those of late that were seen and not replaced since.
+	began uint64 // the value of ends when the last write began
+	// shown lists the writes in late that a read has returned, and that no other write has replaced since.
 	shown []uint64
 }
 
 // late is a write that may take effect long after it ended.
 type late struct {
-	again    bool // it may do so more than once, and nothing is known of it
+	again    bool // the write may take effect more than once, so it never counts as replaced
 	seen     uint64
-	replaced uint64 // by ends; 0 is never
+	replaced uint64 // the value of keyState.ends when another write replaced this one, or 0
 	by       uint64
 }
 

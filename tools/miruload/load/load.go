@@ -11,13 +11,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Load is a workload for a store. Fill it or not, then Run it, one run at a time.
+// Load is a workload for a store. Call Fill if the keys do not exist yet, and then Run. Runs must not overlap.
 type Load struct {
 	config       Config
 	mix          workload.Mix
 	distribution workload.Distribution
 	shared       *shared
-	callers      uint64 // of all runs so far; each draws its own operations
+	callers      uint64 // counts the callers of all runs, so that each gets its own random sequence
 }
 
 // New prepares a load.

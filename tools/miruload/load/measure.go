@@ -23,11 +23,11 @@ type measurement struct {
 
 	begun           marks
 	servers, client []usage.Spent
-	others          time.Duration // CPU time that neither took
+	others          time.Duration // the CPU time of all other processes on the machine
 	notes           []string
 }
 
-// intervals is how many points a timeline has, if they are not too short.
+// intervals is the default number of points in a timeline. A short run has fewer.
 const intervals = 60
 
 const (
@@ -93,7 +93,8 @@ func (m *measurement) mark() (at marks, err error) {
 	return at, err
 }
 
-// charge subtracts the marks. A server that died does not spoil the latencies.
+// charge computes the CPU time that was used during the window. If a server has died, it only adds a note,
+// because the latencies are still valid.
 func (m *measurement) charge() {
 	now, err := m.mark()
 	if err == nil {
@@ -112,7 +113,8 @@ func (m *measurement) charge() {
 	}
 }
 
-// pass adds what happened up to a moment; a zero moment is after the window.
+// pass adds a tally to the total, and to the timeline as an interval that ends now. A zero time marks results
+// that arrived after the window, which count only in the total.
 func (m *measurement) pass(t *tally, now time.Time) {
 	m.total.merge(t)
 	if now.IsZero() {

@@ -9,8 +9,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/workload"
 )
 
-// Bounds of what a histogram of microseconds can tell: three digits, up to ten
-// minutes.
+// The latency histograms have three significant digits, and hold values of up to ten minutes.
 const (
 	maxMicros = int64(10 * time.Minute / time.Microsecond)
 	digits    = 3

@@ -30,7 +30,8 @@ func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, o
 	return now, false, now.Before(c.end) && ctx.Err() == nil
 }
 
-// counts includes operations still in flight at the end, so that a stalled store shows.
+// counts reports whether an operation's latency is recorded. It includes operations still in flight when the
+// window ends, so that a stalled store shows.
 func (c closed) counts(_, answered time.Time) bool { return !answered.Before(c.begin) }
 
 // open is an open loop: callers take turns at a constant rate.
@@ -59,7 +60,7 @@ func (o *open) next(ctx context.Context, timer *time.Timer) (due time.Time, late
 
 func (o *open) counts(due, _ time.Time) bool { return o.holds(due) }
 
-// wait is false if ctx ended first.
+// wait sleeps for d. It returns false if ctx ended first.
 func wait(ctx context.Context, timer *time.Timer, d time.Duration) bool {
 	timer.Reset(d)
 	select {

@@ -73,7 +73,7 @@ func withRange(s result.Spread) string {
 	return fmt.Sprintf("%s (%s to %s)", rounded(s.Median), rounded(s.Min), rounded(s.Max))
 }
 
-// rounded writes three significant digits, with thousands apart.
+// rounded formats a number with three significant digits and thousands separators.
 func rounded(x float64) string {
 	if x < 1000 {
 		return report.Figure(x)

@@ -10,7 +10,7 @@ import (
 
 // system is a row of the tables and a bar of the chart.
 type system struct {
-	name  string // in the bench
+	name  string // the system's name in package bench
 	label string
 	ours  bool
 	// brief systems are measured only where the chart needs them.
@@ -46,7 +46,7 @@ var ycsb = []struct{ mix, label string }{
 	{"ycsb-f", "F: read-modify-write"},
 }
 
-// ChartLoads lists the loads that the chart shows, and those of a lone client, which the README puts beside them.
+// ChartLoads lists the loads that the chart shows, and the puts and gets of a single client.
 func ChartLoads() []bench.Load {
 	return slices.DeleteFunc(Loads(), func(l bench.Load) bool {
 		return l.Callers != chartCallers && l.Callers != 1 || !slices.Contains(works, l.Work)

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// section is a titled table of a report, whatever it is written in.
+// section is a titled table of a report, independent of the output format.
 type section struct {
 	title, intro string
 	header       table.Row

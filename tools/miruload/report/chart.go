@@ -113,7 +113,7 @@ func plain(p *plot.Plot) {
 	}
 }
 
-// tailOf spreads the tail: 90 % is 1, 99 % is 2, 99.9 % is 3.
+// tailOf maps a percentile to an axis that stretches the tail: 90 % is 1, 99 % is 2, and 99.9 % is 3.
 func tailOf(percent float64) float64 { return -math.Log10(1 - percent/100) }
 
 func tailTicks(_, last float64) []plot.Tick {

@@ -39,8 +39,7 @@ func Compare(out io.Writer, from, to *result.Bench) (compared int) {
 	return compared
 }
 
-// change writes both medians and the difference, which is told apart from
-// noise only if the rounds of the two do not overlap.
+// change formats both medians and their difference. The difference counts as noise if the ranges of the rounds overlap.
 func change(before, after *result.Cell, m result.Metric, unit float64, write func(float64) string) []any {
 	a, b := before.Of(m), after.Of(m)
 	if a.Median == 0 {

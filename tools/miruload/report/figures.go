@@ -28,10 +28,10 @@ func Micros(us int64) string {
 	}
 }
 
-// Figure writes a number as reports do.
+// Figure formats a measurement with three significant digits.
 func Figure(x float64) string { return figure(x) }
 
-// Count writes how many as reports do.
+// Count formats a whole number with thousands separators.
 func Count(x float64) string { return count(x) }
 
 // Ratio writes the median of the rounds, and their range.
@@ -42,8 +42,8 @@ func Ratio(s result.Spread) string {
 	return fmt.Sprintf("%s (%s to %s)", figure(s.Median), figure(s.Min), figure(s.Max))
 }
 
-// figure writes three digits: more would be noise. No cost, time or ratio is
-// exactly 0 if it was measured.
+// figure formats a measurement with three digits, because more would be noise. It shows 0 as unmeasured: no
+// measured cost, time or ratio is exactly 0.
 func figure(x float64) string {
 	if x == 0 || math.IsNaN(x) || math.IsInf(x, 0) {
 		return unmeasured
@@ -52,7 +52,7 @@ func figure(x float64) string {
 	return strconv.FormatFloat(x, 'f', min(max(decimals, 0), 6), 64)
 }
 
-// count writes how many, with thousands apart.
+// count formats a whole number with thousands separators.
 func count(x float64) string {
 	digits := strconv.FormatFloat(math.Round(x), 'f', 0, 64)
 	for i := len(digits) - 3; i > 0; i -= 3 {
@@ -77,7 +77,7 @@ func memory(n int64) string {
 	return Bytes(n)
 }
 
-// keys writes a number of keys, with thousands apart.
+// keys formats a number of keys with thousands separators.
 func keys(n uint64) string {
 	if n == 1 {
 		return "1 key"

@@ -25,7 +25,7 @@ func Markdown(out io.Writer, b *result.Bench) error {
 	return err
 }
 
-// method is what a reader must know to measure it again.
+// method holds the paragraphs of the report that say how to repeat the measurement.
 var method = []string{
 	"`make bench` in the source tree; BENCH_SECONDS bounds the time. Nothing is tuned: every server runs with its default settings but for what is named here.",
 	"**Miruvor** is `miructl playground`: a placement driver, three stores, a router through which all requests go, 16 shards. " +

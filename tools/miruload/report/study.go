@@ -79,7 +79,7 @@ func chartOf(c result.Chart) chart {
 		drawn := line{name: l.Name}
 		for _, p := range l.Points {
 			if c.LogX && p.X <= 0 || c.LogY && p.Y <= 0 {
-				continue // it has no logarithm
+				continue // a logarithmic axis cannot show this point
 			}
 			drawn.points = append(drawn.points, plotter.XY(p))
 		}

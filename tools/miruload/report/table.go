@@ -40,10 +40,10 @@ func headline(r *result.Run) string {
 func latencies(r *result.Run) section {
 	s := section{header: table.Row{"", "ops/s", "p50", "p90", "p99", "p99.9", "max"}, firstNumber: 2}
 	kinds := slices.Sorted(maps.Keys(r.Latency))
-	all := max(r.Latency[result.All].Count, 1) // more than were answered: some were never sent
+	all := max(r.Latency[result.All].Count, 1) // this count includes operations that were due but never sent
 	for _, kind := range kinds {
 		if len(kinds) == 2 && kind != result.All {
-			continue // the same as all
+			continue // with only one kind, its row would repeat the total
 		}
 		at := r.Latency[kind]
 		s.rows = append(s.rows, table.Row{
@@ -71,7 +71,7 @@ func servers(r *result.Run) section {
 	return s
 }
 
-// remarks are what the figures alone do not say.
+// remarks returns the notes that are printed with the figures of a run.
 func remarks(r *result.Run) []string {
 	var all []string
 	say := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
@@ -102,8 +102,7 @@ func remarks(r *result.Run) []string {
 // applies only if the servers' pids are known.
 const NoisyPercent = 20
 
-// grid is a table without lines. Its columns hold numbers from the given one
-// on.
+// grid returns a table without borders. The columns from firstNumber on hold numbers.
 func grid(firstNumber int) table.Writer {
 	t := table.NewWriter()
 	t.SetStyle(table.Style{Box: table.BoxStyle{PaddingRight: "   "}})

@@ -10,7 +10,7 @@ type Bench struct {
 	Format  int       `json:"format"`
 	Version string    `json:"version"`
 	Started time.Time `json:"started"`
-	Seconds float64   `json:"seconds"` // that all of it took
+	Seconds float64   `json:"seconds"` // the duration of the whole bench
 	Machine Machine   `json:"machine"`
 	Cells   []*Cell   `json:"cells"`
 	// Verdicts compare Miruvor with its targets.
@@ -21,7 +21,7 @@ type Bench struct {
 // Verdict is one target and what came of it. The median of the rounds counts.
 type Verdict struct {
 	Target  string  `json:"target"`
-	Factor  float64 `json:"factor"` // of the peer's figure
+	Factor  float64 `json:"factor"` // the target, as a multiple of the peer's figure
 	AtLeast bool    `json:"at_least,omitempty"`
 	Ratio   Spread  `json:"ratio"`
 	// Kindest is the ratio against an etcd whose clients connect only to the leader.
@@ -37,7 +37,7 @@ type Cell struct {
 	Rounds  []*Run `json:"rounds"`
 }
 
-// Cell finds a cell that was measured in every round.
+// Cell finds the cell of a load, if at least one round of it was measured.
 func (b *Bench) Cell(system, work string, callers int) (*Cell, bool) {
 	i := slices.IndexFunc(b.Cells, func(c *Cell) bool {
 		return c.System == system && c.Work == work && c.Callers == callers && len(c.Rounds) > 0
@@ -85,7 +85,7 @@ var (
 	Memory       Metric = func(r *Run) float64 { return float64(r.RSSBytes()) }
 )
 
-// Spread is a figure over the rounds.
+// Spread is the median, the minimum and the maximum of a figure over the rounds.
 type Spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
@@ -101,8 +101,8 @@ func (c *Cell) Of(m Metric) Spread {
 	return SpreadOf(values)
 }
 
-// Ratio divides a metric by one of another cell, round by round: both were
-// measured within minutes of each other.
+// Ratio divides a metric of this cell by a metric of another. It divides round by round, because the figures
+// of one round were measured close together in time.
 func (c *Cell) Ratio(m Metric, other *Cell, by Metric) Spread {
 	var values []float64
 	for i := range min(len(c.Rounds), len(other.Rounds)) {
@@ -113,7 +113,7 @@ func (c *Cell) Ratio(m Metric, other *Cell, by Metric) Spread {
 	return SpreadOf(values)
 }
 
-// SpreadOf sorts the values.
+// SpreadOf returns the median and the range of the values. It sorts them in place.
 func SpreadOf(values []float64) Spread {
 	if len(values) == 0 {
 		return Spread{}

@@ -50,7 +50,7 @@ func ReadFile(path string) (*Bench, error) {
 	return r.alone(), nil
 }
 
-// alone is a Bench of nothing but one run.
+// alone wraps the run in a Bench with one cell and one round.
 func (r *Run) alone() *Bench {
 	return &Bench{
 		Format: r.Format, Version: r.Version, Started: r.Started, Seconds: r.Seconds, Machine: r.Machine,

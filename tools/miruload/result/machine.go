@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Machine is where the figures hold. Compare only figures of one machine, and
-// better still of one run.
+// Machine describes the machine on which the figures were measured. Compare only figures from one machine, and
+// preferably from one run.
 type Machine struct {
 	CPU         string `json:"cpu"`
 	Cores       int    `json:"cores"`
@@ -20,7 +20,7 @@ type Machine struct {
 	Go          string `json:"go"`
 }
 
-// ThisMachine describes the machine as far as it lets itself be known.
+// ThisMachine describes the local machine. It leaves out what it cannot find out.
 func ThisMachine() Machine {
 	m := Machine{
 		CPU:    field("/proc/cpuinfo", "model name", ":"),

@@ -46,13 +46,13 @@ type Run struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Total names the sum in CPUPerOp, All the one in Latency.
+// Total is the key of the sum in Run.CPUPerOp, and All is the key for all operations in Run.Latency.
 const (
 	Total = "total"
 	All   = "all"
 )
 
-// Load is what was asked.
+// Load holds the parameters of a run.
 type Load struct {
 	Target       string  `json:"target"`
 	Mix          string  `json:"mix"`
@@ -97,7 +97,7 @@ type Percentile struct {
 	Micros  int64   `json:"us"`
 }
 
-// PercentilesOf walks towards the tail, with ever smaller steps.
+// PercentilesOf returns points of a histogram's distribution, which lie closer together towards the tail.
 func PercentilesOf(h *hdr.Histogram) []Percentile {
 	var points []Percentile
 	if h.TotalCount() == 0 {
@@ -112,7 +112,7 @@ func PercentilesOf(h *hdr.Histogram) []Percentile {
 
 // Interval is a part of the window.
 type Interval struct {
-	Seconds      float64 `json:"at_seconds"` // its end, from the begin of the window
+	Seconds      float64 `json:"at_seconds"` // the end of the interval, counted from the start of the window
 	OpsPerSecond float64 `json:"ops_per_second"`
 	P50          int64   `json:"p50_us"`
 	P99          int64   `json:"p99_us"`
@@ -155,11 +155,11 @@ func (r *Run) RSSBytes() (sum int64) {
 	return sum
 }
 
-// Verify is what checking every read found.
+// Verify is the result of checking every read against the acknowledged writes.
 type Verify struct {
 	Reads      int64    `json:"reads"` // checked
 	Wrong      int64    `json:"wrong"`
-	Examples   []string `json:"examples,omitempty"` // of wrong ones, a few
+	Examples   []string `json:"examples,omitempty"` // descriptions of a few wrong reads
 	Unknown    int64    `json:"unknown_writes"`     // with an unknown outcome
 	Unverified int64    `json:"unverified"`         // reads of values of an earlier run
 }

@@ -12,7 +12,7 @@ type Study struct {
 	Format  int       `json:"format"`
 	Version string    `json:"version"` // of the program that measured
 	Started time.Time `json:"started"`
-	Seconds float64   `json:"seconds"` // that all of it took
+	Seconds float64   `json:"seconds"` // the duration of the whole study
 	Machine Machine   `json:"machine"`
 
 	Title  string   `json:"title"`
@@ -63,8 +63,7 @@ type Point struct {
 	Y float64 `json:"y"`
 }
 
-// Add puts a point at the end of a line, which it makes if there is none of the
-// name.
+// Add appends a point to the named line. It creates the line if the chart has none of that name.
 func (c *Chart) Add(line string, x, y float64) {
 	for i := range c.Lines {
 		if c.Lines[i].Name == line {

@@ -10,8 +10,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcd through its own Go client. Reads are linearizable, which is its default
-// and Miruvor's.
+// etcd is a KV that uses etcd's own Go client. Reads are linearizable, which is the default of both etcd and Miruvor.
 type etcd struct{ client *clientv3.Client }
 
 // etcdBatch is how many operations a transaction may have.

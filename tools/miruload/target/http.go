@@ -81,7 +81,7 @@ func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (int, error) 
 	return h.scans.run(h, func(withTypes bool) (int, error) { return h.scan(ctx, start, limit, withTypes) })
 }
 
-// scan asks for lines: each record is one, and the end another.
+// scan requests NDJSON, in which each record is one line, and a last line marks the end.
 func (h httpKV) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
 	ask := url.Values{"start": {string(start)}, "limit": {strconv.Itoa(limit)}}
 	if withTypes {
@@ -137,7 +137,8 @@ func (h httpKV) do(r *http.Request) (*http.Response, error) {
 	return h.client.Do(r)
 }
 
-// absent distinguishes a missing key from an unknown URL.
+// absent returns nil if a response says that the key is missing, and an error for any other, such as that for
+// an unknown URL.
 func absent(answer *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(answer.Body, maxErrorBody))
 	if err != nil {
@@ -160,7 +161,7 @@ func failed(answer *http.Response) error {
 	return httpFailure{answer.StatusCode, body}
 }
 
-// httpFailure is an answer that failed.
+// httpFailure is a response with an error status.
 type httpFailure struct {
 	status int
 	body   []byte

@@ -33,7 +33,7 @@ type oxiaShard struct {
 	puts, gets chan *oxiaCall
 }
 
-// oxiaCall belongs to a lane until done is closed.
+// oxiaCall is one put or get. The oxiaLane that sends it owns it until done is closed.
 type oxiaCall struct {
 	request, response message
 	err               error

@@ -82,7 +82,7 @@ func (r redisKV) Fill(ctx context.Context, keys, values [][]byte) error {
 	return nil
 }
 
-// Scan is refused: SCAN of Redis goes in no order.
+// Scan always fails, because Redis cannot scan in key order.
 func (r redisKV) Scan(context.Context, []byte, int) (records int, err error) {
 	return 0, errors.New("the Redis protocol has no scan in key order")
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// stream is Miruvor through its Go client: the calls of all callers share
-// messages.
+// stream is a KV that uses Miruvor's Go client, which batches concurrent calls into shared messages.
 type stream struct {
 	client *client.Client
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// unary is Miruvor as any gRPC client in any language sees it: one call, one
-// request.
+// unary is a KV that makes one unary gRPC call to Miruvor for each operation, as a generated client in any
+// language does.
 type unary struct {
 	conn  *grpc.ClientConn
 	kv    kvpb.KVClient

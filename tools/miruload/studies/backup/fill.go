@@ -15,7 +15,7 @@ import (
 const (
 	fillBatch   = 1024 // the most that a batch may hold
 	fillCallers = 8
-	// fillTimeout outlasts a write stall.
+	// fillTimeout is long enough for a batch to wait out a write stall of RocksDB.
 	fillTimeout = 2 * time.Minute
 )
 

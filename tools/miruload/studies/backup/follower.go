@@ -44,8 +44,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	})
 }
 
-// watchReports passes what a cluster's follower has reported last to done, until that returns true. A chain
-// that has ended is an error, because a base would be measured in place of deltas.
+// watchReports polls the status of the continuous backup, and passes it to done until that returns true. It
+// fails if the backup chain has ended, because the study would then measure a new base instead of deltas.
 func watchReports(ctx context.Context, c *cluster.Cluster, done func(*pdpb.BackupStatus) bool) error {
 	pd, err := c.OpenPD()
 	if err != nil {

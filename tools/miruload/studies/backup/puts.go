@@ -63,7 +63,8 @@ func (r *run) describeLoad() string {
 	return fmt.Sprintf("%s put one of %s keys %s for %v", plural.Of(r.Callers, "client"), report.Count(float64(r.Keys)), pace, r.putTime())
 }
 
-// putTime is a whole number of intervals, so that it holds the same number of deltas wherever it begins.
+// putTime is how long the puts are measured. It is a multiple of the backup's interval, so that it always
+// includes the same number of deltas.
 func (r *run) putTime() time.Duration { return time.Duration(r.Deltas) * r.Every }
 
 // measure adds a round to a side.

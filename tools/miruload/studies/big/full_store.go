@@ -20,7 +20,7 @@ import (
 
 const (
 	fullConnections, fullPipeline = 8, 128
-	// keysPerColdGet keeps the gets so few that most find their block in no cache.
+	// The study makes one get for every keysPerColdGet keys. With so few gets, most find their block in no cache.
 	keysPerColdGet = 100
 	// A store that writes less than quietBytes in quietTime runs no compaction.
 	quietBytes, quietTime = 1 << 20, 2 * time.Second

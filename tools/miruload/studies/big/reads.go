@@ -71,9 +71,10 @@ const (
 	idleTimeout   = time.Minute
 	// warmingTimeout ends the attempts to cache more files than fit.
 	warmingTimeout = 45 * time.Second
-	// mostWarmBytes from disk per get let about one get in twenty miss the page cache.
+	// mostWarmBytes is the most that an average get may read from disk for the page cache to count as warm. It
+	// lets about one get in twenty miss the cache.
 	mostWarmBytes = 400
-	// idleCPU per second is what all servers stay below when none compacts.
+	// If all servers together use less than idleCPU in a second, no compaction is running.
 	idleCPU = 200 * time.Millisecond
 )
 
@@ -113,7 +114,7 @@ func (r *run) awaitIdle(ctx context.Context) (idle bool, err error) {
 	return false, nil
 }
 
-// readRounds prepares each store's directory before each round.
+// readRounds measures the reads of all rounds. Before each round it calls prepare for each store's directory.
 func (r *run) readRounds(ctx context.Context, into *result.Cell, prepare func(dir string) error) (diskBytesPerGet int64, err error) {
 	ready, err := r.cluster.Ready()
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 const (
 	sortedBatch     = 1024 // the most that a batch may hold
 	batchesInFlight = 4
-	// batchTimeout outlasts a write stall.
+	// batchTimeout is long enough for a batch to wait out a write stall of RocksDB.
 	batchTimeout = 2 * time.Minute
 	sayEvery     = 2_000_000 // keys
 )
@@ -43,7 +43,7 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	var batch []client.Op
 	begin, count := time.Now(), uint64(0)
 	for key := range keys.Sorted(r.Keys, runner.Shards, shardOf) {
-		// Consecutive indexes would make neighbouring values compress better than after load.
+		// Take the value of a random index. Values of consecutive indexes would compress better than those of an unsorted load.
 		batch = append(batch, client.PutOp(key, l.FirstValue(rand.Uint64N(r.Keys))))
 		if count++; count%sayEvery == 0 {
 			r.Say("  %s keys after %v", report.Count(float64(count)), time.Since(begin).Round(time.Second))
@@ -61,7 +61,7 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	return group.Wait()
 }
 
-// shardOf relies on a playground dividing the hashes evenly among its shards.
+// shardOf returns the index of a key's shard. It relies on a playground dividing the hashes evenly among its shards.
 func shardOf(key []byte) int { return int(uint64(partition.Of(key)) * runner.Shards >> 32) }
 
 // writeBatch retries after an unknown outcome. The client retries refusals itself.

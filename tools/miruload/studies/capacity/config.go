@@ -76,18 +76,19 @@ var loadNames = []string{"gets", "puts", "transfers"}
 const (
 	minStores = 3
 	maxStores = 96
-	// maxRouters is what one Go client connects to.
+	// maxRouters is the most routers that one Go client connects to.
 	maxRouters = 32
 
 	keyBytes   = 16
 	valueBytes = 100
-	// callersPerTransfer divides the callers for transfers, each of which takes several writes.
+	// Transfers run with 1/callersPerTransfer of the callers, because each transfer takes several writes.
 	callersPerTransfer = 4
 
 	// serverCores is the part of this machine that the largest cluster may use. The load needs a
 	// third as much, and a process must find a free core when its share is due.
 	serverCores = 0.6
-	// saturated is the part of its share that the busiest process must use for a gain to count.
+	// saturated is the fraction of its CPU limit that the busiest process must use. Below that, the CPU did not
+	// limit the rate, and the measured gain does not count.
 	saturated = 0.85
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// backlog is the length of a queue. It needs several nodes, so that pops delete records.
+// backlog is the length of a queue. It is long enough for a tree of several nodes, so that pops delete records.
 const backlog = 1000
 
 // aged compares a queue through which many elements have passed with a new one in the same shard.

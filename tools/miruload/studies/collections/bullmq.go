@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// namespace has one shard.
+// namespace is the name of the queue's namespace, which has one shard.
 const namespace = "jobs"
 
 // A worker with a concurrency of 1 is slow, so it gets only one in fewerAlone of the jobs.

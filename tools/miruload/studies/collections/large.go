@@ -45,7 +45,7 @@ func (s *study) large(ctx context.Context) (result.Table, error) {
 			report.Count(float64(s.Elements)), smallSize),
 	}
 	var filled *kind
-	// changeScore needs the members that addAndPopMin removes.
+	// The order matters: changeScore needs members that addAndPopMin removes.
 	for _, c := range []call{pushAndPop, addAndTrim, changeField, addAndDeleteField, changeScore, addAndPopMin} {
 		largeKey, smallKey := "{"+c.kind.name+"}/large", "{"+c.kind.name+"}/small"
 		if c.kind != filled {

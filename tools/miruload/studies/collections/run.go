@@ -76,7 +76,8 @@ func (s *study) connect(c *cluster.Cluster, protocol string) *server {
 	return &server{cluster: c, client: s.ConnectRedis(runner.RedisOptions(c.Endpoints(protocol)[0], max(s.Callers, fillers)))}
 }
 
-// addRow measures a call beside a base, which the titles of its columns call baseName.
+// addRow measures a load and a baseline in turns, and adds a row that compares them. baseName names the
+// baseline in the column titles.
 func (s *study) addRow(ctx context.Context, table *result.Table, c call, l *runner.Load, baseName string, base *runner.Load) error {
 	if err := s.Compare(ctx, l, base); err != nil {
 		return err

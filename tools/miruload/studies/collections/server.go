@@ -60,9 +60,9 @@ func value(n int) string  { return fmt.Sprintf("%0*d", valueSize, n) }
 // kind is a type of collection.
 type kind struct {
 	name         string
-	add, length  string // commands
+	add, length  string // the commands that add elements and count them
 	element      func(n int) []any
-	perCall      int  // elements with which one call fills
+	perCall      int  // the number of elements that one call adds during the fill
 	oneByOneOnly bool // add takes one element, so a call is a MULTI
 }
 

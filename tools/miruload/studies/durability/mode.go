@@ -17,9 +17,10 @@ import (
 
 const (
 	valueBytes = 100
-	// readKeys are never overwritten. They are enough to reach every shard.
+	// readKeys is the number of keys that the gets read. They are never overwritten, and are enough to reach every shard.
 	readKeys = 256
-	// besideWriters keep the stores syncing without a pause.
+	// besideWriters is the number of writers that run beside the gets. It is enough to keep the stores syncing
+	// without a pause.
 	besideWriters = 16
 	fillers       = 1024
 )

@@ -176,7 +176,7 @@ func (r *run) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.busy.Go(func() { _, _ = l.Run(ctx) }) // it only makes work; it ends with ctx
+	r.busy.Go(func() { _, _ = l.Run(ctx) }) // this load is not measured, and ends with ctx
 	return nil
 }
 

@@ -259,7 +259,8 @@ type tally struct {
 	lastErr error
 }
 
-// atRate makes at least one call. It counts time from when a call was due, so a stall hides nothing.
+// atRate sends the command at a constant rate until end, and at least once. Latency counts from when a call
+// was due, so that a stall shows in full.
 func (t *tally) atRate(ctx context.Context, perSecond int, end time.Time) {
 	var calls sync.WaitGroup
 	defer calls.Wait()

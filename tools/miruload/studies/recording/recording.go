@@ -72,13 +72,13 @@ const (
 	roles
 )
 
-// orders lets each cluster follow each other one equally often.
+// orders lists the sequences in which the clusters take turns. Each cluster follows each other one equally often.
 var orders = [][roles]int{{0, 1, 3, 2}, {1, 2, 0, 3}, {2, 3, 1, 0}, {3, 0, 2, 1}}
 
 // cost is the CPU time per put in microseconds, by the kind of server and as result.Total.
 type cost map[string]float64
 
-// cell is one size with one number of callers.
+// cell holds the measurements for one size of values and one number of callers.
 type cell struct {
 	valueBytes, callers int
 	rounds              [][roles]cost
@@ -152,7 +152,7 @@ func (s *study) runRound(ctx context.Context, sides [roles]*side, one cell, orde
 }
 
 const (
-	// feedRetain is the shortest that stores allow, so that trimming begins within the run.
+	// feedRetain is the shortest --feed-retain that stores allow, so that they begin to trim their changes within the run.
 	feedRetain = "1m"
 	// watchedPrefix has no tag, so its watch makes every shard record.
 	watchedPrefix = "watched/"
@@ -319,7 +319,7 @@ func (s *study) report(cells []cell) *result.Study {
 	return all
 }
 
-// mean includes the rare rounds with a compaction, which a median leaves out.
+// mean formats the mean CPU time per put. Unlike a median, it includes the rare rounds with a compaction.
 func (c cell) mean(role int, kind string) string {
 	sum := 0.0
 	for _, round := range c.rounds {

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// combined compares the default set-up and the shortest path with a Kvrocks that syncs each write.
+// combined compares a default cluster, and a combined process with leases, with a Kvrocks that syncs each write.
 func (s *study) combined(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "A combined process with leases", Numbers: 1,

@@ -128,7 +128,7 @@ func (s *study) startPeers(ctx context.Context, table *result.Table, peers ...pe
 
 var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
-// startPeer puts the version into the server's name.
+// startPeer starts a peer and connects to it. The returned server's name includes the peer's version.
 func (s *study) startPeer(ctx context.Context, p peer) (*server, error) {
 	text, err := exec.CommandContext(ctx, p.program, "--version").CombinedOutput()
 	if err != nil {

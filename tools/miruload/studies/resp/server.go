@@ -19,7 +19,7 @@ import (
 const (
 	valueBytes = 100
 	fillBatch  = 500
-	// namespace also names its user.
+	// namespace is the name of the study's namespace, and also of the user who logs in to it.
 	namespace = "bench"
 )
 
@@ -72,7 +72,8 @@ func (s *study) inNamespace(ctx context.Context, root *server) (*server, error) 
 	if err := root.cluster.CreateNamespace(ctx, namespace, user); err != nil {
 		return nil, err
 	}
-	// Without authentication, a router that lacks the user would serve the root.
+	// Wait until the router knows the new user. Authentication is off, so until then it would serve that user the
+	// keys outside the namespace.
 	if err := root.cluster.Await(ctx, time.Minute, func(ctx context.Context) error { return checkApart(ctx, root, token) }); err != nil {
 		return nil, err
 	}

@@ -56,7 +56,8 @@ type run struct {
 	*runner.Runner
 	Keys                 uint64
 	KeyBytes, ValueBytes int
-	// MostGrowth must allow for the garbage collector's slack and for the window of one scan.
+	// MostGrowth is how far the router's memory may grow. It must allow for the garbage collector's slack and for
+	// the buffers of one scan.
 	MostGrowth int64
 
 	cluster *cluster.Cluster

@@ -16,9 +16,10 @@ import (
 
 const (
 	queuePrefix = "queue/"
-	liveKeys    = 10_000 // behind the deleted ones
+	liveKeys    = 10_000 // the keys that remain, which sort after the deleted ones
 	batchWrites = 1024
-	// fewScans end before the stores have compacted the tombstones.
+	// These are numbers of scans to time. fewScans is so small that the scans end before the stores have compacted
+	// the tombstones.
 	fewScans, manyScans = 5, 201
 )
 

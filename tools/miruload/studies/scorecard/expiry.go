@@ -21,7 +21,8 @@ const (
 	pipelines, pipelineSets = 16, 32
 )
 
-// expiry gives each load a new cluster, so that none pays for the removals of another.
+// expiry compares SETs with and without a short TTL. Each load gets a new cluster, so that it does not pay for
+// removing the expired keys of another.
 func (r *run) expiry(ctx context.Context) error {
 	cells := map[time.Duration]*result.Cell{0: {}, expiryTTL: {}}
 	for round := range r.Rounds {
@@ -39,7 +40,8 @@ func (r *run) expiry(ctx context.Context) error {
 	return nil
 }
 
-// costOfSet writes only new keys: a key that is overwritten in time would never expire.
+// costOfSet measures the CPU time of a SET. It writes only new keys, because a key that is overwritten in time
+// would never expire.
 func (r *run) costOfSet(ctx context.Context, ttl time.Duration) (micros float64, _ error) {
 	running, err := r.StartMiruvor(ctx)
 	if err != nil {

@@ -19,8 +19,8 @@ type comparison struct {
 	target     float64
 }
 
-// comparisons use etcd in its cheapest way, with all clients at its leader. Oxia appears twice:
-// with the plainest use of its clients, and with the cheapest.
+// comparisons lists the rows that compare Miruvor with peers. etcd's clients all connect to its leader, which
+// is cheapest for etcd. Oxia is measured both without and with batches.
 func comparisons() []comparison {
 	const stream, unary, put, get, many = bench.MiruvorStream, bench.MiruvorUnary, bench.Put, bench.Get, bench.Many
 	etcd, redis, oxia := []string{bench.EtcdLeader}, []string{bench.RedisEverysec}, []string{bench.OxiaUnbatched, bench.Oxia}

@@ -21,7 +21,7 @@ type study struct {
 	measure func(*run, context.Context) error
 }
 
-// studies lists the longest last.
+// studies lists the measurements in the order in which they run, the longest last.
 func studies() []study {
 	return []study{
 		{"shards", (*run).shards},
@@ -50,7 +50,8 @@ func (r *run) limiter(ctx context.Context) error {
 	return nil
 }
 
-// large gives each load a new cluster, so that none pays for the compactions of another.
+// large compares puts of 1 MiB by few and by many callers. Each load gets a new cluster, so that it does not
+// pay for the compactions of another.
 func (r *run) large(ctx context.Context) error {
 	few, many := &result.Cell{Callers: 8}, &result.Cell{Callers: 200}
 	for range r.Rounds {

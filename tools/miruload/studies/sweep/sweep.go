@@ -164,7 +164,7 @@ func newMeasurement(c Config, a axis) *measurement {
 	return &measurement{Config: c, axis: a, cells: Cells{}}
 }
 
-// measure rotates the order of the clusters between rounds.
+// measure runs all rounds of the axis, and rotates the order of the clusters between them.
 func (m *measurement) measure(ctx context.Context) error {
 	points := m.axis.points
 	for round := range m.Rounds {
@@ -306,8 +306,8 @@ func (m *measurement) charts() []result.Chart {
 	return []result.Chart{cost, speed, tail}
 }
 
-// axis is what is varied. A point sets it in the load, or in the flags of the
-// playground; then each point has a cluster of its own.
+// axis is the parameter that a sweep varies. It belongs either to the load or to the playground's flags. In
+// the second case, each point gets a cluster of its own.
 type axis struct {
 	name, unit string
 	points     []int
@@ -329,7 +329,7 @@ const (
 	keys       = 100_000
 	valueBytes = 100
 	callers    = 256
-	many       = 1024 // where shards are varied: enough to keep all busy
+	many       = 1024 // the callers of the axis of shards, enough to keep all shards busy
 )
 
 func axes() []axis {

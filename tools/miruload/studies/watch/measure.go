@@ -24,7 +24,7 @@ type phase struct {
 	runner.Cost
 }
 
-// A phase without watchers and each warm-up last this fraction of the window.
+// The window is divided by these numbers to get the length of the phase without watchers, and of each warm-up.
 const (
 	aloneDivisor  = 2
 	warmupDivisor = 5

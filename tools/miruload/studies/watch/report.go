@@ -69,7 +69,8 @@ func (s *study) report(cells map[cell][]measurement) *result.Study {
 	return all
 }
 
-// compare divides round by round. It leaves out a round in which noise has made a figure negative.
+// compare returns the ratio of our figure to theirs, taken round by round. It leaves out a round in which
+// noise has made a figure negative.
 func compare(col column, ours, theirs []measurement) runner.Cell {
 	var values []float64
 	for i, m := range theirs {

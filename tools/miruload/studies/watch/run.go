@@ -82,7 +82,7 @@ func (s *study) systems() []system {
 type scenario struct {
 	name string
 	keys int
-	// shared: every watcher follows all keys. Otherwise watcher n follows key n.
+	// If shared is set, every watcher follows all keys. Otherwise watcher n follows key n.
 	shared bool
 	rate   int
 }

@@ -87,7 +87,8 @@ func (w *writer) write(ctx context.Context, window time.Duration) (int, error) {
 	return puts, err
 }
 
-// put waits until due. If an earlier put has made it late, that counts as delay; a late timer does not.
+// put writes a key when it is due. Time that is lost behind an earlier put counts towards the event's delay,
+// but a timer that fires late does not.
 func (w *writer) put(ctx context.Context, key int, due time.Time) error {
 	if wait := time.Until(due); wait > 0 {
 		if err := runner.Sleep(ctx, wait); err != nil {

@@ -1,4 +1,4 @@
-// Package targettest plays a Miruvor router, for tests of what loads one.
+// Package targettest provides a fake Miruvor router for the tests of miruload.
 package targettest
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Router plays a router that keeps its keys in memory.
+// Router is a fake router that keeps its keys in memory.
 type Router struct {
 	kvpb.UnimplementedKVServer
 	Addr string
@@ -26,7 +26,7 @@ type Router struct {
 	mu     sync.Mutex
 	rows   map[string][]byte
 	refuse kvpb.Reason // answer to every put, if set
-	// collection says that every scan meets one. Otherwise the router plays release 0.2.
+	// collection makes every scan meet a collection. If it is false, the router behaves like one of release 0.2.
 	collection bool
 }
 
@@ -105,7 +105,7 @@ func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.Sc
 	return to.Send(page)
 }
 
-// Stream answers each message with one.
+// Stream answers each message of requests with one message of responses.
 func (r *Router) Stream(wire grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	for {
 		calls, err := wire.Recv()
