@@ -59,7 +59,9 @@ func serve(t *testing.T, r release) []string {
 	for name, issuer := range r.issuers {
 		objects[certManager+"issuers/"+name] = issuer
 	}
-	objects[certManager+"certificates"] = map[string]any{"apiVersion": "cert-manager.io/v1", "kind": "CertificateList", "items": slices.Collect(maps.Values(r.certificates))}
+	objects[certManager+"certificates"] = map[string]any{
+		"apiVersion": "cert-manager.io/v1", "kind": "CertificateList", "items": slices.Collect(maps.Values(r.certificates)),
+	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		object, ok := objects[req.URL.Path]
 		if !ok {

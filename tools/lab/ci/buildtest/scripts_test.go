@@ -12,7 +12,8 @@ import (
 )
 
 func TestDepsAcceptsTheSupportedVersionsOfRocksDB(t *testing.T) {
-	for version, supported := range map[string]bool{"6.11.4": false, "7.7.8": false, "7.8.3": true, "7.10.2": true, "9.10.0": true, "11.8.1": true, "12.0.0": false} {
+	versions := map[string]bool{"6.11.4": false, "7.7.8": false, "7.8.3": true, "7.10.2": true, "9.10.0": true, "11.8.1": true, "12.0.0": false}
+	for version, supported := range versions {
 		prefix := t.TempDir()
 		imitateRocksDB(t, prefix, version)
 		out, err := run("ROCKSDB="+prefix, "deps")

@@ -25,7 +25,8 @@ import (
 
 const clusterID = ident.ClusterID(1)
 
-// cacheBytes lets the replicas of a shard keep next to none, some and all records of its collections (C26).
+// cacheBytes are the sizes of the stores' caches. They hold almost none, some, or all records of a shard's
+// collections (C26).
 var cacheBytes = []int{4 << 10, 32 << 10, 64 << 20}
 
 // node is a store's machine and its process.
@@ -33,7 +34,7 @@ type node struct {
 	world *World
 	id    ident.StoreID
 
-	// Outlives the process.
+	// The following fields survive a restart of the process.
 	driverCopy *pdpb.RecordsCopy // without its records; see etcdLoss
 	engine     *mem.Engine
 	dir        string // of the segments
@@ -43,7 +44,8 @@ type node struct {
 	discarded  map[ident.ShardID]*progress        // the last state of the replicas that this process has dropped
 	rows       map[ident.ShardID]*localpb.Replica // the catalog
 	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
-	// rejoiningAtCrash are the shards whose replica had a new ID already, so that the next start is not its cause.
+	// rejoiningAtCrash lists the shards whose replica was already rejoining with a new ID at the crash. The next
+	// start is not the cause of those IDs.
 	rejoiningAtCrash []uint64
 	replicaIDs       map[ident.PeerID]bool // of its replicas since the last start
 	badBlocks        map[engine.Space]badBlocks
@@ -64,7 +66,7 @@ type node struct {
 
 	newest level.Level // of the release that it last started with
 
-	// The process; nil while it is down.
+	// The following fields belong to the running process. The store is nil while that is down.
 	incarnation int
 	store       *store.Store
 	stepper     store.StepDriver
@@ -85,7 +87,7 @@ type node struct {
 	sending         int           // outgoing snapshots
 	lost            bool          // it lost its log and has not rejoined all shards
 	mute            bool          // it reports to no placement driver
-	stream          *stream       // to one of them; nil: none
+	stream          *stream       // its heartbeat stream to a driver, or nil
 	// powerLosses lists the machine's power failures.
 	powerLosses []powerLoss
 

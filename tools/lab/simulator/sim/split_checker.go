@@ -165,7 +165,8 @@ func (x *Checker) checkParentDropped(parent *metapb.Shard) {
 	}
 }
 
-// checkChild checks what checkInstalled does not of a space that a child begins with.
+// checkChild checks that a split's child begins with a count of expiring keys that matches its index.
+// checkInstalled checks the rest of its data.
 func (x *Checker) checkChild(n *node, id ident.ShardID, p *progress, space uint32) {
 	o := x.splitLineage.origins[id]
 	if o == nil || p.index != o.record.Formation.BaseIndex {

@@ -88,7 +88,8 @@ func (f *flight) try() {
 	r.after(min(left, tryTimeout), func() { f.receive(try, n, nil) })
 }
 
-// find returns nil if other routes have replaced the shard to which the flight is pinned.
+// find returns the route for the flight's next attempt. It returns nil if other shards have replaced the one to
+// which the flight is pinned.
 func (f *flight) find(table *routes.Table) *routes.Route {
 	switch pin := f.step.Pin; {
 	case f.store != 0:
