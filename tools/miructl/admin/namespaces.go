@@ -34,7 +34,8 @@ func (c *Cluster) NamespaceStatus(ctx context.Context, name string) (*pdpb.Names
 	return nil, NoSuch("namespace", name)
 }
 
-// CopiedNamespace looks up the namespace of an import or export. The root has no name and an empty status.
+// CopiedNamespace looks up the namespace of an import or export. An empty name means the root namespace, for which it
+// returns an empty status.
 func (c *Cluster) CopiedNamespace(ctx context.Context, name string) (*pdpb.NamespaceStatus, error) {
 	if name == "" {
 		return &pdpb.NamespaceStatus{Namespace: &pdpb.Namespace{}}, nil

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// RiskOf returns the consequence of a change that needs a confirmation, and the words to type.
+// RiskOf describes a change of a setting that needs a confirmation. It returns the consequence of the change, and the
+// words that the user must type to confirm it.
 func RiskOf(req *pdpb.SetConfigRequest) (consequence, words string) {
 	switch n, _ := strconv.Atoi(req.Value); {
 	case req.Name == "placement.replicas" && n == 1:

@@ -19,7 +19,8 @@ type Attachments map[string][]byte
 const (
 	SettingsAttachment = "settings"
 	UsersAttachment    = "users"
-	// NamespacesAttachment is missing if the cluster had none, and the root had not set its keyspace events.
+	// NamespacesAttachment is missing from a backup if the cluster had no named namespaces, and keyspace events were
+	// not configured for the root namespace.
 	NamespacesAttachment = "namespaces"
 	// StringsAttachment marks a backup from which collections were left out.
 	StringsAttachment = "strings"

@@ -33,7 +33,8 @@ type Chain struct {
 	epochs []epochFiles
 	// ended says that the location has a newer chain.
 	ended bool
-	// sameKeysFrom is the number from which all deltas have the recipients of Last. It is zero if they all do.
+	// sameKeysFrom is the delta number from which on all deltas are encrypted for the same recipients as Last. It is
+	// zero if that holds for the whole chain.
 	sameKeysFrom uint64
 	// damagedEnd is the error of the unreadable manifests that follow Last, or nil.
 	damagedEnd error

@@ -8,16 +8,18 @@ import (
 	"time"
 )
 
-// A restore keeps its base and all later files from being pruned with a hold, which is a file beside the epochs:
+// A restore writes a hold file beside the epoch directories. The hold keeps the base that the restore reads, and all
+// later files, from being pruned:
 //
 //	restore-1795529130118-until-1795532730118-k3j2m5qa.hold
 //
-// The numbers are the time of the base and the end of the hold, in ms since 1970. They are in the name because the
-// backup process may run as a user that cannot read the file. The restore replaces its hold well before the end, so
-// one that is killed delays pruning only by holdLife.
+// The numbers are the time of the base and the expiry of the hold, in ms since 1970. They are in the name because the
+// backup process may run as a user that cannot read the file. A running restore replaces its hold well before the
+// expiry. A killed restore delays pruning only by holdLife.
 //
-// Pruning that has listed the holds does not see a later one. It removes the base first, and a restore reads all
-// files before its first write, so that race normally ends with ErrPruned and an untouched cluster.
+// Prune does not see a hold that is written after Prune has listed the holds. That race normally ends with ErrPruned
+// and an untouched cluster, because Prune removes the base first, and a restore reads all files before its first
+// write.
 var (
 	holdFile = regexp.MustCompile(`^restore-(\d{1,15})-until-\d{1,15}-[a-z2-7]+\.hold$`)
 	holdEnd  = regexp.MustCompile(`-until-(\d{1,15})-`)
@@ -64,7 +66,7 @@ type hold struct {
 // keep renews the hold until ctx ends, and then removes it.
 func (h *hold) keep(ctx context.Context) {
 	for sleep(ctx, renewHoldEvery); ctx.Err() == nil; sleep(ctx, renewHoldEvery) {
-		_ = h.renew(ctx) // the previous file outlasts several attempts
+		_ = h.renew(ctx) // A failure is ignored, because the previous hold stays valid for several more attempts.
 	}
 	h.remove(ctx)
 }
@@ -87,22 +89,23 @@ func (h *hold) remove(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTimeout)
 	defer cancel()
-	_ = h.at.Remove(ctx, h.file) // pruning removes it after its end
+	_ = h.at.Remove(ctx, h.file) // if this fails, Prune removes the hold once it has expired
 }
 
 func holdName(base, end time.Time) string {
 	return fmt.Sprintf("restore-%d-until-%d-%s.hold", base.UnixMilli(), end.UnixMilli(), randomLetters())
 }
 
-// oldestHeld returns the earliest of oldest and the times that restores hold. It removes the holds that have ended,
-// and those to which a wrong clock has given an end beyond maxHold.
+// oldestHeld returns the time of the oldest base that a restore holds, or the argument oldest if that is earlier. It
+// removes expired hold files. It also removes those that expire more than maxHold from now, which a wrong clock can
+// cause.
 func oldestHeld(ctx context.Context, at Location, oldest, now time.Time) (time.Time, error) {
 	files, err := at.List(ctx, holdFile.MatchString)
 	for name := range files {
 		base := time.UnixMilli(int64(numberIn(holdFile, name)))
 		switch left := time.UnixMilli(int64(numberIn(holdEnd, name))).Sub(now); {
 		case left < 0 || left > maxHold:
-			_ = at.Remove(ctx, name) // it has no effect if it stays
+			_ = at.Remove(ctx, name) // if this fails, the file is still ignored
 		case base.Before(oldest):
 			oldest = base
 		}
@@ -110,8 +113,8 @@ func oldestHeld(ctx context.Context, at Location, oldest, now time.Time) (time.T
 	return oldest, err
 }
 
-// CheckWritable fails unless a backup process can write to a location. It writes a hold that has already ended, so
-// pruning removes the file if this call cannot.
+// CheckWritable fails unless a backup process can write to a location. Its test file is a hold that has already
+// expired. If CheckWritable cannot remove that file, Prune removes it later.
 func CheckWritable(ctx context.Context, at Location) error {
 	h := &hold{at: at, file: holdName(time.UnixMilli(0), time.UnixMilli(0))}
 	if err := at.WriteFile(ctx, h.file, []byte("This file tests the right to write.\n")); err != nil {

@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// Prune removes the files that no restore to oldest or a later time needs, which are all files before the last base at
-// or before that time. It also removes the incomplete bases of epochs before the given one. It keeps the files that a
-// restore holds, and returns the number of removed files.
+// Prune removes old files of a continuous backup, and returns their number. The argument oldest is the earliest time
+// that must remain restorable: Prune finds the last base at or before that time, and removes all files before that
+// base. It also removes the incomplete bases of epochs before the given epoch. It keeps the files that a running
+// restore holds.
 //
-// It removes a base before the deltas that follow it, and a base's manifest before its parts. So whatever an
+// Prune removes a base before the deltas that follow it, and a base's manifest before its parts. So whatever an
 // interruption leaves behind either can be restored or is ignored.
 func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (removed int, err error) {
 	chains, err := ReadChains(ctx, at, nil)

@@ -35,8 +35,9 @@ type Tail struct {
 	misses int
 }
 
-// missesPerListing is the number of misses between two listings. A listing tells whether an absent manifest is not
-// written yet, or was lost or pruned. A standby thus lists once in three intervals.
+// missesPerListing is how often Next may find the next manifest absent before it lists the location again. A listing
+// tells whether the manifest is not written yet, or was lost or pruned. With this value, a standby lists once in
+// three delta intervals.
 const missesPerListing = 3 * standbyPolls
 
 // Next returns the delta after t.After, or an error that wraps ErrNoDelta or ErrChainEnded.
@@ -56,7 +57,9 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	if err != nil && !errors.Is(err, ErrDamaged) {
 		return nil, err
 	}
-	switch newer := mustBeNewest(ctx, t.At, t.After.Epoch); { // only a check after the read shows that no successor has missed the delta
+	// Look for a newer epoch only after reading the delta. If there is none now, any backup process that takes over
+	// later will see this delta.
+	switch newer := mustBeNewest(ctx, t.At, t.After.Epoch); {
 	case errors.Is(newer, errSuperseded):
 		return t.search(ctx, number)
 	case newer != nil:
@@ -121,7 +124,8 @@ func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
 	return nil, ctx.Err()
 }
 
-// errBroken explains why this chain does not continue the previous one, which ends with the delta last.
+// errBroken explains why this chain does not continue the previous chain. The argument is the last delta of the
+// previous chain.
 func (c *Chain) errBroken(last *Delta) error {
 	if c.First.BrokenBy == "" {
 		return fmt.Errorf("%w with delta %d: %w", ErrChainEnded, last.Number, c.errNoBase())

@@ -22,16 +22,16 @@ const (
 	elementBytes = 128
 )
 
-// window buffers scanned records, so that the collections among them can be read concurrently. A scan brings the
-// elements of only small collections along. With one round trip after another for the rest, latency would decide how
-// long a backup takes.
+// window buffers scanned records, so that the collections among them can be read concurrently. A scan returns the
+// elements of small collections only, and each larger collection needs its own request. If those requests ran one
+// after another, network latency would decide how long a backup takes.
 type window struct {
 	records            []client.Record
 	collections, bytes int
 }
 
-// add appends a record, and reports whether the window should be written now. A window buffers records only after one
-// that needs a dump.
+// add appends a record, and reports whether the window should be written now. Buffering starts only with a collection
+// whose elements must be read separately (see needsDump).
 func (w *window) add(record client.Record) (due bool) {
 	w.records = append(w.records, record)
 	w.bytes += len(record.Key) + len(record.Value)
@@ -44,7 +44,7 @@ func (w *window) add(record client.Record) (due bool) {
 	return w.collections == 0 || w.collections == windowCollections || len(w.records) == windowRecords || w.bytes >= windowBytes
 }
 
-// needsDump reports whether a record is a collection whose elements the scan has not brought along.
+// needsDump reports whether a record is a collection that the scan has returned without its elements.
 func needsDump(r client.Record) bool { return r.Type != client.TypeString && r.Piece == nil }
 
 // writeWindow writes the window's records to the backup and empties it. It advances the start of r past each key that
@@ -160,9 +160,9 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned clie
 	return nil
 }
 
-// explainAbsence handles a scanned collection whose dump has returned no piece. If the key still has the scanned
-// version, it is half loaded, and the backup warns of it. Otherwise it was deleted or is being loaded, which a backup
-// without a cut may miss.
+// explainAbsence handles a collection that the scan has returned, but for which Dump has returned no piece. If the
+// key still has the scanned version, a load of the collection has stopped halfway, and the backup warns of it.
+// Otherwise the key was deleted or is being loaded right now. A backup without a cut is allowed to miss such a key.
 func (c *creation) explainAbsence(ctx context.Context, from Source, scanned client.Record) error {
 	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true}) {
 		if err != nil {

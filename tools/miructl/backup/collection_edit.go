@@ -22,9 +22,11 @@ import (
 type keyState struct {
 	// version is the key's version after the records so far. It is zero while the key is absent.
 	version uint64
-	// last is the first record of the key in the newest delta.
+	// last comes from the newest delta that has the key. If that delta has several records for the key, this is the
+	// first of them.
 	last *kvpb.Record
-	// whole says that last is the key's complete state: a string, a deletion, or a collection of one piece.
+	// whole is true if the record in the field last is the key's complete state: a string, a deletion, or a
+	// collection of one piece.
 	whole bool
 	// replaced says that a delta has replaced the key, so the edits start from an empty collection.
 	replaced bool
@@ -66,7 +68,8 @@ func (s *keyState) begin(r *kvpb.Record) error {
 	return nil
 }
 
-// addPiece stores the elements of a piece, which either an edit inserts or belong to a replaced collection.
+// addPiece stores the elements of a piece. They are either the insertions of an edit, or the contents of a collection
+// that replaces the key.
 func (s *keyState) addPiece(r *kvpb.Record) error {
 	p, _ := collection.ParsePiece(r.Value) // the reader has checked it
 	count := uint64(len(p.Elements))
@@ -83,8 +86,8 @@ func (s *keyState) addPiece(r *kvpb.Record) error {
 	return tempError(s.elements.add(p.Elements))
 }
 
-// emit passes the records of the key's final state to emit. Each call of former returns the next piece that the key
-// had before the deltas, and nil after the last.
+// emit passes the records of the key's final state to the callback. The function former supplies the collection as it
+// was before the deltas: each call returns the next piece, or nil at the end.
 func (s *keyState) emit(former func() (*kvpb.Record, error), emit func(*kvpb.Record) error) error {
 	switch {
 	case s.last.Deleted:
@@ -114,8 +117,8 @@ type formerElements struct {
 	piece collection.Piece
 }
 
-// copy passes count elements to add, beginning at the rank from. It stops early at the end of the collection, because
-// an edit does not know the length.
+// copy calls add for the elements with the ranks [from, from+count). The range may reach beyond the end of the
+// collection, because an edit does not know the collection's length. In that case copy stops at the end.
 func (f *formerElements) copy(from, count uint64, add func(collection.Element) error) error {
 	for rank := from; rank < from+count; {
 		if i := rank - f.piece.Offset; i < uint64(len(f.piece.Elements)) {
@@ -199,7 +202,7 @@ func (s *elementSpool) add(elements []collection.Element) (err error) {
 	return nil
 }
 
-// copy passes count elements to add, beginning with the number from.
+// copy calls add for the elements with the numbers [from, from+count).
 func (s *elementSpool) copy(from, count uint64, add func(collection.Element) error) error {
 	for at, end := from-1, from-1+count; at < end; {
 		group, err := s.group(int(at / groupElements))

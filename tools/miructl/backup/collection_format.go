@@ -52,7 +52,8 @@ func extentOf(r *kvpb.Record) collection.Extent {
 	return collection.ExtentOf(r.Value)
 }
 
-// keysIn returns 1 for a string or the first piece of a collection, and 0 for a later piece. Its sum counts keys.
+// keysIn returns 1 for a string or the first piece of a collection, and 0 for a later piece. Summing it over records
+// therefore gives the number of keys.
 func keysIn(r *kvpb.Record) int64 {
 	if extentOf(r).Offset > 0 {
 		return 0

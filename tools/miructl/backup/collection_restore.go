@@ -69,8 +69,8 @@ func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error
 	return r.compareKeptPiece(ctx, record)
 }
 
-// surveyLarge is survey for one piece of a collection that has several. At the first piece it checks whether the
-// cluster holds the key.
+// surveyLarge does the work of the method survey for a collection that has several pieces, and is called for each
+// piece. At the first piece it checks whether the cluster already holds the key.
 func (r *restoration) surveyLarge(ctx context.Context, record *kvpb.Record) error {
 	switch {
 	case keysIn(record) == 0:

@@ -68,13 +68,12 @@ func (o Options) withDefaults(to Location) Options {
 	return o
 }
 
-// Create writes every key to a location that holds no backup. It removes its files on an
-// error.
+// Create writes every key to a location that holds no backup. It removes its files on an error.
 //
-// With a cut, the backup holds the keys of one moment, and starts over if the cut is lost. Without
-// one, each page of the scan is read at a different time: every record was current at some time
-// between Started and Ended, and a key that existed throughout appears exactly once. A collection is
-// always of one moment.
+// With a cut (a consistent snapshot of all shards), the backup holds the keys of one moment, and starts over if the
+// cut is lost. Without a cut, each page of the scan is read at a different time: every record was current at some
+// time between Started and Ended, and a key that existed throughout appears exactly once. In both cases, all elements
+// of a collection are from the same moment.
 func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	return createWith(ctx, to, o, done, func(c *creation) error { return c.scanCut(ctx, from) })
 }
@@ -124,7 +123,8 @@ type creation struct {
 	options     Options
 	rateLimiter *rateLimiter
 	done        *bulk.Progress
-	// written lists the files that may exist, in the order of their creation. The first is the claim.
+	// written lists the files that may exist, in the order of their creation. The first is the claim file, which
+	// reserves the location for this backup.
 	written []string
 	attempt
 }
@@ -157,7 +157,8 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 		if c.options.Cut, again = c.options.Cut.afterLoss(restarts, err); !again {
 			return err
 		}
-		// If the parts cannot be deleted, the next attempt overwrites them, and complete warns of any that remain.
+		// If the parts cannot be deleted, the next attempt overwrites them. creation.complete warns of any that are
+		// left over.
 		_ = c.removeFiles(ctx, 1)
 		c.done.Records.Store(0)
 		c.done.Bytes.Store(0)
@@ -288,8 +289,11 @@ func (c *creation) writeFile(ctx context.Context, name string, data []byte) erro
 // removeTimeout bounds the removal of one file, which also runs after Ctrl-C.
 const removeTimeout = 10 * time.Second
 
-// removeFiles removes the files of this backup, the newest first, and leaves the oldest keep of them. It stops at the
-// first error. What remains is therefore either complete or without a manifest, and still has its claim.
+// removeFiles removes the files of this backup, the newest first. The argument keep is how many of the oldest files
+// stay. It stops at the first error.
+//
+// The manifest is the newest file and the claim file is the oldest. What remains after an error is therefore either
+// complete or without a manifest, and still has its claim file.
 func (c *creation) removeFiles(ctx context.Context, keep int) error {
 	if c.part != nil {
 		c.part.abandon()

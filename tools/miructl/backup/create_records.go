@@ -29,7 +29,8 @@ func CreateFrom(ctx context.Context, records iter.Seq2[*kvpb.Record, error], to 
 	})
 }
 
-// writeBefore writes a record, if there is one. It marks a piece as the last unless next continues its key.
+// writeBefore writes r, unless r is nil. If r is a piece of a collection, and the next record does not continue that
+// collection, it marks r as the last piece.
 func (c *creation) writeBefore(ctx context.Context, r, next *kvpb.Record) error {
 	if r == nil {
 		return nil

@@ -124,7 +124,7 @@ func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Dur
 			case <-due.C:
 				for _, err := range from.Scan(holding, client.Range{Cut: token, Limit: 1, KeysOnly: true}) {
 					if errors.Is(err, client.ErrCutLost) {
-						return // the backup's own scan will report it
+						return // the backup's own scan will report the error
 					}
 				}
 			case <-holding.Done():

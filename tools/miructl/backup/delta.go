@@ -18,8 +18,9 @@ import (
 	"github.com/miruvor/miruvor/shard/delta"
 )
 
-// These are the format versions of a delta's manifest and parts. Release 0.4 knows only the first, which keeps it
-// from adding the changes of an excluded namespace to a chain whose bases lack that namespace.
+// These are the format versions of a delta's manifest and parts. A chain that excludes namespaces uses
+// deltaFormatExcluding, which release 0.4 refuses. That release would otherwise add the changes of an excluded
+// namespace to a chain whose bases lack the namespace.
 const (
 	deltaFormat          = 1
 	deltaFormatExcluding = 2
@@ -85,8 +86,8 @@ type Batch struct {
 	Files  []File `json:"files"`
 }
 
-// deltaFile is the stored form of a delta's manifest. SHA256 covers the bytes of Delta, and is the checksum that links
-// to the delta have.
+// deltaFile is the stored form of a delta's manifest. SHA256 is the checksum of the bytes in Delta. A Link to this
+// delta carries the same checksum.
 type deltaFile struct {
 	SHA256 string          `json:"sha256"`
 	Delta  json.RawMessage `json:"delta"`

@@ -78,8 +78,9 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 	return nil
 }
 
-// deleteAbsent deletes the keys that the delta deletes, and those that have expired by now. It must run after the
-// writes, because these skip an expired record, which would leave the key's previous value.
+// deleteAbsent deletes the keys that the delta deletes, and those that have expired by now. The writes skip an
+// expired record, which leaves the key's previous value in the cluster. deleteAbsent must run after the writes, so
+// that it sees every skipped record as expired too.
 func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) error {
 	var ops []client.Op
 	for record, err := range d.records(ctx) {

@@ -246,7 +246,8 @@ func (u unreadSpans) stretches() (stretches []uint64) {
 	return stretches
 }
 
-// skip returns the spans that remain after so many elements were read. It changes the receiver's elements.
+// skip returns the spans that remain after the given number of elements has been read. It modifies the spans of u in
+// place.
 func (u unreadSpans) skip(elements uint64) unreadSpans {
 	for elements > 0 && len(u) > 0 {
 		span := &u[0]

@@ -116,8 +116,8 @@ func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, 
 	return uncertain, err
 }
 
-// check verifies that the inserted elements are at their ranks. It adds an empty span, so that it also notices an
-// absent key if the edit inserts nothing.
+// check verifies that the inserted elements are at their ranks. It always reads one extra, empty span, so that it
+// notices an absent key even if the edit inserts nothing.
 func (e *inPlaceEdit) check(ctx context.Context) error {
 	got, err := e.read(ctx, append([]replay.Span{{}}, e.change.InsertedSpans()...))
 	isSame := func(a, b collection.Element) bool { return slices.EqualFunc(a, b, bytes.Equal) }

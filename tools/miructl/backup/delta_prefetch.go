@@ -18,8 +18,8 @@ const (
 	prefetchBytes = 16 << 20
 )
 
-// prefetchAll yields copies of the deltas in order. It reads the files that the function files selects ahead of time,
-// as far as they fit into memory.
+// prefetchAll yields copies of the deltas in order. It reads their files ahead of time, as far as they fit into
+// memory. The callback selects which files of a delta are read.
 func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File) iter.Seq[*Delta] {
 	return func(yield func(*Delta) bool) {
 		for rest := deltas; len(rest) > 0; {
@@ -34,7 +34,9 @@ func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File
 	}
 }
 
-// prefetch returns copies of the leading deltas whose selected files it has read into memory, and always at least one.
+// prefetch reads the selected files of the first few deltas into memory, and returns copies of these deltas that
+// serve the files from there. It always returns at least one delta.
+//
 // It skips a file that does not fit or cannot be read. The later reader of that file then opens it as usual, and
 // reports any error.
 func prefetch(ctx context.Context, deltas []*Delta, files func(*Delta) []File) (window []*Delta) {

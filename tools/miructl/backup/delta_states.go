@@ -34,8 +34,8 @@ type deltaStates struct {
 	edited recordSpool
 }
 
-// prepare decides for each edited collection where its former state comes from. It adds those that the cluster holds
-// to held, and rebuilds the others from the chain.
+// prepare decides for each edited collection where its former state comes from. If the cluster has the former state,
+// prepare adds the key to s.held. It rebuilds the other collections from the chain.
 func (s *deltaStates) prepare(ctx context.Context) error {
 	unknown := map[string]bool{}
 	var edits []*kvpb.Record
@@ -58,7 +58,9 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 			return err
 		}
 		for i, a := range answers {
-			if a.Found { // an absent key may have expired here before the delta renewed it
+			// The key can be absent, because it may have expired in this cluster before the delta that extends its
+			// TTL arrived.
+			if a.Found {
 				s.held[string(batch[i].Key)] = true
 				delete(unknown, string(batch[i].Key))
 			}
@@ -70,8 +72,8 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 	return s.rebuild(ctx, unknown)
 }
 
-// eachHeld calls visit for the pieces of each held collection's edit. It visits an edit once, although several batches
-// may contain it.
+// eachHeld calls visit for each piece of the edits whose keys are in s.held. It visits an edit once, although several
+// batches may contain it.
 func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) error) error {
 	if len(s.held) == 0 {
 		return nil
@@ -89,8 +91,8 @@ func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) err
 	return nil
 }
 
-// editInPlace applies the edits of the held collections in place, the small ones concurrently. Afterwards held has
-// only the collections that must be rewritten.
+// editInPlace applies the edits of the collections in s.held directly in the cluster. Small edits run concurrently.
+// Afterwards s.held has only the collections that must be rewritten.
 func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
@@ -126,7 +128,8 @@ func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	return nil
 }
 
-// editCopies applies the edit of each held collection to a copy from the cluster, and adds the result to edited.
+// editCopies reads each collection in s.held from the cluster, applies its edit to that copy, and adds the result to
+// s.edited.
 func (s *deltaStates) editCopies(ctx context.Context) error {
 	var elements elementSpool
 	defer elements.close()
@@ -168,8 +171,8 @@ func (s *deltaStates) editCopy(ctx context.Context, key []byte, state *keyState)
 	}, s.edited.add)
 }
 
-// rebuild reads the new state of some collections from the chain into edited. It reads all records, because the last
-// checksum is compared only at the end.
+// rebuild reads the new state of the given collections from the chain into s.edited. It reads on after the last of
+// these keys, because a file's checksum is compared only at the end of the file.
 func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 	chains, err := ReadChains(ctx, s.from, s.delta.identities)
 	if err != nil {
@@ -202,7 +205,7 @@ func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 
 func (s *deltaStates) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
-		isEdit := false // holds for all pieces of a key
+		isEdit := false // the same for all pieces of a key
 		for r, err := range s.delta.records(ctx) {
 			if err != nil {
 				yield(nil, err)

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// reserveBytes is the space that a backup leaves free on its disk, unless a tenth of the disk is less. A store or a
-// placement driver may share the disk, and would stop if it filled up.
+// reserveBytes is the space that a backup leaves free on its disk. On a small disk the reserve is at most a tenth of
+// the capacity. A store or a placement driver may share the disk, and would stop if the disk filled up.
 const reserveBytes = 64 << 20
 
 var errReserve = errors.New("too little free space")

@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Excluded has the sorted names of the namespaces whose keys a backup leaves out. A name matches the key prefix of
-// both a spread and an ordinary namespace, so a backup needs no placement driver to find the keys.
+// Excluded has the sorted names of the namespaces whose keys a backup leaves out. A namespace's key prefix depends on
+// its layout, which is spread or ordinary. The backup leaves out both possible prefixes, so it need not ask the
+// placement driver for the layout.
 type Excluded []string
 
 // With returns a sorted copy that also contains name.

@@ -98,7 +98,8 @@ type backupProcess struct {
 	// mayHavePredecessor says that another backup process may still be writing the location, so this one must wait
 	// before it claims an epoch.
 	mayHavePredecessor bool
-	// extraWait is added to that wait. It grows each time another process takes over from this one.
+	// extraWait is added to the wait for a predecessor. It grows each time another process takes over from this
+	// process.
 	extraWait time.Duration
 }
 
@@ -111,13 +112,15 @@ func (p *backupProcess) status(err error) Status {
 	}
 }
 
-// idle waits for a duration, or until ctx ends, and shows meanwhile that the process runs.
+// idle waits for a duration, or until ctx ends. Meanwhile it calls FollowOptions.Idle periodically, to show that the
+// process is alive.
 func (p *backupProcess) idle(ctx context.Context, d time.Duration) {
 	for end := time.Now().Add(d); ctx.Err() == nil && time.Now().Before(end); {
 		if time.Since(p.reported) >= idleInterval {
 			report, hadBase := p.options.Idle, p.maintenance.hasBase()
 			p.maintenance.collect()
-			if p.maintenance.hasBase() != hadBase { // the next delta may be an hour away
+			// Report the change now, because the next delta and its report may be an hour away.
+			if p.maintenance.hasBase() != hadBase {
 				report = p.options.Report
 			}
 			report(ctx, p.status(nil))
@@ -146,7 +149,8 @@ func (p *backupProcess) step(ctx context.Context) error {
 	stopHolding := holdCut(ctx, p.from, cut.Token, renewCutEvery)
 	err = p.extendOrBeginChain(ctx, cut, attached)
 	stopHolding()
-	if errors.Is(err, fs.ErrNotExist) { // the directory was removed, and only a claim creates it
+	// The epoch's directory was removed. The process must claim a new epoch to get a directory again.
+	if errors.Is(err, fs.ErrNotExist) {
 		p.epoch = ""
 	}
 	if err != nil || !p.maintenance.startDueJob(ctx, p.head, cut, p.attached) {

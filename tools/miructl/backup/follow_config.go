@@ -31,15 +31,18 @@ const (
 
 	// prunesPerBase is how often pruning is tried between two bases. Each attempt lists the whole location.
 	prunesPerBase = 24
-	// checkIntervals and checkPausePerName give the pause after a check of the inventory: so many intervals of the
-	// deltas, each counted as at most DefaultEvery, plus a time for each listed name. In S3 that averages one request
-	// in 5 s, however large the location is.
+	// checkIntervals and checkPausePerName give the pause between two checks of the inventory:
+	//
+	//	checkIntervals*min(Every, DefaultEvery) + checkPausePerName*(number of listed names)
+	//
+	// In S3 that averages one request in 5 s, however large the location is.
 	checkIntervals    = 3
 	checkPausePerName = 5 * time.Millisecond
 	// checksumBytesPerSecond limits what the checks download to compare checksums, to 5.3 GiB a day. Each file is
 	// charged at least one second.
 	checksumBytesPerSecond = 64 << 10
-	// maxChecksumCredit bounds how much unused time of that rate one check may spend.
+	// maxChecksumCredit bounds the burst of one check. A check may catch up on at most this much time in which
+	// checksumBytesPerSecond was not used.
 	maxChecksumCredit = 15 * time.Minute
 )
 
@@ -55,15 +58,18 @@ type FollowOptions struct {
 	// Users says that Attach also reads the users. Follow refuses a location that holds users unless it is set.
 	Users bool
 
-	// ConfirmCluster, if set, fails unless the source still belongs to Cluster. Follow calls it before it begins a new
-	// chain, because a router that has joined another cluster also reports that the history is gone.
+	// ConfirmCluster, if set, fails unless the source still belongs to Cluster. Follow calls it before it begins a
+	// new chain. The usual reason for a new chain is the error that the history of changes is gone, but a router that
+	// has joined another cluster returns that error too.
 	ConfirmCluster func(context.Context) error
 	// Attach, if set, reads the settings and users before each delta. An attachment that it leaves out counts as
 	// unchanged.
 	Attach func(context.Context) Attachments
-	// AccessRevision, if set, returns a revision of the access policy whose changes Attach has all returned.
+	// AccessRevision, if set, returns a revision of the access policy. The results of Attach must already include all
+	// changes up to that revision.
 	AccessRevision func() uint64
-	// Report, if set, is called after each delta and each failure, and when HasBase changes in a long interval.
+	// Report, if set, is called after each delta and each failure. It is also called if Status.HasBase changes during
+	// a long wait between two deltas.
 	Report func(context.Context, Status)
 	// Idle, if set, is called every 10 s while the process waits as a spare, or for the time of its next delta.
 	Idle func(context.Context, Status)

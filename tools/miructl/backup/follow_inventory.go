@@ -23,7 +23,7 @@ type inventory struct {
 	epochs map[string][]File
 	// last is the number of the newest delta whose files are in epochs.
 	last uint64
-	// unread has the files whose checksums the current round has not compared yet.
+	// unread has the files whose checksums are still to be compared in the current pass over all files.
 	unread []neededFiles
 	// readUntil limits the rate of reading. Each file moves it forward by its size divided by checksumBytesPerSecond,
 	// and reading stops when it reaches the present.
@@ -87,7 +87,7 @@ func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 			return damage(d.at, deltaName(d.Number), "another delta has replaced it")
 		}
 		added[link.Epoch] = append(added[link.Epoch], d.manifest)
-		if d.Number > in.base.Number { // the base holds the changes of its own delta
+		if d.Number > in.base.Number { // The changes of the delta with the base's number are already in the base.
 			added[link.Epoch] = append(added[link.Epoch], d.files()...)
 		}
 		link = d.Previous
@@ -99,8 +99,8 @@ func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 	return nil
 }
 
-// compareSums compares the checksums of as many files as the rate allows. It stops at the end of a round over all
-// files, and the next call begins a new round.
+// compareSums compares the checksums of as many files as the rate allows. It also stops when it completes a pass over
+// all files, and the next call begins a new pass.
 func (in *inventory) compareSums(ctx context.Context) error {
 	now := time.Now()
 	if earliest := now.Add(-maxChecksumCredit); in.readUntil.Before(earliest) {

@@ -29,7 +29,7 @@ type maintenance struct {
 	job *maintenanceJob
 	// chainBegin is the time of the current chain's first delta.
 	chainBegin time.Time
-	// inventory and baseTime belong to the newest base. Both are zero while the present cannot be restored.
+	// inventory and baseTime belong to the newest base. Both are zero while the newest delta cannot be restored.
 	inventory *inventory
 	baseTime  time.Time
 	// ownKeysFrom is the number from which all deltas are encrypted for the recipients of this process.
@@ -54,7 +54,7 @@ type maintenance struct {
 	gap Gap
 }
 
-// maintenanceJob is a running base or check, which pruning may follow.
+// maintenanceJob is a goroutine that writes a base or checks the inventory, and may prune afterwards.
 type maintenanceJob struct {
 	cancel context.CancelFunc
 	// result receives a function that records the result of the base or the check.
@@ -154,7 +154,7 @@ func (m *maintenance) noteBase(d *Delta, err error) {
 		return
 	}
 	m.pause = 0
-	if d.Time.Before(m.chainBegin) { // its chain has ended meanwhile
+	if d.Time.Before(m.chainBegin) { // the base's chain has ended while the base was written
 		return
 	}
 	if m.damage != nil {
@@ -178,7 +178,7 @@ func (m *maintenance) noteCheck(checked *inventory, listed int, err error) {
 	}
 }
 
-// noteDamage records that the present cannot be restored, which makes a new base due.
+// noteDamage records that the newest delta cannot be restored, which makes a new base due.
 func (m *maintenance) noteDamage(err error) {
 	m.options.Warn("a new base is needed: " + err.Error())
 	m.damage = err
@@ -230,8 +230,9 @@ func (g *singleCut) CreateCut(context.Context) (client.Cut, error) {
 	return *cut, nil
 }
 
-// prune removes the files that are older than Keep needs. It runs on the job's goroutine. It uses the earlier of this
-// machine's time and the newest delta's, so that a clock that jumps ahead removes nothing.
+// prune removes the files that no restore within the period FollowOptions.Keep needs. It runs on the job's goroutine.
+// It counts that period back from this machine's time or the newest delta's time, whichever is earlier, so that a
+// clock that jumps ahead removes nothing.
 func (m *maintenance) prune(ctx context.Context, newest *Delta) {
 	now := slices.MinFunc([]time.Time{time.Now(), newest.Time}, time.Time.Compare)
 	removed, err := Prune(ctx, m.to, now.Add(-m.options.Keep), newest.link.Epoch)

@@ -16,7 +16,8 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 		if err := p.awaitPredecessor(ctx); err != nil {
 			return err
 		}
-		// A backup process that cannot make a cut must not stop one that can.
+		// Try a cut before claiming an epoch. The claim stops any other backup process, so a process that cannot make
+		// cuts must not get that far.
 		cut, err := p.from.CreateHeldCut(ctx)
 		if err != nil {
 			return fmt.Errorf("make a cut: %w", err)

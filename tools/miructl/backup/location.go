@@ -58,7 +58,8 @@ var ownFile = regexp.MustCompile(`^(part-\d{6,}|(manifest\.json|miruvor\.sha256|
 // needs no right to delete.
 func (c *creation) claim(ctx context.Context) error {
 	name := "miruvor-" + strings.ToLower(rand.Text()) + ".claim"
-	if err := c.mustBeAlone(ctx, name); err != nil { // leaves an existing backup untouched
+	// Check before writing the claim too, so that nothing is added to an existing backup.
+	if err := c.mustBeAlone(ctx, name); err != nil {
 		return err
 	}
 	if err := c.writeFile(ctx, name, []byte("This file keeps other backups out of this location.\n")); err != nil {

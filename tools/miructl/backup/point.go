@@ -43,13 +43,13 @@ type Point struct {
 	sorted *sorter
 }
 
-// PointAt returns the newest point of the chains whose time is not after at.
+// PointAt returns the newest point of the chains that is not later than the given time.
 func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error) {
 	for _, c := range slices.Backward(chains) {
 		if len(c.Bases) > 0 && !c.Bases[0].Time.After(at) {
 			return c.pointAt(ctx, at)
 		}
-		// An older chain must not stand in for a damaged one.
+		// If the time falls into a damaged chain, fail rather than restore from an older chain.
 		if err := c.errNoBase(); !c.First.Time.After(at) && errors.Is(err, ErrDamaged) {
 			return nil, err
 		}
@@ -62,8 +62,8 @@ func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error)
 	return nil, fmt.Errorf("%w yet: the first base is not complete", ErrNoBackup)
 }
 
-// pointAt returns the chain's newest point whose time is not after at. It fails if a damaged delta after the last
-// readable one may have been that point.
+// pointAt returns the chain's newest point that is not later than the given time. It fails if the chain ends with
+// damaged deltas and the time is after the last readable delta, because a damaged delta might be the right point.
 func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
 	p, err := c.point(ctx, c.Last.Number, at)
 	if err == nil && c.damagedEnd != nil && at.After(c.Last.Time) {
@@ -72,7 +72,7 @@ func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
 	return p, err
 }
 
-// withLastTime adds to the error of a delta the last time that can still be restored.
+// withLastTime extends the error about an unusable delta with the last time that can still be restored.
 func withLastTime(err error, last *Delta) error {
 	return fmt.Errorf("%w; the last time before it is %s", err, last.Time.Format(TimeFormat))
 }
@@ -86,8 +86,8 @@ func (c *Chain) Point(ctx context.Context, number uint64) (*Point, error) {
 	return c.point(ctx, number, c.Last.Time)
 }
 
-// point returns the point at the newest delta that is neither above the number last nor after the time at. It starts
-// from the newest base within these bounds.
+// point returns the point at the newest delta with Number <= last and Time <= at. It starts from the newest base
+// within these bounds.
 func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, error) {
 	var base Base
 	for _, b := range c.Bases {
@@ -135,8 +135,8 @@ func (b Base) mustMatch(d *Delta) error {
 	return nil
 }
 
-// deltas yields the manifests with the numbers from first to last, in order. It checks that each links to the one
-// before, and stops at the first error.
+// deltas yields the manifests with the numbers [first, last], in order. It checks that each manifest links to its
+// predecessor, and stops at the first error.
 func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta, error] {
 	return func(yield func(*Delta, error) bool) {
 		var previous *Delta

@@ -66,8 +66,9 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	if base.isAt(key) {
 		state.version = base.record.Version
 	}
-	// An edit that does not fit the version before it is damage only if no later record replaces the key. In that
-	// case the sorter may have dropped the record that the edit was made for.
+	// An edit may expect another version than the key has so far. This is harmless if a later record replaces the
+	// whole key, because the sorter may then have dropped the record that the edit was based on. Otherwise the backup
+	// is damaged.
 	var mismatch error
 	for changes.isAt(key) {
 		r := changes.pop()

@@ -25,7 +25,8 @@ var (
 // Existing is the policy for keys that the cluster already holds.
 type Existing string
 
-// The policies: keep the keys, replace them, or write nothing.
+// Skip keeps the existing keys, and Overwrite replaces them. With Fail, the restore writes nothing if any key of the
+// backup exists.
 const (
 	Skip      Existing = "skip"
 	Overwrite Existing = "overwrite"
@@ -38,7 +39,8 @@ type RestoreOptions struct {
 	Merge bool
 	// Existing is the policy for keys that the cluster already holds. The default is Skip.
 	Existing Existing
-	// StringsOnly leaves out the collections, which a cluster below their feature level cannot hold.
+	// StringsOnly leaves out the collections. It allows a restore into a cluster whose feature level is too low for
+	// collections.
 	StringsOnly bool
 	// Selection says which keys are restored, and under which names. Without Merge, only the prefixes that it writes
 	// to must be empty.
@@ -168,9 +170,11 @@ type restoration struct {
 	done    *bulk.Progress
 	// large is the load of the most recent collection that has several pieces.
 	large *bulk.CollectionLoad
-	// largeExists says that the survey has found the key of that collection in the cluster.
+	// largeExists is true if the survey pass has found that the cluster holds the key of the current multi-piece
+	// collection.
 	largeExists bool
-	// largeDigest is the digest of that collection's pieces so far, if the cluster's key is kept and compared.
+	// largeDigest is the digest of the pieces read so far of the current multi-piece collection. It is used only if
+	// the restore keeps the cluster's key and compares it with the backup.
 	largeDigest bulk.Digest
 
 	written, existing, expired, leftOut, notSelected, unknown atomic.Int64
@@ -225,10 +229,11 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	})
 }
 
-// batches makes one pass over the records. It counts and skips those that are not selected or have expired, and passes
-// the others to do in concurrent batches. The pieces of a collection that has several go to doLarge instead, one by
-// one. An error stops the reading, but does not cancel the running calls, because their outcomes would then be
-// unknown.
+// batches makes one pass over the records. It counts and skips those that are not selected or have expired. It groups
+// the other records into batches, and calls do(batch) concurrently. If a collection has several pieces, batches calls
+// doLarge for each piece instead, in order.
+//
+// An error stops the reading. It does not cancel the running calls, because their outcomes would then be unknown.
 func (r *restoration) batches(ctx context.Context, from recordSource,
 	do func(context.Context, []*kvpb.Record) error, doLarge func(context.Context, *kvpb.Record) error,
 ) error {

@@ -12,9 +12,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// After a mistaken deletion, applications create their busiest keys again at once, and a restore with Skip
-// keeps those. So it compares the keys that it keeps with the backup, and reports those that differ. It ignores
-// the expiry of a key, which applications renew without changing any data.
+// After a mistaken deletion, applications create their busiest keys again at once. A restore with the policy Skip
+// keeps these new keys, so their old contents stay lost. The restore therefore compares each kept key with the
+// backup, and reports the keys that differ. It ignores the expiry of a key, which applications renew without changing
+// any data.
 
 // valuesAtOnce bounds the values that one batch reads from the cluster. They may be far larger than the backup's.
 const valuesAtOnce = 32
@@ -51,8 +52,8 @@ func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) erro
 	})
 }
 
-// compareKeptPiece is compareKept for one piece of a collection that has several. It compares at the last piece. Only
-// the goroutine that reads the backup calls it.
+// compareKeptPiece is like compareKept, but for a collection with several pieces. It is called for each piece, and
+// compares when it gets the last. Only the goroutine that reads the backup calls it.
 func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record) error {
 	if !r.options.compares() {
 		return nil

@@ -81,8 +81,8 @@ func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left [
 	return left, kept, first
 }
 
-// moreSevere returns the error to report of two: a final error rather than a retryable one, and otherwise the first. a
-// may be nil.
+// moreSevere chooses which of two errors to report. It prefers a final error to a retryable error, and otherwise
+// returns the first. The first error may be nil.
 func moreSevere(a, b error) error {
 	if a == nil || bulk.Retryable(a) && !bulk.Retryable(b) {
 		return b
@@ -91,8 +91,8 @@ func moreSevere(a, b error) error {
 }
 
 // resolveExisting handles a write that found its key present, and reports whether an earlier attempt of this restore
-// has written it. The client's session cannot tell that, because it covers only one call, and each attempt is a new
-// call.
+// has written the key. The client's session does not help here: it detects duplicates only within one call, and each
+// attempt is a new call.
 func (r *restoration) resolveExisting(ctx context.Context, p pendingWrite) (ours bool, err error) {
 	if p.uncertain {
 		answers, err := r.readKeys(ctx, []*kvpb.Record{p.Record}, client.WithTypes())

@@ -57,9 +57,9 @@ func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
 		return nil, false
 	case hasDatabase:
 		before, key = s.To.Database(db).Prefix(), inDatabase
-	case n.IsRoot(): // a key of a cluster from before it had databases
+	case n.IsRoot(): // the key was written before the cluster supported Redis databases
 		before, key = s.To.Database(0).Prefix(), full
-	default: // gRPC and HTTP can write a key of no database
+	default: // gRPC and HTTP can write keys that are outside all Redis databases
 		before = s.To.Prefix()
 	}
 	rest, selected := bytes.CutPrefix(key, s.Prefix)
@@ -81,8 +81,8 @@ func (s Selection) targets() [][]byte {
 	return all
 }
 
-// probes moves the keys with which a restore tests the cluster's feature level under a target prefix, because the
-// caller may have permissions only there.
+// probes renames the keys with which a restore tests the cluster's feature level, so that they lie under a prefix
+// that the restore writes to. The caller may have permissions only there.
 func (s Selection) probes(keys [][]byte) (moved [][]byte) {
 	targets := s.targets()
 	for _, key := range keys {

@@ -27,8 +27,9 @@ const (
 // Outcome says what a restore has done with a setting, user, role or quota.
 type Outcome string
 
-// The outcomes. In a dry run, Applied means that the restore would try. NotApplied and Unknown make a
-// restore incomplete. Skipped is for what the caller did not ask for, and for what no restore changes.
+// These are the values of Outcome. In a dry run, Applied means that a real restore would try to apply the item.
+// NotApplied and Unknown make a restore incomplete. Skipped marks an item that the caller did not ask for, or that a
+// restore never changes.
 const (
 	Applied    Outcome = "applied"
 	NotApplied Outcome = "not applied"
@@ -114,10 +115,11 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 	left := slices.DeleteFunc(slices.Clone(s.Dynamic), func(setting Setting) bool {
 		own, known := current[setting.Name]
-		// Dynamic may hold a fixed setting, if the miructl that made the backup did not know it as one.
+		// Dynamic may hold a setting that is fixed, if the miructl that made the backup did not treat it as fixed.
 		return isFixed(setting.Name) || setting.Value == setting.Default || known && setting.Value == own.Value
 	})
-	// A value may be valid only after another one is set, so failed settings are retried as long as any succeeds.
+	// One setting may become valid only after another has been set. The loop therefore retries the failed settings
+	// until a pass applies none.
 	var changes []Change
 	for {
 		var failed []Change
@@ -136,7 +138,8 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 }
 
-// apply sets one saved setting in the cluster and in current, unless [SettingsTarget.objection] gives a reason not to.
+// apply sets one saved setting in the cluster, and updates the map of current settings. It does neither if
+// [SettingsTarget.objection] gives a reason not to.
 func (to SettingsTarget) apply(ctx context.Context, s Setting, current map[string]Setting) Change {
 	what := fmt.Sprintf("setting %s=%s", s.Name, s.Value)
 	if why := to.objection(s, current); why != "" {
@@ -176,8 +179,8 @@ func (to SettingsTarget) objection(s Setting, current map[string]Setting) string
 	return to.lacksStores(wanted, current[isolationSetting].Value)
 }
 
-// lacksStores returns the reason why the stores cannot hold so many replicas of a shard, or "" if they can. If label
-// is set, each replica needs a store with a different value of it.
+// lacksStores returns the reason why the stores cannot hold the given number of replicas of a shard, or "" if they
+// can. If a label is given, the stores of the replicas must all differ in that label.
 func (to SettingsTarget) lacksStores(replicas int, label string) string {
 	stores, domains := 0, map[string]bool{}
 	for _, s := range to.Stores {

@@ -19,7 +19,7 @@ var (
 	ErrPromoted = errors.New("the cluster has been promoted")
 	// ErrTakenOver says that another process applies the deltas.
 	ErrTakenOver = errors.New("another miructl standby follow has taken the cluster over: run only one")
-	// ErrNoStandby says that the cluster is no standby, or cannot be one.
+	// ErrNoStandby says that the cluster is not a standby, or cannot become a standby.
 	ErrNoStandby = errors.New("the cluster is no usable standby")
 	// ErrDiverged says that the standby may hold acknowledged writes that the primary has lost. A reload would discard
 	// them, so the operator must decide.
@@ -96,7 +96,8 @@ type Standby struct {
 	owner string
 	sink  *standbySink
 
-	// hasClaimed is set once a claim has succeeded. A note of another owner then means that this process was replaced.
+	// hasClaimed is set once Standby.claim has succeeded. If the shards later have a note with a different owner,
+	// another process has replaced this process.
 	hasClaimed bool
 	// note is the note that this process has last read from the shards or written to them.
 	note standbyNote
@@ -125,7 +126,8 @@ func (s *Standby) Follow(ctx context.Context) error {
 			return err
 		}
 		stopped := errors.Is(err, ErrDiverged) || errors.Is(err, ErrNoStandby)
-		// A wrong command should fail at once, and leave nothing in the health of a cluster that is no standby.
+		// The cluster has not become a standby yet, so the command may be a mistake. Fail at once, without a report
+		// that would stay in `cluster health`.
 		if s.note.Primary == "" && !bulk.Retryable(err) {
 			return err
 		}
@@ -215,7 +217,8 @@ func (s *Standby) advance(ctx context.Context) error {
 		return err
 	}
 	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
-	if d.Number > s.note.Touched { // otherwise a collection may have its edit already
+	// No key of this delta has been written yet. Otherwise the edit of a collection might already be applied.
+	if d.Number > s.note.Touched {
 		applier.applied = d.Previous
 	}
 	if err := applier.Apply(ctx, d, s.options.Progress); err != nil {
@@ -274,7 +277,8 @@ func (s *Standby) report(ctx context.Context, err error, stopped bool) {
 // Status returns the progress as this process has last read or written it.
 func (s *Standby) Status() StandbyStatus { return s.note.status() }
 
-// Excluded returns the namespaces whose keys the state of Status lacks. It reads them from the location.
+// Excluded returns the namespaces whose keys the backup leaves out, as of the standby's current delta. It reads that
+// delta's manifest from the location.
 func (s *Standby) Excluded(ctx context.Context) (Excluded, error) {
 	d, err := readDelta(ctx, s.from, s.note.At.Epoch, s.note.At.Number, nil)
 	if err != nil {

@@ -50,8 +50,9 @@ func (s *Standby) Reload(ctx context.Context) error {
 	})
 }
 
-// readReplaceable reads the modes of the shards, and fails if clients may be writing the cluster. It accepts a
-// writable shard of a standby that has never had a mode, because that shard has lost its data.
+// readReplaceable reads the modes of the shards, and fails if clients may be writing the cluster. There is one
+// exception: in a standby, a shard that is writable because no mode was ever set on it has lost its data, and is
+// accepted.
 func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
 	modes, err := s.sink.SetMode(ctx, nil, 0)
 	if err != nil {
@@ -83,8 +84,8 @@ func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	return chain.newestPoint(ctx)
 }
 
-// newestPoint returns the newest point that is certain to stay in the chain. It avoids the last delta unless that has
-// a base, because a backup process that is just taking over may replace it (B11).
+// newestPoint returns the newest point that is certain to stay in the chain. A backup process that is just taking
+// over may replace the last delta (B11), so newestPoint uses that delta only if a base was made from it.
 func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	if len(c.Bases) == 0 {
 		return nil, c.errNoBase()
@@ -100,7 +101,7 @@ func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 		return standbyNote{}, err
 	}
 	defer point.Close()
-	if _, err := point.Attachments(ctx); err != nil { // it needs the secret key
+	if _, err := point.Attachments(ctx); err != nil { // this checks that the secret key can decrypt the backup
 		return standbyNote{}, err
 	}
 	for _, err := range s.sink.Scan(ctx, client.Range{Limit: 1, KeysOnly: true}) {
@@ -109,8 +110,9 @@ func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	return standbyNote{Primary: point.Last.Cluster}.at(point.Last), nil
 }
 
-// finishLoad completes the load that the shards' note announces. An interrupted first load continues with the same
-// delta, because it then has no keys to delete. If there is a newer base, or a reload was interrupted, it reloads.
+// finishLoad completes the load that the shards' standbyNote announces. An interrupted first load continues towards
+// the same delta as before, so that no key written so far must be deleted. If there is a newer base, or if a reload
+// was interrupted, finishLoad reloads instead.
 func (s *Standby) finishLoad(ctx context.Context) error {
 	chains, err := s.chainsOfPrimary(ctx)
 	if err != nil {
@@ -181,9 +183,9 @@ func newestWithBase(chains []*Chain) *Chain {
 	return nil
 }
 
-// primaryMayLackWrites reports whether the primary was recovered or rolled back after the standby's last delta. The
-// recorded reason why a chain has ended is not enough to decide that, because it describes only one shard and may have
-// been pruned. So it also compares the recoveries of both states.
+// primaryMayLackWrites reports whether the primary was recovered or rolled back after the standby's last delta.
+// Delta.BrokenBy is not enough to decide that, because it describes only one shard and may have been pruned. The
+// method therefore also compares Delta.recoveries of the standby's state and of the backup.
 func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) bool {
 	newest, at := chains[len(chains)-1], s.note.At
 	if newest.has(at) { // a loss of writes would have ended the chain
@@ -234,7 +236,9 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 		return s.attach(ctx, func(context.Context) (Attachments, error) { return attached, nil })
 	}
 	restored, err := Restore(ctx, s.sink, point, o, s.options.Progress)
-	if err == nil && restored.Expired > 0 { // the restore skips a record that has expired since the sweep, so its old value remains
+	// Sweep again. The restore has skipped the records that expired after the first sweep, so their keys still have
+	// old values.
+	if err == nil && restored.Expired > 0 {
 		err = s.sweep(ctx, point)
 	}
 	if err != nil {

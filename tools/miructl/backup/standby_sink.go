@@ -55,14 +55,15 @@ func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note stan
 	return s.raiseModeEpoch(ctx, kind, text)
 }
 
-// forgetPromotion removes the note of a former promotion, which keeps a read-only shard from becoming a standby again
-// (B12). No write may be in flight.
+// forgetPromotion removes the note that a former promotion has left in the shards. A read-only shard with that note
+// refuses to become a standby again (B12). No write may be in flight.
 func (s *standbySink) forgetPromotion(ctx context.Context) error {
 	return s.raiseModeEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil)
 }
 
-// raiseModeEpoch sets a mode with the next mode epoch on all shards. If that fails, the sink keeps its old mode. So a
-// process gets past a mode epoch only if it owns that epoch, or by a new claim.
+// raiseModeEpoch sets a mode with the next mode epoch on all shards. If that fails, the sink keeps its old mode, and
+// a retry uses the same number again. A process therefore cannot overtake another process's mode epoch, except
+// through Standby.claim.
 func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
 	next := &kvpb.Mode{Kind: kind, Epoch: s.mode.Epoch + 1, Note: note}
 	if err := setMode(ctx, s.Client, next, s.floor); err != nil {
@@ -87,8 +88,8 @@ func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	return err
 }
 
-// checkIfIdle checks that the shards still have the sink's mode, if it has not seen that for two intervals. A standby
-// that gets no deltas thus learns of a promotion. No write may be in flight.
+// checkIfIdle checks that the shards still have the sink's mode, unless that was confirmed within the last two
+// intervals. This is how a standby that gets no deltas learns of a promotion. No write may be in flight.
 func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) error {
 	if time.Since(s.checked) < 2*interval {
 		return nil

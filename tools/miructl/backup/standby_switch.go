@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// promoteAttempts bounds how often a promotion claims the cluster. A running standby follow may change the mode
-	// concurrently, which makes a claim fail.
+	// promoteAttempts bounds how often a promotion calls Standby.claim. A running `miructl standby follow` may change
+	// the mode concurrently, which makes that call fail.
 	promoteAttempts = 10
 	// switchPoll is the interval at which a planned switch looks for the delta that it waits for.
 	switchPoll = 250 * time.Millisecond
@@ -102,8 +102,8 @@ func (s *Standby) finishPromotion(ctx context.Context) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// release withdraws the claim of a failed promotion, so that standby follow can continue. If that fails too, standby
-// follow reports that a promotion has begun.
+// release gives up this process's ownership of the standby after a failed promotion, so that `miructl standby follow`
+// can continue. If the release fails too, that command reports that a promotion has begun.
 func (s *Standby) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
@@ -150,7 +150,7 @@ var (
 	ErrPartlyChanged = errors.New("some shards may have the new mode")
 )
 
-// ChangeMode makes a cluster that is no standby read-only or writable.
+// ChangeMode makes a cluster read-only or writable. The cluster must not be a standby.
 func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) error {
 	modes, err := kv.SetMode(ctx, nil, 0)
 	if err != nil {
@@ -161,13 +161,14 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 		if m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
 			return ErrIsStandby
 		}
-		// Keep the newest note. It tells a standby follow that was left running that the cluster was promoted.
+		// Keep the newest note. If `miructl standby follow` is still running, it learns from the note that the
+		// cluster was promoted.
 		if m.Epoch >= next.Epoch {
 			next.Epoch, next.Note = m.Epoch+1, m.Note
 		}
 	}
-	// The placement driver remembers the highest mode epoch, even if all shards have lost their data and report
-	// zero. Using the time keeps the new epoch above that one.
+	// The placement driver remembers the highest mode epoch, even if all shards have lost their data and report zero.
+	// Using the current time as a lower bound keeps the new epoch above the remembered epoch.
 	next.Epoch = max(next.Epoch, uint64(time.Now().UnixMilli()))
 	if err := setMode(ctx, kv, next, 0); err != nil {
 		return fmt.Errorf("%w: %w", ErrPartlyChanged, err)
@@ -189,8 +190,8 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 }
 
 // AwaitDelta waits for a delta that has all writes up to now, and all changes of the access policy up to
-// accessRevision. It compares the versions of the shards, and so depends on no clock. known is a result of
-// NewestDelta, from which it reads on.
+// accessRevision. It compares the versions of the shards, and so depends on no clock. The search starts at the given
+// delta, which must be a result of NewestDelta.
 func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
 	tail := &Tail{At: at, After: known.link}
 	d, err := tail.skipAll(ctx)
@@ -219,11 +220,11 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	return d, nil
 }
 
-// hasAccess reports whether the delta has all changes of the access policy up to a revision. newest is the number
-// of the last delta that existed after that revision was read.
+// hasAccess reports whether the delta has all changes of the access policy up to a revision. The argument newest is
+// the number of the last delta that existed after that revision was read.
 //
-// A delta of release 0.4 names no revision. It counts only if it surely began after the revision was read, which
-// excludes the direct successor of newest.
+// A delta of release 0.4 names no revision. It counts only if it surely began after the revision was read. Delta
+// newest+1 does not count, because it may already have been in progress.
 func (d *Delta) hasAccess(revision, newest uint64) bool {
 	if d.AccessRevision == nil {
 		return d.Number > newest+1

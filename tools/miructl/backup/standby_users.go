@@ -10,12 +10,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// MirrorPolicy changes a standby's access policy, into, towards the saved policy of its primary. Unlike MergeUsers it
-// also removes users and roles, because revoked secrets would otherwise work on the standby. The caller's own user and
-// roles stay as they are. Without hasUsers, it copies only the namespaces and the keyspace events of the root.
+// MirrorPolicy changes a standby's access policy (the first argument) to match the saved policy of its primary.
+// Unlike MergeUsers it also removes users and roles, because revoked secrets would otherwise work on the standby. The
+// caller's own user and roles stay as they are. If hasUsers is false, it copies only the namespaces and the keyspace
+// events of the root.
 //
-// A cluster drops a namespace only after it was marked as being removed, which takes two changes of the policy. If
-// complete is false, the caller must store the result and call MirrorPolicy again.
+// Dropping a namespace takes two changes of the policy, because the first must mark it as being removed. If complete
+// is false, the caller must store the result and call MirrorPolicy again.
 func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) (changes []Change, complete bool) {
 	complete = mirrorNamespaces(into, saved)
 	into.KeyspaceEvents = saved.KeyspaceEvents
@@ -26,7 +27,8 @@ func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) 
 	into.Users = slices.DeleteFunc(into.Users, func(u *pdpb.User) bool { return u != own })
 	into.Roles = slices.DeleteFunc(into.Roles, func(r *pdpb.AccessRole) bool { return !slices.Contains(own.GetRoles(), r.Name) })
 	into.Quota = saved.Quota
-	// The users of a namespace that is created again wait for the second step.
+	// If the primary has removed a namespace and created it again, its users are added only by the next call, once
+	// the old namespace is gone.
 	usable := &pdpb.AccessPolicy{Namespaces: slices.DeleteFunc(slices.Clone(into.Namespaces), (*pdpb.Namespace).GetRemoving)}
 	saved = proto.CloneOf(saved)
 	saved.Users = slices.DeleteFunc(saved.Users, func(u *pdpb.User) bool { return !namespacesExist(u, usable) })
@@ -36,8 +38,9 @@ func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) 
 	return changes, complete
 }
 
-// mirrorNamespaces replaces the namespaces of into by the saved ones. It first marks a namespace that the primary no
-// longer has as being removed, and drops it in the next call. It reports whether no further call is needed.
+// mirrorNamespaces replaces the standby's namespaces by the saved namespaces of the primary. A namespace that the
+// primary no longer has is first marked as being removed, and is dropped in the next call. mirrorNamespaces reports
+// whether no further call is needed.
 func mirrorNamespaces(into, saved *pdpb.AccessPolicy) (complete bool) {
 	complete = true
 	next := slices.Clone(saved.Namespaces)

@@ -90,7 +90,8 @@ func MergeTokens(into *pdpb.AccessPolicy, holders []*pdpb.User, existing Existin
 			case user.Namespace != "":
 				m.decline(what, "the cluster's user with this name belongs to a namespace")
 			case proto.Equal(old, token):
-			case old != nil && old.Namespace != token.Namespace: // its applications would reach other keys
+			// Replacing the token would send the applications that use it to another namespace.
+			case old != nil && old.Namespace != token.Namespace:
 				m.decline(what, "the user has a token with this ID for other keys")
 			case m.admit(what, old != nil):
 				user.Tokens = slices.DeleteFunc(user.Tokens, func(s *pdpb.Secret) bool { return s == old })
@@ -173,8 +174,8 @@ func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
 	}
 }
 
-// mergeQuota never makes a namespace evict keys that it has kept so far, whatever the policy for existing items is.
-// A namespace that the restore has created has the saved quota already.
+// mergeQuota applies the saved quota of a namespace. It never makes the namespace evict more keys than before, even
+// with Overwrite. A namespace that the restore has created has the saved quota already.
 func (m *merge) mergeQuota(own *pdpb.Namespace, saved *pdpb.Quota) {
 	what, exists := "quota of namespace "+own.Name, proto.Size(own.Quota) > 0
 	conflicts := exists && m.existing == Fail
@@ -199,8 +200,8 @@ func evictsMore(next, current *pdpb.Quota) bool {
 	return widens || lowers(next.StorageBytes, current.GetStorageBytes()) || lowers(next.Keys, current.GetKeys())
 }
 
-// mergeEvents copies the saved notify-keyspace-events of the root or of a namespace into own. It replaces an
-// existing value only with Overwrite.
+// mergeEvents copies the saved notify-keyspace-events of the root or of a namespace to *own, which is the cluster's
+// value. It replaces an existing value only with Overwrite.
 func (m *merge) mergeEvents(of string, own **string, saved *string) {
 	if saved == nil || *own != nil && **own == *saved {
 		return

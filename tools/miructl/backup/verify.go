@@ -29,7 +29,8 @@ func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
 	return m.attachments(ctx, at, sizes)
 }
 
-// compareSizes fails with ErrDamaged unless each file is in the listing sizes, and has its recorded size.
+// compareSizes fails with ErrDamaged unless each file is present with its recorded size. The map is the listing of
+// the location.
 func compareSizes(at Location, files []File, sizes map[string]int64) error {
 	for _, f := range files {
 		switch size, found := sizes[f.Name]; {

@@ -32,8 +32,8 @@ type WholeLoad struct {
 	Piece client.Piece
 }
 
-// LoadAll writes up to 1,024 collections of one piece each, in as few calls as possible. Together they may have a
-// few MiB, and all must have the same To.
+// LoadAll writes up to 1,024 collections of one piece each, in as few calls as possible. Their total size should be
+// at most a few MiB. The field To must be the same in all loads.
 func LoadAll(ctx context.Context, loads []WholeLoad) error {
 	var batch []WholeLoad
 	words := 0
@@ -170,8 +170,8 @@ func DumpSmall(ctx context.Context, in Collections, keys [][]byte) []client.Answ
 	return answers
 }
 
-// Singly calls do for a few items at a time, and starts none after an error. It cancels no call,
-// because that would leave its outcome unknown.
+// Singly calls do(item) for each item, with a few calls running concurrently. After an error it starts no further
+// call. It does not cancel running calls, because their outcomes would be unknown.
 func Singly[T any](items []T, do func(T) error) error {
 	var group errgroup.Group
 	var failed atomic.Bool

@@ -24,7 +24,7 @@ type Collections interface {
 	BatchLoad(ctx context.Context, loads ...client.LoadOp) ([]client.Outcome, error)
 }
 
-// Outcome is what has become of a collection.
+// Outcome is the result of loading a collection.
 type Outcome uint8
 
 // The outcomes. After Kept or Expired the remaining pieces are ignored.
@@ -131,7 +131,7 @@ func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 // proceed writes a later piece.
 func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 	inDoubt := false
-	if l.version != 0 { // else the key expired with its first piece
+	if l.version != 0 { // Version 0 means that the key had already expired when its first piece was written.
 		applied, unknown, err := l.send(ctx, p, client.IfVersion(l.version))
 		if applied || err != nil {
 			return err
@@ -146,15 +146,15 @@ func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 		l.Outcome = Expired
 		return nil
 	case inDoubt && held.Type == p.Type && held.HalfLoaded() != p.Last:
-		// An earlier attempt with an unknown outcome has stored the piece. Should that be wrong, the store refuses
-		// the next piece because of its offset.
+		// Assume that an earlier attempt with an unknown outcome has stored the piece. If it has not, the next piece
+		// has the wrong offset, and the store refuses it.
 		l.version = held.Version
 		return nil
 	}
 	return errDisturbed
 }
 
-// send repeats a piece until it is answered. unknown says that an earlier attempt may have stored it.
+// send writes a piece, with retries. The result unknown is true if a failed attempt may have stored the piece.
 func (l *CollectionLoad) send(ctx context.Context, p client.Piece, options ...client.WriteOption) (applied, unknown bool, err error) {
 	w, err := Retry(ctx, l.Options, l.Done, func() (client.Write, error) {
 		w, err := l.To.Load(ctx, l.Key, p, options...)
@@ -176,12 +176,13 @@ func (l *CollectionLoad) inspect(ctx context.Context) (Held, error) {
 type Held struct {
 	Found bool
 	client.Record
-	// first is the first piece of a whole collection.
+	// first is the collection's first piece. It is nil if the collection is only half loaded.
 	first *client.Piece
 }
 
-// Inspect reads a key without its value. The version is read first, so a write with a condition on it
-// fails if a load has ended in between.
+// Inspect describes a key without reading a string's value. It reads the version before it checks whether a
+// collection is half loaded. If the load completes in between, the version is stale, so a write that is conditional
+// on it fails.
 func Inspect(ctx context.Context, in Collections, key []byte) (Held, error) {
 	answer := in.BatchGet(ctx, [][]byte{key}, client.OmitValue())[0]
 	held := Held{Found: answer.Found, Record: answer.Record}

@@ -66,7 +66,7 @@ func (s *Spool) ReadAt(b []byte, at int64) (int, error) { return s.file.ReadAt(b
 
 const lengthBytes = 4
 
-// AddPiece appends a piece behind its length.
+// AddPiece appends a piece with a length prefix.
 func (s *Spool) AddPiece(p client.Piece) error {
 	framed := AppendPiece(make([]byte, lengthBytes), p)
 	binary.BigEndian.PutUint32(framed, uint32(len(framed)-lengthBytes))

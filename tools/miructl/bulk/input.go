@@ -38,7 +38,7 @@ func OpenInput(ctx context.Context, path string, stdin io.Reader, o kvtext.Optio
 		closeSource()
 		return Input{}, fmt.Errorf("nothing was written: %w", err)
 	}
-	o.Warn = nil // the check has warned
+	o.Warn = nil // the first pass has already printed the warnings
 	return Input{kvtext.NewReader(source, o), rest.Size(), closeSource}, nil
 }
 

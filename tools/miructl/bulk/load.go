@@ -27,7 +27,7 @@ type Writer interface {
 type Records interface {
 	// Next returns a record that the caller owns, or io.EOF.
 	Next() (kvtext.Record, error)
-	// Line is the position of the last record. It grows, from 1.
+	// Line returns the position of the last record. Positions start at 1 and increase.
 	Line() int
 	// Bytes is how much was read.
 	Bytes() int64
@@ -73,8 +73,8 @@ type Progress struct {
 }
 
 const (
-	// laneDepth is how many records wait in each lane: enough that a slow call
-	// does not hold up the reader at once.
+	// laneDepth is how many records may wait in each lane, which is the queue of one writing goroutine. The buffer
+	// keeps a slow call from blocking the reader of the file at once.
 	laneDepth = 16
 	// waitingBytes bounds the records in all lanes together.
 	waitingBytes = 64 << 20
@@ -144,7 +144,7 @@ func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// load is what the lanes of one Load share.
+// load is the state that the goroutines of one call of Load share.
 type load struct {
 	to      Writer
 	options Options
@@ -195,10 +195,10 @@ func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered
 	}
 }
 
-// put writes one record, with retries. It starts no attempt after ctx has ended. A running attempt uses the
-// context calls, which ends a little later.
+// put writes one record, with retries. It starts no attempt after ctx has ended. The attempts themselves run under
+// the second context, which ends gracePeriod later.
 func (l *load) put(ctx, calls context.Context, r numbered) {
-	if r.Expiry.Passed(time.Now()) { // writing it would delete a newer record
+	if r.Expiry.Passed(time.Now()) { // Writing an expired record would delete a newer value that the cluster may hold.
 		l.done.Expired.Add(1)
 		return
 	}
@@ -213,7 +213,7 @@ func (l *load) put(ctx, calls context.Context, r numbered) {
 		call, cancel := context.WithTimeout(calls, l.options.Timeout)
 		defer cancel()
 		w, err := l.to.Put(call, r.Key, r.Value, r.expiry()...)
-		// A refusal does not undo an earlier attempt.
+		// Even if this attempt was refused, an earlier attempt may have written the record.
 		unknown = unknown || !errors.Is(err, client.ErrRefused)
 		if err != nil && !Retryable(err) {
 			return w, backoff.Permanent(err)
@@ -251,8 +251,8 @@ func retries(o Options) []backoff.RetryOption {
 	return []backoff.RetryOption{backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(o.Patience)}
 }
 
-// Retryable reports whether another attempt may succeed, according to the table of reasons. A
-// fault is retryable: the store stops, and another one becomes leader.
+// Retryable reports whether another attempt may succeed, according to kvpb's table of error reasons. Even a fault of
+// a store is retryable, because that store stops and another store becomes leader.
 func Retryable(err error) bool {
 	var e *client.Error
 	return errors.As(err, &e) && kvpb.RowOf(e.Reason).Retry != kvpb.NoRetry

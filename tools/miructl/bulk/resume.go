@@ -18,7 +18,7 @@ func ExplainStop(records int64, format kvtext.Format, err error) error {
 		return err
 	}
 	flags := fmt.Sprint("--from-line ", stopped.Line)
-	if format == kvtext.CSV { // a later row may not be recognized as CSV
+	if format == kvtext.CSV { // A resumed load starts at a later row, from which it may not detect that the file is CSV.
 		flags += " --format csv"
 	}
 	err = fmt.Errorf("%w\nAll records before line %d are written: resume with %s.", err, stopped.Line, flags)

@@ -85,7 +85,7 @@ type batch struct {
 	isRead  chan struct{}
 }
 
-// cut makes batches of the file.
+// cut divides the file's records into batches, and passes each batch to emit.
 func cut(ctx context.Context, file Records, emit func(*batch) error) error {
 	b := &batch{isRead: make(chan struct{})}
 	for ctx.Err() == nil {
@@ -137,8 +137,8 @@ func (b *batch) read(ctx context.Context, from Reader, o Options, done *Progress
 	return nil
 }
 
-// readOnce reads the keys of the records at the indexes in open. It returns the indexes that have failed, and the
-// first of their errors.
+// readOnce reads the keys of the records with the given indexes. It returns the indexes whose reads have failed, and
+// the first of their errors.
 func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int) ([]int, error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// defaultZone matches the zones that a plan gives to machines without one.
+// defaultZone matches the zone names that a plan generates if the administrator has named no zones.
 var defaultZone = regexp.MustCompile(`^z[0-9]+$`)
 
 // Found is a machine of a running cluster. Its Description is zero if it is down.
@@ -22,9 +22,11 @@ type Found struct {
 	Description Description
 }
 
-// Adopt writes a directory for the machines of a running cluster, with a new backup key, and begins a rotation to
-// a new CA. The new plan continues the machines' revisions, so a machine that has installed one of its bundles
-// refuses those of the former directory.
+// Adopt rebuilds the administrator's directory from the machines of a running cluster. It creates a new backup key,
+// and begins a rotation to a new CA.
+//
+// The new plan extends the revision history that the machines have. Once a machine has installed a bundle of the new
+// plan, it therefore refuses the bundles of the former directory.
 func (d Dir) Adopt(machines []Found, password string, from authority.Dir) (Result, error) {
 	s, err := adoptedState(machines)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 type Backup struct {
 	// Location is an absolute directory or s3://BUCKET/PREFIX.
 	Location string `json:"location"`
-	// Recipient is the public key for which it is encrypted. Dir.Init sets it.
+	// Recipient is the public key for which the backup is encrypted. Dir.Init sets it.
 	Recipient string `json:"recipient"`
 	// S3 is nil for a directory.
 	S3 *S3 `json:"s3,omitempty"`
@@ -36,7 +36,8 @@ var (
 	systemdSyntax = regexp.MustCompile("[\\s\\pC\"'`\\\\$%]")
 	// unquotable matches what a value in single quotes cannot hold.
 	unquotable = regexp.MustCompile(`[\pC']`)
-	// unsuitableDirs are hidden from the service by its unit, or do not outlast the machine's data.
+	// unsuitableDirs cannot hold a backup. Either the systemd unit hides them from the backup service, or their
+	// contents would be lost no later than the machine's data.
 	unsuitableDirs = []string{"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev", dataDir}
 )
 
@@ -86,7 +87,7 @@ func (b *Backup) RunsOn(m Machine) bool {
 	return b != nil && (m.Backup == backupMain || m.Backup == backupSpare && b.S3 != nil)
 }
 
-// arguments are those of miructl backup follow.
+// arguments returns the arguments for `miructl backup follow`.
 func (b *Backup) arguments() []string {
 	args := []string{b.Location, "--users", "--recipient=" + b.Recipient}
 	if b.S3 == nil {

@@ -39,8 +39,8 @@ func (d Dir) RotateBackupKey() (Result, error) {
 	})
 }
 
-// recipient returns the backup's public key from the plan or the key file, or else creates a key. If the plan has
-// it, the key file is not needed, so it may be kept elsewhere.
+// recipient returns the backup's public key. It takes the key from the former plan, or else from the key file, or
+// else creates a new key. Once the plan has the public key, the administrator may keep the secret key file elsewhere.
 func (d Dir) recipient(former *Backup) (string, error) {
 	if former != nil {
 		return former.Recipient, nil

@@ -28,7 +28,8 @@ type Bundle struct {
 	Host      string    `json:"host"`
 	Plan      Plan      `json:"plan"`
 	Revisions Revisions `json:"revisions,omitempty"`
-	// Retired says that the machine has left the plan. Such a bundle has no secrets.
+	// Retired says that the machine was removed from the cluster's plan. Such a bundle stops the machine's services,
+	// and has no secrets.
 	Retired bool `json:"retired,omitempty"`
 	// Stage is set during a rotation of the CA.
 	Stage Stage `json:"stage,omitempty"`
@@ -37,8 +38,8 @@ type Bundle struct {
 	Node          KeyPair `json:"node"`
 	AdminPassword string  `json:"admin_password"`
 
-	// Backup is nil unless this machine runs it. The service logs in with the certificate
-	// BackupClient, so that it outlasts a change of the administrator's password.
+	// Backup is nil unless this machine runs the backup service. The service logs in with the certificate
+	// BackupClient, so that it keeps working after a change of the administrator's password.
 	Backup       *Backup `json:"backup,omitempty"`
 	BackupClient KeyPair `json:"backup_client,omitzero"`
 	// Recipient is the public key of the backup, also for machines that do not run it.

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// DepartureKind says why a machine leaves its host.
+// DepartureKind says whether a machine is moved, replaced or retired.
 type DepartureKind string
 
 // The kinds of departures.
@@ -20,7 +20,8 @@ const (
 	Retire DepartureKind = "retire"
 )
 
-// Departure is a change after which a machine is no longer at its host.
+// Departure is a change of the plan in which a machine gives up its address (its host): the machine is moved to
+// another address, replaced, or removed.
 type Departure struct {
 	Kind DepartureKind `json:"kind"`
 	Host string        `json:"host"`
@@ -68,7 +69,7 @@ func (d Dir) Depart(departure Departure) (Result, error) {
 	})
 }
 
-// FinishDeparture records that the cluster has followed the plan.
+// FinishDeparture records that a departure is complete in the running cluster too, and not only in the plan.
 func (d Dir) FinishDeparture(departure Departure) (Result, error) {
 	return d.update(func(s *State) error {
 		s.Unfinished = without(s.Unfinished, []Departure{departure})
@@ -139,8 +140,8 @@ func (s State) checkVacated(host string) error {
 	return nil
 }
 
-// retire removes the machine at an index from the plan. Its placement driver moves to a machine in the zone with
-// the fewest drivers. The driver keeps its name, by which the new process replaces the old one as a member.
+// retire removes the machine at an index from the plan. Its placement driver moves to a machine in the zone with the
+// fewest drivers. The driver keeps its name, so that the new process replaces the old member of that name.
 func (p *Plan) retire(at int) error {
 	leaving, survived := p.Machines[at], p.SurvivesZone()
 	p.Machines = slices.Delete(p.Machines, at, at+1)
@@ -158,8 +159,8 @@ func (p *Plan) retire(at int) error {
 	return nil
 }
 
-// leadsTo reports whether the disks that were at one host may be at another now. A replacement
-// counts too, because the data disk of a lost machine may turn up.
+// leadsTo reports whether the plan's departures may have brought the disks of the first host to the second host.
+// Replacements count as well as moves, because the data disk of a lost machine may be found again.
 func (p *Plan) leadsTo(from, to string) bool {
 	hosts := []string{from}
 	for _, d := range p.Departures {

@@ -16,7 +16,8 @@ import (
 
 // Description is a machine's report on what is installed there.
 type Description struct {
-	// Cluster, Host and Revisions are those of its last bundle. They are empty if it has had none.
+	// Cluster, Host and Revisions come from the last bundle that the machine has installed. They are empty if it has
+	// installed none.
 	Cluster   string    `json:"cluster"`
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
@@ -29,9 +30,9 @@ type Description struct {
 	Setup *Setup `json:"setup,omitempty"`
 }
 
-// Setup is what an adoption needs from a machine's files. It has no private key.
+// Setup is what Dir.Adopt needs from a machine's files to rebuild the plan. It has no private key.
 type Setup struct {
-	// Host is the one that the daemons advertise.
+	// Host is the host name or IP address that the daemons advertise.
 	Host   string `json:"host"`
 	Driver string `json:"driver,omitempty"`
 	// Members is the driver's initial-cluster.
@@ -44,8 +45,8 @@ type Setup struct {
 	Backup      *Backup  `json:"backup,omitempty"`
 }
 
-// Describe reports what is installed on the machine, and changes nothing. With setup, it also reads what an
-// adoption needs, and fails if bundles could not manage the machine.
+// Describe reports what is installed on the machine, and changes nothing. If setup is true, it also fills in
+// Description.Setup for Dir.Adopt, and fails if the machine is configured in a way that bundles cannot manage.
 func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) {
 	r, err := t.readRecord(recordFile)
 	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}
@@ -92,7 +93,8 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 	}
 	// The files are parsed and encoded again, so that a private key in one of them is never passed on.
 	s.Certificate, s.Access.CA = string(authority.Encode(t.certificates(nodeCertFile)...)), string(authority.Encode(t.certificates(caFile)...))
-	s.Access.Password, _ = access.ReadSecretFile(t.Root + passwordFile) // the administrator can give it instead
+	// An error is ignored, because the administrator can supply the password instead.
+	s.Access.Password, _ = access.ReadSecretFile(t.Root + passwordFile)
 	if runs(backupUnit) {
 		s.Backup, err = t.readBackup()
 	}

@@ -67,9 +67,9 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 	return result, durable.WriteFile(d.Profile(), []byte(adminProfile(&s.Plan, "ca.pem", "admin-password")), 0o600)
 }
 
-// bundles builds all bundles, in the order in which they should be installed. Retired machines come first, because
-// their placement drivers must stop before the successors start. Moved machines follow, because they are out of
-// service until they have their bundles.
+// bundles builds all bundles, in the order in which they should be installed. Machines that are being removed come
+// first, because their placement drivers must stop before the replacement drivers start. Machines with a new address
+// follow, because they are out of service until they have their bundles.
 func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 	common := Bundle{Format: format, Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
 	if len(s.Plan.Departures) == 0 && common.Stage == "" {

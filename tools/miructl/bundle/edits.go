@@ -39,8 +39,8 @@ func (in *installation) withEdits(f file) (string, error) {
 	}
 	installed, err := in.read(f.path)
 	v, delivered := versions{in.record.Bases[f.path], installed, f.text}, in.record.Delivered[f.path]
-	// Without a recorded base, guess it from the installed settings. The digest confirms the guess if the
-	// administrator has only added lines or flags.
+	// The record lacks the previous bundle's text, which is the base of the merge. Guess that text from the installed
+	// settings. If the administrator has only added lines or flags, the guess matches the recorded digest.
 	if v.base == "" && f.path == backupEnvFile {
 		v.base = backupEnv{values: parseBackupEnv(installed).values}.String()
 	}
@@ -80,7 +80,8 @@ func mergeAuthorities(v versions) (string, error) {
 	return strings.Join(mergeSets(base, installed, bundled), ""), nil
 }
 
-// mergeProfile changes only the endpoints, because nothing else in a profile depends on the plan.
+// mergeProfile updates an edited profile from the bundle. It changes only the endpoints, because nothing else in a
+// profile depends on the plan.
 func (in *installation) mergeProfile(v versions) (string, error) {
 	profile, err := yamledit.Parse(v.installed)
 	if err != nil {
@@ -90,7 +91,8 @@ func (in *installation) mergeProfile(v versions) (string, error) {
 	return profile.Encode()
 }
 
-// mergeSets applies the additions and removals of both sides.
+// mergeSets is a three-way merge of sets. It applies the additions and removals that the administrator and the bundle
+// have each made to the base.
 func mergeSets(base, installed, bundled []string) []string {
 	return union(without(bundled, without(base, installed)), without(installed, base))
 }

@@ -10,7 +10,8 @@ import (
 
 const (
 	backupVariable = "MIRUVOR_BACKUP"
-	// locationSetting names the one argument that is no flag.
+	// locationSetting is the name under which the location is stored. The location is a positional argument, and so
+	// has no flag name.
 	locationSetting  = "the location"
 	recipientSetting = "--recipient"
 )
@@ -25,11 +26,12 @@ var plannedSettings = []string{
 type backupEnv struct {
 	// values has the planned settings and all variables. A flag without a value has "".
 	values map[string][]string
-	// otherFlags and otherLines are those that no plan sets, as they were written.
+	// otherFlags and otherLines hold, verbatim, the flags and lines that a plan never sets.
 	otherFlags, otherLines []string
 }
 
-// mergeBackupEnv merges setting by setting. A backup can have several recipients, so those never conflict.
+// mergeBackupEnv does a three-way merge of backup.env, one setting at a time. Recipients never conflict, because a
+// backup can have several.
 func mergeBackupEnv(v versions) (string, error) {
 	base, env, bundled := parseBackupEnv(v.base), parseBackupEnv(v.installed), parseBackupEnv(v.bundled)
 	if len(env.values[locationSetting]) != 1 {

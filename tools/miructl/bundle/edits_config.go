@@ -36,7 +36,8 @@ func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 		if err := in.addDriver(config); err != nil {
 			return "", err
 		}
-		// join cannot be combined with initial-cluster, which also lets an empty driver join.
+		// The setting "join" cannot be combined with "initial-cluster". It is not needed, because "initial-cluster"
+		// also lets a driver without data join.
 		config.Section("pd").Delete("join")
 		in.updateList(config.Section("pd"), "initial-cluster", members)
 	}
@@ -86,9 +87,9 @@ func (in *installation) moveAddresses(config *yamledit.File) {
 	}
 }
 
-// addDriver writes the section pd if the machine takes over a placement driver. It subtracts the driver's memory
-// from the store's, unless that was edited. Until the store restarts, the driver uses the memory that was left to
-// the system.
+// addDriver adds the section "pd" to the configuration if the machine takes over a placement driver. It subtracts the
+// driver's memory from the store's memory, unless an administrator has edited the store's value. The store shrinks
+// only at its next restart. Until then, the driver uses the memory that is reserved for the operating system.
 func (in *installation) addDriver(config *yamledit.File) error {
 	if pd, want := config.Section("pd"), in.bundle.machine().Driver; len(pd.Keys()) > 0 {
 		if name := pd.Text("name"); name != want {
@@ -116,8 +117,8 @@ func (in *installation) addDriver(config *yamledit.File) error {
 	return nil
 }
 
-// updateList gives a list the plan's entries, each ADDRESS or NAME=ADDRESS. It keeps those that an
-// administrator has added, unless their host has left or the plan has their name.
+// updateList sets a list in the configuration to the planned entries, each ADDRESS or NAME=ADDRESS. An entry that an
+// administrator has added stays, unless its host has left the plan or a planned entry has the same NAME.
 func (in *installation) updateList(m yamledit.Mapping, key string, planned []string) {
 	plan := &in.bundle.Plan
 	left := append(each(plan.Departures, func(d Departure) string { return d.Host }), each(in.record.Drivers, hostOf)...)
@@ -130,7 +131,7 @@ func (in *installation) updateList(m yamledit.Mapping, key string, planned []str
 	}
 }
 
-// hostOf takes ADDRESS, NAME=ADDRESS or NAME=URL, and returns "" for anything else.
+// hostOf returns the host of an entry of the form ADDRESS, NAME=ADDRESS or NAME=URL, and "" for anything else.
 func hostOf(entry string) string {
 	host, _, _ := net.SplitHostPort(entry[strings.LastIndexAny(entry, "=/")+1:])
 	return host

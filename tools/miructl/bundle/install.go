@@ -66,13 +66,14 @@ type installation struct {
 	bundle  *Bundle
 	options InstallOptions
 	record  record
-	// first is false if the machine has had a bundle of this cluster, for this host or a former one.
+	// first is true for a first installation: the machine has never had a bundle of this cluster, under its current
+	// address or a former address.
 	first bool
 	// adopting says that cluster adopt has derived the plan from this machine, and that the machine's record
 	// cannot be relied on: it is missing, comes from release 0.5, or names a host that was changed by hand.
 	adopting bool
-	// mode is the machine's mode after the installation. switches says that its services must be restarted for
-	// that mode.
+	// mode says where the router runs after the installation. The field switches is true if the services must be
+	// restarted to reach that mode.
 	mode     Mode
 	switches bool
 	// keptConfig is the text of miruvor.yaml, or nil if the installation writes that file.
@@ -160,7 +161,7 @@ func (in *installation) configToKeep() ([]byte, error) {
 	return text, err
 }
 
-// files lists what the bundle has for the machine. The authority precedes the certificates that need it.
+// files lists the files that the bundle installs. The CA file comes before the certificates that depend on it.
 func (in *installation) files(ctx context.Context) ([]file, error) {
 	b := in.bundle
 	files := []file{
@@ -205,8 +206,9 @@ func (k KeyPair) files(certPath, keyPath string) []file {
 	return []file{{path: keyPath, text: k.Key, mode: 0o600, forDaemons: true}, {path: certPath, text: k.Cert, mode: 0o644}}
 }
 
-// keepsCertificate reports whether an installed certificate stays. It does in the first stage of a rotation, while
-// some peers may trust only the former CA, provided that it is still valid for the host.
+// keepsCertificate reports whether an installed certificate is kept instead of replaced. In the first stage of a CA
+// rotation, some peers may trust only the former CA. The certificate is kept during that stage, provided that it is
+// still valid for the host.
 func (in *installation) keepsCertificate(path, host string) bool {
 	return in.bundle.Stage == TrustBoth && !in.first && in.verifies(in.certificates(path), host, in.bundle.CA)
 }
@@ -240,7 +242,8 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 		}
 	}
 	delivered, bases := map[string]string{}, map[string]string{}
-	// A machine that hands the backup over keeps its files, and may get the backup again.
+	// Keep the records of files that this bundle lacks. A machine that no longer runs the backup still has the
+	// backup's files, and may run the backup again later.
 	maps.Copy(delivered, in.record.Delivered)
 	maps.Copy(bases, in.record.Bases)
 	for _, f := range files {
@@ -278,7 +281,8 @@ func (in *installation) noteOutdated(texts map[string]string) error {
 		in.record = record{}
 		return nil
 	}
-	if in.keptConfig == nil { // a purge has disabled the services
+	// The system package may have been purged, which removes the configuration and disables the services.
+	if in.keptConfig == nil {
 		in.record.Started = nil
 	}
 	if in.moves() {

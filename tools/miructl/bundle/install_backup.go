@@ -16,7 +16,8 @@ func (in *installation) prepareBackupDir() error {
 		return err
 	}
 	var stat syscall.Stat_t
-	if syscall.Stat(dir, &stat) == nil && int(stat.Uid) == in.UID { // root may have no rights on a network file system
+	// The owner is already right. Root may have no access on a network file system, so do not touch the directory.
+	if syscall.Stat(dir, &stat) == nil && int(stat.Uid) == in.UID {
 		return nil
 	}
 	used, err := diskspace.HoldsFiles(dir)
@@ -29,8 +30,8 @@ func (in *installation) prepareBackupDir() error {
 	return nil
 }
 
-// removeBackupDropIn frees a backup that has moved to S3 from its former directory. With the
-// drop-in, systemd would refuse to start it once that directory is gone.
+// removeBackupDropIn removes the systemd drop-in for the backup's directory after the backup has moved to S3. With
+// the drop-in, systemd would refuse to start the backup service once that directory is gone.
 func (in *installation) removeBackupDropIn() error {
 	if backup := in.bundle.Backup; backup == nil || backup.S3 == nil || !exists(in.Root+backupDropInFile) {
 		return nil
@@ -55,8 +56,8 @@ func (in *installation) backupIsLocal() bool {
 	return sameDevice(in.Root+backup.Location, in.Root+dataDir) || sameDevice(in.Root+backup.Location, in.Root+"/")
 }
 
-// backupOwnerHint explains a backup that fails in a directory of another user. The installation does
-// not take such a directory over, because it may hold anything.
+// backupOwnerHint returns advice for a backup service that fails because its directory belongs to another user. The
+// installation does not change the owner of such a directory, because it may hold unrelated files.
 func (in *installation) backupOwnerHint() string {
 	var stat syscall.Stat_t
 	backup := in.bundle.Backup

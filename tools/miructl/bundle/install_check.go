@@ -16,10 +16,11 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// flagsVariable replaces the configuration file in the systemd units.
+// flagsVariable matches an assignment of MIRUVOR_FLAGS. If that variable is set, a systemd unit uses it instead of
+// miruvor.yaml.
 var flagsVariable = regexp.MustCompile(`(?m)^\s*MIRUVOR_FLAGS=.*`)
 
-// addressOverride matches a variable or a flag that takes precedence over an address in that file.
+// addressOverride matches a variable or a flag that takes precedence over an address in miruvor.yaml.
 var addressOverride = regexp.MustCompile(`(?m)^[^#\n]*(MIRUVOR_(PD|KVNODE|ROUTER)_(ADDR|ADVERTISE_ADDR|PD|INITIAL_CLUSTER|JOIN)|` +
 	`--(addr|advertise-addr|pd|initial-cluster|join))[= ]`)
 
@@ -148,7 +149,8 @@ func (t *Target) checkVariables() error {
 // yet.
 func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	installed := in.certificates(nodeCertFile)
-	// Another issuer may date its certificates differently, so a rotation relies on the revisions alone.
+	// The dates are not compared during a CA rotation, because the new CA may date its certificates differently. The
+	// plan's revisions still detect an outdated bundle.
 	if len(installed) > 0 && in.bundle.Stage == "" && cert.NotBefore.Before(installed[0].NotBefore) && installed[0].NotBefore.Before(in.Now) {
 		return errors.New("this machine has a newer certificate than the bundle: copy the current bundle, or write one with miructl cluster renew")
 	}

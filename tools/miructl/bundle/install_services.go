@@ -24,7 +24,7 @@ const (
 
 // updateServices makes the machine run the services of its bundle, with their current settings.
 func (in *installation) updateServices(ctx context.Context) error {
-	// Release 0.5 wrote this for --join. It names placement drivers that may be gone.
+	// Release 0.5 wrote this systemd drop-in for --join. It names placement drivers that may be gone.
 	if err := removeIfPresent(in.Root + joinDropInFile); err != nil {
 		return err
 	}
@@ -66,8 +66,9 @@ func (in *installation) enableSeparateRouter(ctx context.Context) error {
 	return err
 }
 
-// stopSeparateRouter frees the router's ports before the store restarts. That restart is a single job
-// of systemd, so an interrupted installation never leaves the store stopped.
+// stopSeparateRouter stops the router's own unit for a switch to Combined, so that the restarted store can use the
+// router's ports. The store is not stopped here. It is later restarted by a single systemd job, so an interrupted
+// installation never leaves it stopped.
 func (in *installation) stopSeparateRouter(ctx context.Context) error {
 	if !in.switches || in.mode != Combined {
 		return nil
@@ -151,8 +152,8 @@ func (t *Target) watch(ctx context.Context, units []string) (failing []string, e
 	}
 }
 
-// awaitAuthorities waits until the embedded etcd has restarted with ca.pem. All other ports follow
-// that file at once.
+// awaitAuthorities waits until the embedded etcd has restarted and loaded the new ca.pem. All other listeners reload
+// that file without a restart.
 func (in *installation) awaitAuthorities(ctx context.Context) error {
 	config, err := in.readConfig()
 	if err != nil {
@@ -171,7 +172,7 @@ func (in *installation) awaitAuthorities(ctx context.Context) error {
 	return cmp.Or(ctx.Err(), fmt.Errorf("%s has not loaded %s at %s. Its log ends with:\n%s", driverUnit, caFile, addr, in.Journal(ctx, driverUnit)))
 }
 
-// retire stops the services for good. It deletes nothing.
+// retire permanently stops the services of a machine that was removed from the plan. It deletes nothing.
 func (in *installation) retire(ctx context.Context) error {
 	if in.first {
 		return fmt.Errorf("the bundle retires %s, and this machine has had no bundle for that host: "+

@@ -12,12 +12,13 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// issuer supplies the certificates of bundles. Unless it renews, it keeps those that are still good.
+// issuer supplies the certificates of bundles. It reuses existing certificates that are still good, unless the field
+// renew is set.
 type issuer struct {
 	dir      Dir
 	validity authority.Validity
 	renew    bool
-	// signer is set during a rotation.
+	// signer is the certificate of the new CA. It is set only during a CA rotation.
 	signer *x509.Certificate
 }
 

@@ -28,7 +28,7 @@ type ModeState struct {
 	// Configured is the mode of miruvor.yaml, and Delivered that of the last bundle.
 	Configured Mode `json:"configured"`
 	Delivered  Mode `json:"delivered,omitempty"`
-	// Unfinished says that the services have yet to follow a switch.
+	// Unfinished says that a change of the mode has begun, but the services are not yet known to run in the new mode.
 	Unfinished bool `json:"unfinished,omitempty"`
 	// Obstacle is the reason why the machine would refuse the other mode. Only Describe sets it.
 	Obstacle string `json:"obstacle,omitempty"`

@@ -16,19 +16,20 @@ import (
 )
 
 var (
-	// modeOverride matches a variable or a flag that takes precedence over a key that a switch needs.
+	// modeOverride matches a variable or a flag that overrides "memory" or "router-config" in miruvor.yaml. A change
+	// of the Mode must be able to set these keys.
 	modeOverride = regexp.MustCompile(`\bMIRUVOR_(KVNODE_|ROUTER_)?MEMORY=|\bMIRUVOR_KVNODE_ROUTER_CONFIG=|--(memory|router-config)[= ]`)
 	// commandLine matches the settings that give a daemon its flags.
 	commandLine = regexp.MustCompile(`MIRUVOR_FLAGS=|^ExecStart=`)
 	// routerVariable matches the variables that only a router reads.
 	routerVariable = regexp.MustCompile(`\b(MIRUVOR_ROUTER|OTEL)_\w+=`)
-	// processLimit matches the settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. They do not
-	// have to move to the other unit with the router.
+	// processLimit matches the settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. When the router
+	// moves between its own unit and the store's unit, these settings need not move with it.
 	processLimit = regexp.MustCompile(`^(Memory|CPU|Allowed|OOM|Timeout)\w+=|^(Environment="?)?GO(MEMLIMIT|MAXPROCS|GC)=\S+$`)
 )
 
-// switchConfig sets the store's memory and router-config for a mode, unless the file has that mode already. Both
-// modes read the section router, so its edits stay in effect.
+// switchConfig sets the store's keys "memory" and "router-config" for a mode, unless the file has that mode already.
+// Both modes read the section "router", so an administrator's edits there stay in effect.
 func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mode) error {
 	store := config.Section("kvnode")
 	switch file := store.Text(routerConfigKey); {
@@ -53,7 +54,8 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 	return t.checkStoreLimit(ctx, share.Size)
 }
 
-// storeMemory returns the store's --memory after a switch. That of a combined process includes the router's.
+// storeMemory returns the store's --memory for the new mode. In the mode Combined, the value includes the router's
+// memory.
 func (t *Target) storeMemory(config *yamledit.File, to Mode) (input.Memory, error) {
 	var store, router input.Memory
 	err := cmp.Or(store.Set(memoryOf(config, "kvnode")), router.Set(memoryOf(config, "router")))
@@ -80,7 +82,7 @@ func memoryOf(config *yamledit.File, daemon string) string {
 	return cmp.Or(config.Section(daemon).Text("memory"), config.Text("memory"))
 }
 
-// checkStoreLimit refuses a limit of the unit that was chosen for the store alone.
+// checkStoreLimit fails if the store's systemd unit has a memory limit that is too low for store and router together.
 func (t *Target) checkStoreLimit(ctx context.Context, size memory.Size) error {
 	if t.Systemctl == nil {
 		return nil
@@ -97,9 +99,9 @@ func (t *Target) checkStoreLimit(ctx context.Context, size memory.Size) error {
 	return nil
 }
 
-// checkUnitSettings refuses a switch by which the router would lose a setting outside miruvor.yaml.
-// It copies none, because only the administrator knows whether a setting suits the other unit.
-// Its errors have no values, which may be secrets.
+// checkUnitSettings refuses a change of the mode if the router would lose a setting of its systemd unit. It does not
+// copy such settings to the other unit, because only the administrator knows whether they suit it. Its errors do not
+// quote the settings' values, which may be secrets.
 func (t *Target) checkUnitSettings(to Mode) error {
 	store, storeErr := t.unitSettings("kvnode")
 	router, routerErr := t.unitSettings("router")
@@ -130,7 +132,7 @@ func (t *Target) checkUnitSettings(to Mode) error {
 // unitSetting is a line that an administrator has added to a unit, in its .env file or in a drop-in.
 type unitSetting struct{ path, line string }
 
-// pathFor returns the place of the setting for another daemon.
+// pathFor returns the file in which the same setting would be made for another daemon.
 func (s unitSetting) pathFor(daemon string) string {
 	if filepath.Dir(s.path) == configDir {
 		return envFile(daemon)

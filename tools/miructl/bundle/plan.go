@@ -21,7 +21,8 @@ const (
 )
 
 var (
-	// hostName needs a letter in the last label, so that a mistyped IPv4 address is no name.
+	// hostName matches a host name. It requires a letter in the last label, so that a mistyped IPv4 address does not
+	// match.
 	hostName = regexp.MustCompile(`^([a-z0-9][a-z0-9_-]*\.)*([a-z]|[0-9][a-z0-9_-]*[a-z])[a-z0-9_-]*$`)
 	zoneName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 )
@@ -57,13 +58,13 @@ type Machine struct {
 	Host string `json:"host"`
 	Zone string `json:"zone"`
 	Mode Mode   `json:"mode,omitempty"`
-	// Driver is the name of its placement driver, if it has one.
+	// Driver is the name of the machine's placement driver, or empty if it runs none.
 	Driver string `json:"driver,omitempty"`
 	// Added is false for the machines that the cluster began with.
 	Added bool `json:"added,omitempty"`
-	// Backup is its role if the cluster has a backup: backupMain, backupSpare or none.
+	// Backup is the machine's role in the continuous backup: backupMain, backupSpare or empty.
 	Backup string `json:"backup,omitempty"`
-	// Adopted is the fingerprint of the certificate that the machine had at its adoption. A bundle
+	// Adopted is the fingerprint of the certificate that the machine had when Dir.Adopt rebuilt the plan. A bundle
 	// may take over the data and the services of the machine with that certificate.
 	Adopted string `json:"adopted,omitempty"`
 }
@@ -134,7 +135,7 @@ func (p *Plan) parseMachine(arg string) (Machine, error) {
 	return Machine{Host: host, Zone: zone}, nil
 }
 
-// ParseHost returns the one spelling of a host that files and comparisons use.
+// ParseHost returns the canonical form of a host, which is used in files and comparisons.
 func ParseHost(text string) (string, error) {
 	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
 		if ip = ip.Unmap(); !ip.IsGlobalUnicast() || ip.Zone() != "" {
@@ -152,7 +153,8 @@ func ParseHost(text string) (string, error) {
 	return name, nil
 }
 
-// placeDrivers takes the first machines that spread the placement drivers over the most zones.
+// placeDrivers assigns the placement drivers to machines in as many different zones as possible. Among equally good
+// machines it takes the first.
 func (p *Plan) placeDrivers() {
 	for n := 1; n <= drivers; n++ {
 		p.nextDriver().Driver = fmt.Sprint("pd-", n)
@@ -252,7 +254,7 @@ func (p *Plan) initialMachines() []Machine {
 	return slices.DeleteFunc(slices.Clone(p.Machines), func(m Machine) bool { return m.Added })
 }
 
-// arguments returns machines as cluster init takes them, sorted.
+// arguments formats machines as the sorted arguments of `miructl cluster init`.
 func (p *Plan) arguments(machines []Machine) string {
 	args := each(machines, func(m Machine) string {
 		if p.NamedZones {

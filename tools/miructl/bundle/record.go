@@ -23,7 +23,8 @@ type record struct {
 	Retired   bool      `json:"retired,omitempty"`
 	// Mode is the mode that the plan has given to the machine.
 	Mode Mode `json:"mode,omitempty"`
-	// Switching is set from before a switch changes miruvor.yaml until the services have stayed up.
+	// Switching is true during a change of the Mode. It is set before miruvor.yaml changes, and cleared once the
+	// restarted services have stayed up.
 	Switching bool `json:"switching,omitempty"`
 	// Drivers is the plan's initial-cluster.
 	Drivers []string `json:"drivers,omitempty"`
@@ -34,7 +35,8 @@ type record struct {
 	// Bases has the bundle's text of each file that can be merged, as the base of the next three-way merge.
 	// Release 0.5 did not record it.
 	Bases map[string]string `json:"bases,omitempty"`
-	// Started lists the units that have stayed up once. If one is stopped, an administrator did that.
+	// Started lists the units that an installation has started successfully. If such a unit is found stopped later,
+	// an administrator is assumed to have stopped it.
 	Started []string `json:"started,omitempty"`
 	// Outdated lists the units that may run with former settings.
 	Outdated []string `json:"outdated,omitempty"`

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// minMemory is the least memory of a machine at which divide gives each daemon its minimum.
+// minMemory is the least memory that a machine must have, so that the function divide can give each daemon its
+// minimum.
 const minMemory = 1280 * memory.MiB
 
 // Shares is the memory of each daemon of a machine. Driver is zero without a placement driver.
@@ -116,7 +117,7 @@ func each[T any](items []T, text func(T) string) (all []string) {
 	return all
 }
 
-// yamlList quotes the items, because of the brackets of IPv6.
+// yamlList formats a YAML list. It quotes the items, because the brackets of an IPv6 address are YAML syntax.
 func yamlList(items []string) string {
 	quoted := make([]string, len(items))
 	for i, item := range items {

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// Stage is a round of a rotation of the CA. All machines must complete one before any begins the next.
+// Stage is one step of a CA rotation. All machines must complete a stage before any machine begins the next stage.
 type Stage string
 
 // The stages, in their order.
@@ -38,8 +38,8 @@ func (r Rotation) FormerNames() []string {
 	return each(r.former(), func(ca *x509.Certificate) string { return ca.Subject.String() })
 }
 
-// RotateCA begins a rotation unless one is under way, and writes the bundles of its stage. The new
-// CA is the one that signs in the directory from, or is created if from is empty.
+// RotateCA begins a CA rotation unless one is under way, and writes the bundles of the current stage. If a directory
+// is given, its signing CA becomes the new CA. Otherwise a new CA is created.
 func (d Dir) RotateCA(from authority.Dir) (Result, error) {
 	return d.update(func(s *State) error { return d.rotate(s, from) })
 }
@@ -57,7 +57,7 @@ func (d Dir) rotate(s *State, from authority.Dir) error {
 	ca := authority.Dir(d)
 	added := d.HasNewCA(s.Rotation)
 	if from != "" {
-		signer, _ := ca.Signer() // nil without the former key
+		signer, _ := ca.Signer() // nil if the former CA's key is missing
 		switch given, err := from.Signer(); {
 		case err != nil:
 			return InputError{err}

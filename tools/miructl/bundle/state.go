@@ -21,9 +21,10 @@ const maxHistory = 2000
 
 // State is the content of cluster.json.
 //
-// Each change of what the bundles say, except a renewal, adds a revision with a random name. A machine
-// accepts only bundles that list its own revision. So neither an old bundle nor a stale copy of the
-// directory can undo a change, however many changes of its own that copy has had.
+// Each change of the bundles' contents, except a renewal of certificates, adds a revision with a random name. A
+// bundle lists the history of revisions, and a machine accepts it only if that list has the revision that the machine
+// installed last. So an old bundle cannot undo a change. Neither can a stale copy of the directory, however many
+// revisions were added to that copy.
 type State struct {
 	Format int     `json:"format"`
 	Plan   Plan    `json:"plan"`

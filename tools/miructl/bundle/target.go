@@ -21,7 +21,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// The paths and units of the package (deploy/package, deploy/systemd).
+// These are the paths and systemd units that the system package installs (deploy/package, deploy/systemd).
 const (
 	configDir         = "/etc/miruvor"
 	configFile        = configDir + "/miruvor.yaml"
@@ -76,7 +76,8 @@ func ThisMachine(ctx context.Context) (*Target, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("only root can read and change this machine's setup: run the command with sudo")
 	}
-	// The static binaries of the package cannot look up users themselves.
+	// Look the user up with an external command, because the statically linked binaries of the system package cannot
+	// do it themselves.
 	uid, uidErr := accountID(ctx, "-u")
 	gid, gidErr := accountID(ctx, "-g")
 	if uidErr != nil || gidErr != nil || !exists(configDir) {

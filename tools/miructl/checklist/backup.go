@@ -27,8 +27,8 @@ const (
 	findKey        = "name the backup's key with --identity; if it is lost, run miructl cluster rotate-backup-key, or give backup follow a new --recipient"
 )
 
-// checkBackup passes if at least one continuous backup runs and can restore the present. If a further backup is
-// late, cluster health reports that.
+// checkBackup passes if at least one continuous backup runs and can restore the current state. It ignores other
+// backups that are late, which `cluster health` reports.
 func checkBackup(f Facts) Result {
 	backups := slices.DeleteFunc(slices.Clone(f.Status.Backups), func(b *pdpb.BackupStatus) bool {
 		return b.Standby || f.Plan.Location != "" && b.Location != f.Plan.Location
@@ -89,7 +89,8 @@ func hasProgressed(began *pdpb.ClusterStatusResponse, b *pdpb.BackupStatus) bool
 	return milliseconds(b.IntervalMs) > maxAwaitedInterval && b.AgeMs < b.IntervalMs && writerOf(b).GetReceivedMs() > writerOf(before).GetReceivedMs()
 }
 
-// writerOf returns the process that has written the newest delta, or nil if that does not report.
+// writerOf returns the backup process that has written the newest delta, or nil if there is no report from that
+// process.
 func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 	for _, p := range slices.Backward(b.GetProcesses()) {
 		if p.WrittenMs >= b.NewestMs {
@@ -99,9 +100,11 @@ func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 	return nil
 }
 
-// checkBackupKeys checks that each backup process encrypts for the expected key. That includes the spares, which
-// can take over at any time. With several processes a failure is only pending, because a process that was
-// restarted with another key leaves its old report behind for a while.
+// checkBackupKeys checks that each backup process encrypts for the expected key. That includes the spare processes,
+// which can take over at any time.
+//
+// If several processes have reported, a failure is marked as Pending, because it may go away by itself: a process
+// that was restarted with another key leaves its old report behind for a while.
 func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	writer := writerOf(b)
 	switch {
@@ -132,7 +135,7 @@ func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	return pass("runs, and the newest delta in %s is %v old%s; %s", b.Location, ageOf(b), without, plan.tested(writer))
 }
 
-// tested says how much is known about the key of a backup that has passed.
+// tested returns the remark for a passed backup check that says how far the encryption key could be verified.
 func (p BackupPlan) tested(writer *pdpb.BackupProcess) string {
 	const untested = "not tested: whether you have its secret key (give --dir or --identity)"
 	switch {

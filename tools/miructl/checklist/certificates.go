@@ -32,8 +32,9 @@ func checkCertificates(f Facts) Result {
 	return f.ifAllReported(pass("the first expires on %s, and no CA before that", day(first)))
 }
 
-// checkTrust requires that all processes accept the certificate of one. Open connections hide a missing CA until
-// the next restart. The result is pending, because the processes reload their files one after the other.
+// checkTrust requires that all processes accept the certificate of the given process. Without this check, open
+// connections would hide a missing CA until the next restart. A failure is marked as Pending, because the processes
+// reload their files at different times.
 func checkTrust(f Facts, of *pdpb.ProcessReport) Result {
 	chain := of.GetAuthorities().GetChain()
 	refusing := f.namesWhere(func(p *pdpb.ProcessStatus) bool {

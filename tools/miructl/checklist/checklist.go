@@ -31,8 +31,8 @@ type Facts struct {
 	Began *pdpb.ClusterStatusResponse
 	Plan  BackupPlan
 
-	// processes are the reports that have arrived since the check began. withoutKernel names a process among them
-	// that does not identify its kernel, if there is one. Judge sets both.
+	// processes are the reports that have arrived since the check began. withoutKernel is the name of a process whose
+	// report lacks the field Kernel, which identifies the host, or is empty. Judge sets both fields.
 	processes     []*pdpb.ProcessStatus
 	withoutKernel string
 }
@@ -94,7 +94,7 @@ func Names() (names []string) {
 	return names
 }
 
-// Judge runs all checks. Those named in accepted do not have to pass.
+// Judge runs all checks. The second argument names the checks that are allowed to fail.
 func Judge(f Facts, accepted []string) Report {
 	f.processes = f.newReports()
 	if old := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.Report.GetKernel() == "" && p.Report.GetMachine() != "" }); len(old) > 0 {
@@ -137,7 +137,8 @@ func (r Result) pendingIf(pending bool) Result {
 	return r
 }
 
-// starting reports whether a process has just started. What is missing may then still be on its way.
+// starting reports whether any process of the cluster has just started. If so, a missing process may simply not have
+// started yet.
 func (f Facts) starting() bool {
 	return slices.ContainsFunc(f.Status.GetProcesses(), func(p *pdpb.ProcessStatus) bool {
 		return milliseconds(p.GetReport().GetUptimeMs()) < startPeriod
@@ -146,7 +147,7 @@ func (f Facts) starting() bool {
 
 func milliseconds[N int64 | uint64](ms N) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// some joins the first names, and counts the others.
+// some formats a list of names. It shows at most maxNamesShown of them, and gives the number of the others.
 func some(names []string) string {
 	if len(names) <= maxNamesShown {
 		return strings.Join(names, ", ")

@@ -31,7 +31,8 @@ func checkHealth(f Facts) Result {
 	return fail("%s", first.What).do("%s", todoOr(first.Todo)).pendingIf(first.Todo == "" || f.starting())
 }
 
-// checkDurability judges the mode that all stores have confirmed, which may be weaker than the settings.
+// checkDurability judges the durability that all stores have confirmed, which may be weaker than the configured
+// durability.
 func checkDurability(f Facts) Result {
 	if f.Status.Settings == nil {
 		return unknown("the placement driver does not report its settings").do(upgrade)

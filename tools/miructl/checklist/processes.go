@@ -48,7 +48,7 @@ func checkClocks(f Facts) Result {
 	for _, p := range all {
 		skew := milliseconds(p.GetClockAheadMs() - median).Abs()
 		if skew > maxClockSkew {
-			// The reports of a machine that is busy starting can be late, which looks the same.
+			// A machine that is busy starting can send its reports late, which looks like clock skew.
 			return fail("the clock of the %s is off by %v", p.Report.GetName(), skew).do(todo).pendingIf(f.starting())
 		}
 		largest = max(largest, skew)

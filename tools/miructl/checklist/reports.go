@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The placement driver keeps the last report of a process for some time after that has died, or has restarted with
-// other flags. So a report counts only if it has arrived since the check began. Comparing two answers of the driver
-// shows that without any clock.
+// The placement driver keeps the last report of a process for some time after the process has died or restarted with
+// other flags. So a report counts only if it has arrived since the check began. The check finds such reports by
+// comparing the driver's current answer with its first answer, which needs no clock.
 
-// The name of a process is one of these and its address.
+// The name of a process is one of these prefixes, followed by the address of the process.
 const (
 	driverPrefix = "placement driver at "
 	storePrefix  = "store at "
@@ -44,7 +44,8 @@ func (f Facts) ifAllReported(r Result) Result {
 		expected = append(expected, storePrefix+s.Addr)
 	}
 	missing := slices.DeleteFunc(expected, func(name string) bool { return f.reportOf(name) != nil })
-	// Routers are counted, because several may have one name, and that need not be the address in the status.
+	// Routers are counted rather than matched by name. Several routers may have the same name, and a name may differ
+	// from the address in the status.
 	if n := len(f.Status.Routers) - len(f.routerReports()); n > 0 {
 		missing = append(missing, plural.Of(n, "router"))
 	}
@@ -74,7 +75,8 @@ func tooOld(name, fact string) Result {
 	return unknown("the %s does not report %s", name, fact).do("upgrade it to the release of this miructl (docs/operations/upgrade.md)")
 }
 
-// reportOf returns the newest report under a name. There are two for a while after a machine has rebooted.
+// reportOf returns the newest report of the named process. After a machine has rebooted, the old and the new report
+// both exist for a while.
 func (f Facts) reportOf(name string) (newest *pdpb.ProcessReport) {
 	for _, p := range f.processes {
 		if p.Report.GetName() == name && p.Report.ClockMs >= newest.GetClockMs() {
@@ -89,13 +91,15 @@ func (f Facts) machineOf(name string) string { return f.machine(f.reportOf(name)
 // machine identifies the machine of a process. Processes that fail together, such as the containers of one host,
 // get the same value.
 func (f Facts) machine(r *pdpb.ProcessReport) string {
-	if f.withoutKernel != "" { // only identifiers of the same kind can be compared
+	// If any process lacks a kernel ID, use the machine ID for all, because the two kinds of ID cannot be compared.
+	if f.withoutKernel != "" {
 		return r.GetMachine()
 	}
 	return r.GetKernel()
 }
 
-// ifMachinesKnown returns r, unless processes that seem to be on different machines may be containers of one.
+// ifMachinesKnown returns r if all processes report a kernel ID. Otherwise the result is unknown, because processes
+// that seem to be on different machines may be containers on the same host.
 func (f Facts) ifMachinesKnown(r Result) Result {
 	if f.withoutKernel != "" {
 		return tooOld(f.withoutKernel, "whether it shares a host with other containers")

@@ -24,7 +24,8 @@ type changedView struct {
 	Secret string `json:"secret,omitempty"`
 }
 
-// enforcedView adds the routers that may not enforce a change.
+// enforcedView extends changedView with the routers that have not confirmed the change, and so may not enforce it
+// yet.
 type enforcedView struct {
 	changedView
 	Unconfirmed []unconfirmedView `json:"unconfirmed_routers,omitempty"`
@@ -63,8 +64,9 @@ func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pd
 	})
 }
 
-// showSecretIfUncertain returns the error of a change. It prints a generated secret that may be in force,
-// because its user would otherwise be locked out.
+// showSecretIfUncertain returns the error of a change. If the outcome of the change is unknown, it first prints the
+// generated password or token. The change may have taken effect, and the user would then be locked out without that
+// secret.
 func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err error) error {
 	if view.Secret == "" || !exit.IsUncertain(err) {
 		return err
@@ -83,8 +85,8 @@ func awaitsEnabling(before, after *pdpb.AccessPolicy) bool {
 // setOwnPassword replaces the caller's passwords and prints the result.
 func (e *env) setOwnPassword(cmd *cobra.Command, view changedView, password *pdpb.Secret) error {
 	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-		// Router and driver each hash the old password at its first use. On a busy machine that can outlast
-		// an attempt, so it must happen in a call that is safe to repeat.
+		// The router and the placement driver each hash the old password when they first see it. On a busy machine
+		// that can take longer than one attempt's timeout. Trigger the hashing with WhoAmI, which is safe to retry.
 		if _, err := pd.WhoAmI(ctx); err != nil {
 			return e.Explain(err)
 		}

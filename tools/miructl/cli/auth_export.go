@@ -31,7 +31,7 @@ func newAuthExport(e *env) *cobra.Command {
 		}
 		remove(&p.Namespaces, (*pdpb.Namespace).GetRemoving)
 		for _, n := range p.Namespaces {
-			n.Id = 0 // each cluster draws its own
+			n.Id = 0 // each cluster generates its own namespace IDs
 		}
 		text, err := accessfile.Encode(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota, Namespaces: p.Namespaces, KeyspaceEvents: p.KeyspaceEvents})
 		if err != nil {
@@ -68,7 +68,7 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 				}
 				for _, u := range from.Users {
 					old := access.Find(p.Users, u.Name)
-					if u.Namespace == "" && old.GetNamespace() != "" { // an export of an older release leaves it out
+					if u.Namespace == "" && old.GetNamespace() != "" { // An export by an older release lacks the user's namespace.
 						return exit.Negative(fmt.Errorf("nothing was imported: user %s is in namespace %s, and the file has it in the root: "+
 							`add "namespace": %[2]q, or first run miructl user set %[1]s --no-namespace`, u.Name, old.Namespace))
 					}
@@ -92,7 +92,7 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 	}
 }
 
-// checkImportedNamespaces makes the checks of namespace create for those that the cluster lacks.
+// checkImportedNamespaces runs the checks of `namespace create` for each imported namespace that the cluster lacks.
 func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Namespace) error {
 	listed, err := e.ListNamespaces(ctx)
 	if err != nil {

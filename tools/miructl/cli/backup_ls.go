@@ -89,7 +89,7 @@ func showChains(out io.Writer, chains []job.ChainSummary) {
 		}
 		rows = append(rows, row)
 	}
-	const keys = "keys in last base" // only a merge of the deltas would tell how many there are now
+	const keys = "keys in last base" // The current number of keys would be known only after merging the deltas.
 	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", keys}, rows, "age", "bases", "deltas", keys)
 	for _, c := range chains {
 		if c.To.IsZero() {

@@ -91,7 +91,7 @@ func addScopeFlags(cmd *cobra.Command, s *job.Scope) {
 	s.Spread = flags.Bool("spread", false, "the layout of a namespace that is created (default as in the backup)")
 }
 
-// completeRestoreFlags gives the flags that were left out their meaning, and checks the others.
+// completeRestoreFlags sets the defaults for the flags that were not given, and validates the given flags.
 func completeRestoreFlags(cmd *cobra.Command, r *job.Restore) error {
 	s, changed := &r.Scope, cmd.Flags().Changed
 	if !changed("settings") {

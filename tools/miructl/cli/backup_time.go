@@ -16,18 +16,18 @@ import (
 const momentExamples = `such as "10m ago", "14:05", "2030-01-31 14:05:30", "2030-01-31 14:05 UTC", 2030-01-31T14:05:30+01:00 or latest`
 
 var (
-	// calendarTime has the day, the time of day, AM or PM, and the zone. Only the time of day is required.
+	// calendarTime captures the day, the time of day, AM or PM, and the zone. Only the time of day is required.
 	calendarTime = regexp.MustCompile(`^(?i)(?:(\d{4}-\d\d-\d\d|today|yesterday)[ t]+)?(\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?) *([ap]m\b)? *(.*)$`)
-	// weekday and namedMonth match what date, journalctl and systemctl print. namedMonth has the day before or
-	// after the month, the year, the time of day with its zone, and the year if it comes last.
+	// weekday and namedMonth match the dates that date(1), journalctl and systemctl print. The groups of namedMonth
+	// are: day and month in either order; an optional year; the time of day with its zone; an optional trailing year.
 	weekday    = regexp.MustCompile(`^(?i)(mon|tue|wed|thu|fri|sat|sun),? `)
 	namedMonth = regexp.MustCompile(`^(?i)(\d\d? [a-z]{3}|[a-z]{3} \d\d?)(?: (\d{4}))? (\d\d?:.*?)(?: (\d{4}))?$`)
 	spanTerm   = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-z]+) *`)
 )
 
-// parseMoment parses a time in the past as people write it. A time without a zone is in the zone of now. A time in
-// the future is refused: it probably comes from a wrong zone, and would restore the newest state, including the
-// mistake that the restore was meant to undo.
+// parseMoment parses a time in the past as people write it. The default zone is now.Location(). A time in the future
+// is refused, because it probably comes from a wrong zone. It would restore the newest state, including the mistake
+// that the restore was meant to undo.
 func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	span, relative := strings.CutSuffix(strings.ToLower(text), " ago")
@@ -64,7 +64,8 @@ func parsePrintedTime(text string, now time.Time) (time.Time, error) {
 	return at, err
 }
 
-// withNumericDate rewrites a date that names its month. Without a year, a later month is of the last year.
+// withNumericDate rewrites a date with the name of a month in numeric form. If the year is missing, a month after the
+// current month is taken to be in the previous year.
 func withNumericDate(text string, now time.Time) string {
 	parts := namedMonth.FindStringSubmatch(text)
 	if parts == nil || parts[2] != "" && parts[4] != "" {

@@ -29,8 +29,9 @@ func localZone() *time.Location {
 	return zoneOfRule(tz)
 }
 
-// zoneOfRule returns the zone of a POSIX rule. Package time reads one only at the end of a zone file (RFC 8536),
-// so this builds a file without transitions. Its only time type applies if the rule is malformed.
+// zoneOfRule returns the zone of a POSIX TZ rule. Package time parses such a rule only at the end of a zone file (RFC
+// 8536), so this function builds a minimal zone file around it. If the rule is malformed, the file's only time type
+// applies, which is unknownZone.
 func zoneOfRule(rule string) *time.Location {
 	const names = unknownZone + "\x00"
 	block := append([]byte("TZif2"), make([]byte, 15+4*4)...) // reserved bytes, and four counts of zero
@@ -45,8 +46,8 @@ func zoneOfRule(rule string) *time.Location {
 	return zone
 }
 
-// parseZone parses an offset, a place or an abbreviation. Apart from UTC, it accepts an abbreviation only if the
-// zone of now uses it, because many stand for several zones.
+// parseZone parses an offset, a place or an abbreviation. Many abbreviations stand for several zones, so it accepts
+// only UTC and the abbreviations of now.Location().
 func parseZone(text string, now time.Time) (*time.Location, error) {
 	upper := strings.ToUpper(text)
 	if offset := zoneOffset.FindStringSubmatch(upper); offset != nil {
@@ -73,8 +74,8 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 	return nil, fmt.Errorf("the zone %.40q is unknown, or names several: write UTC, an offset such as +01:00, or a place such as Europe/Berlin", text)
 }
 
-// inZone returns the moment at which the clocks of a zone show the date and time of wall, whose own zone is UTC.
-// It fails if the clocks have skipped or repeated that time.
+// inZone returns the moment at which the clocks of a zone show a given date and time. That clock reading is passed as
+// a time in UTC. inZone fails if the zone's clocks have skipped or repeated the reading.
 func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {

@@ -30,8 +30,8 @@ func addClientFilter(cmd *cobra.Command) *loadpb.ClientFilter {
 	return f
 }
 
-// checkClientFilter refuses an empty value, as from an unset variable of a script. It would widen
-// the filter.
+// checkClientFilter refuses a filter flag with an empty value, which may come from an unset shell variable. The
+// filter would otherwise match more clients than intended.
 func checkClientFilter(cmd *cobra.Command) error {
 	for _, name := range clientFilterFlags {
 		if flag := cmd.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// findBackupPlan returns what the backup is compared with. The flags come first, then the default directory, and
-// then the bundle that is installed on this machine.
+// findBackupPlan returns the expected location and keys of the backup. It takes them from the flags, or else from the
+// default directory, or else from the bundle that is installed on this machine.
 func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan checklist.BackupPlan, err error) {
 	keysGiven := len(keys.files) > 0
 	switch b, err := dir.Backup(); {

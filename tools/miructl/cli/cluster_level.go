@@ -33,8 +33,8 @@ func newLevel(e *env) *cobra.Command {
 	return show
 }
 
-// raiseLevel succeeds only if the cluster is at the newest level afterwards. An older placement driver
-// reports no error when it has reached the newest level that it knows.
+// raiseLevel raises the cluster's feature level, and fails unless the cluster is at the newest level afterwards. The
+// check is needed because a placement driver of an older release reports success at the highest level that it knows.
 func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
 	status, err := pd.ClusterStatus(ctx)
 	if err != nil {

@@ -75,9 +75,9 @@ type modeView struct {
 	// writes.
 	Delta uint64    `json:"delta,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
-	// Reloading says that a standby holds only a part of the state of Time.
+	// Reloading says that a standby has loaded only a part of the state that the primary had at Time.
 	Reloading bool `json:"reloading,omitempty"`
-	// Excluded are the namespaces whose keys the backup of a switch leaves out.
+	// Excluded are the namespaces whose keys the backup leaves out, and which a standby will therefore lack.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
 }
 

@@ -70,7 +70,7 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 	task := fmt.Sprintf("The machines trust both CAs. Give %s to all clients now, and issue new certificates to those that have one.", c.dir.CA())
 	task += fmt.Sprintf("\nThe rotation ends the trust in %q.", o.Rotation.FormerNames())
 	if in, ok := c.cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
-		answer := make(chan error, 1) // a read from the terminal would not end with an interrupt
+		answer := make(chan error, 1) // Read on another goroutine, because an interrupt does not end a read from the terminal.
 		go func() { answer <- confirmRisk(c.cmd, task+"\nPress Enter to finish later.", "ready") }()
 		select {
 		case <-c.cmd.Context().Done():

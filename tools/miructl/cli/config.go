@@ -93,7 +93,7 @@ func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bo
 		}
 		return err
 	})
-	return err == nil && is // the change itself reports an unreachable cluster
+	return err == nil && is // If the cluster is unreachable, the later attempt to change the setting reports that.
 }
 
 // addsNoLoss reports whether a cluster that survives a power failure still does after a change.
@@ -108,7 +108,7 @@ func addsNoLoss(settings []*pdpb.Setting, changed pdpb.DurabilitySetting, value 
 	return err == nil && (after.SurvivesPowerFailure() || !before.SurvivesPowerFailure())
 }
 
-// planSetting shows what would move under a setting.
+// planSetting shows the moves that balancing would make if a setting had the given value.
 func (e *env) planSetting(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, s *pdpb.SetConfigRequest) error {
 	plan, err := pd.Placement().PlanBalance(ctx, &pdpb.PlanBalanceRequest{Supposed: s})
 	if err != nil {

@@ -19,8 +19,8 @@ var (
 	shortOutput = regexp.MustCompile(`^-o=?(table|json|yaml)$`)
 )
 
-// execute runs a command line. Where -h stands in the place of an argument, as
-// in `kv put KEY -h`, it fails: help and exit code 0 would look like a write.
+// execute runs a command line. It fails if -h stands where an argument is expected, as in `kv put KEY -h`. Printing
+// the help and exiting with 0 would make a script believe that the value was written.
 func execute(root *cobra.Command) (*cobra.Command, error) {
 	var misplaced error
 	help := root.HelpFunc()
@@ -68,8 +68,8 @@ func withDashes(cmd *cobra.Command, args []string) (string, bool) {
 	return strings.Join(words, " "), true
 }
 
-// flagWords returns how many words the flag takes that begins with this one, or
-// 0 if it is no flag of the command.
+// flagWords returns how many words of the command line a flag occupies, given its first word. It returns 0 if the
+// word is not a flag of the command.
 func flagWords(cmd *cobra.Command, word string) int {
 	long, isLong := strings.CutPrefix(word, "--")
 	name, _, hasValue := strings.Cut(long, "=")

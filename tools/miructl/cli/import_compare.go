@@ -78,7 +78,8 @@ func (r *compareRun) checkArguments(addr string) error {
 	return nil
 }
 
-// askBeforeRepair does not ask with --yes, but still warns of a namespace that is being written to.
+// askBeforeRepair asks the user to confirm a repair, unless --yes was given. Even with --yes, it warns if the
+// namespace is being written to.
 func (r *compareRun) askBeforeRepair(found []importer.Mismatch, status *pdpb.NamespaceStatus) error {
 	copied := viewNamespace(status)
 	if !r.yes {

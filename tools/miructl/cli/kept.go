@@ -78,8 +78,8 @@ unless miructl kept backup has saved them.`,
 	return cmd
 }
 
-// discardKept discards a kept copy. It waits until the store no longer reports the copy, so that cluster health is
-// up to date.
+// discardKept discards a kept copy, which is a replica's data that a store has set aside. It waits until the store no
+// longer reports the copy, so that `cluster health` is up to date.
 func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
 	discarded := false
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {

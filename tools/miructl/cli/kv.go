@@ -47,7 +47,7 @@ type recordView struct {
 	Value   *string `json:"value,omitempty"`
 	Type    string  `json:"type,omitempty"`
 	Version uint64  `json:"version"`
-	// VersionText is for readers whose numbers are exact only up to 2^53.
+	// VersionText is Version as a string, for JSON parsers whose numbers are exact only up to 2^53.
 	VersionText uint64 `json:"version_text,string"`
 	Expires     string `json:"expires,omitempty"`
 }

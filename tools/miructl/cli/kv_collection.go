@@ -23,7 +23,7 @@ func typeText(t client.Type) string {
 	return t.String()
 }
 
-// pieceView is a run of the elements of a collection.
+// pieceView shows one piece of a collection, which is a sequence of consecutive elements.
 type pieceView struct {
 	recordView
 	Offset   uint64     `json:"offset"`
@@ -46,7 +46,7 @@ func (v pieceView) show(out io.Writer) {
 	fmt.Fprint(out, lines.String())
 }
 
-// printCollection prints each piece as it arrives, so that a collection of any size fits.
+// printCollection prints each piece as it arrives, so that the collection need not fit into memory.
 func (e *env) printCollection(ctx context.Context, cmd *cobra.Command, kv *client.Client, key []byte) error {
 	found := false
 	for p, err := range kv.Dump(ctx, key, client.Source{}) {

@@ -91,8 +91,8 @@ type putFlags struct {
 	keepTTL        bool
 	stdin, literal bool
 
-	// dashIsStdin says that the value - means standard input even without --stdin. The commands differ in this,
-	// and scripts rely on it.
+	// dashIsStdin says that the value "-" means standard input even without --stdin. This holds only for some
+	// commands, and scripts rely on each command's behaviour.
 	dashIsStdin bool
 }
 
@@ -119,8 +119,8 @@ func (p *putFlags) expiry(cmd *cobra.Command) ([]client.WriteOption, error) {
 	return []client.WriteOption{client.TTL(p.ttl)}, nil
 }
 
-// values maps each argument that is a value to the bytes to write. These differ only for -, which may stand for
-// standard input.
+// values maps each value argument to the bytes to write. An argument stands for itself, except that "-" may stand for
+// the contents of standard input.
 func (p *putFlags) values(cmd *cobra.Command, args ...string) (values map[string][]byte, err error) {
 	values = map[string][]byte{}
 	for _, arg := range args {

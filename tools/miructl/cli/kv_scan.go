@@ -65,7 +65,8 @@ list the keys of every type.`,
 // scan prints records as they arrive. Those printed before an error are valid.
 func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], text kvtext.Options, keysOnly, stringsOnly bool) (err error) {
 	out := dataOutput(cmd)
-	if _, ok := terminalOf(out); !ok { // a terminal must get whole characters
+	// Output to a terminal is not buffered, because each write to it must hold whole characters.
+	if _, ok := terminalOf(out); !ok {
 		buffered := bufio.NewWriterSize(out, 64<<10)
 		out = buffered
 		defer func() {

@@ -46,7 +46,7 @@ Exit code 6: a comparison does not hold.`,
 	return cmd
 }
 
-// valuesInTxn checks the words of a transaction, and returns those that its puts write.
+// valuesInTxn checks the arguments of a transaction, and returns the values of its puts.
 func valuesInTxn(args []string) (values []string, err error) {
 	_, err = parseTxn(args, func(_ []byte, value string) client.Op {
 		values = append(values, value)
@@ -68,7 +68,7 @@ func buildTxn(cmd *cobra.Command, p *putFlags, args []string) (client.Txn, error
 	return parseTxn(args, func(key []byte, value string) client.Op { return client.PutOp(key, values[value], expiry...) })
 }
 
-// txnOperands is the number of arguments that follow each word.
+// txnOperands maps each keyword of a transaction to the number of arguments that follow it.
 var txnOperands = map[string]int{"if-absent": 1, "if-present": 1, "if-value": 2, "if-version": 2, "get": 1, "put": 2, "del": 1}
 
 func parseTxn(args []string, put func(key []byte, value string) client.Op) (txn client.Txn, err error) {

@@ -138,7 +138,7 @@ func setRedisMode(n *pdpb.Namespace, mode string) error {
 	return nil
 }
 
-// checkNamespaceUnused refuses a new namespace that would inherit keys.
+// checkNamespaceUnused refuses a new namespace if keys already exist under its prefix.
 func (e *env) checkNamespaceUnused(ctx context.Context, n *pdpb.Namespace) error {
 	listed, err := e.ListNamespaces(ctx)
 	if err != nil {

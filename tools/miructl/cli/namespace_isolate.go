@@ -17,7 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// maxIsolationWait bounds the wait for a split to begin. Its stores may first have to copy another shard.
+// maxIsolationWait bounds the wait for a split to begin. The shard's stores may first have to finish copying another
+// shard.
 const maxIsolationWait = 10 * time.Minute
 
 func newNamespaceIsolate(e *env) *cobra.Command {
@@ -44,8 +45,9 @@ cluster serves. Shards never merge. If the command ends early, run it again.`,
 	return cmd
 }
 
-// isolation is one run of namespace isolate. It asks the placement driver for the next split and waits
-// for that, until none is left. A split goes on if the run ends, and a later run takes it up.
+// isolation is one run of `namespace isolate`. It asks the placement driver for one split at a time and waits for
+// each, until no more splits are needed. If the command is interrupted, the running split continues, and a later run
+// resumes from there.
 type isolation struct {
 	env     *env
 	cmd     *cobra.Command
@@ -60,8 +62,8 @@ type isolationView struct {
 	Neighbours []string `json:"shares_shard_with,omitempty"`
 	Splits     uint32   `json:"splits"`
 	SplitsLeft uint32   `json:"splits_left"`
-	// Share is the fraction of the hash space that the shard finally owns. It still gets that fraction of the keys
-	// of the root and of spread namespaces.
+	// Share is the fraction of the hash space that the namespace's shard owns after the last split. The keys of the
+	// root and of spread namespaces are distributed over all hashes, so the shard still gets this fraction of them.
 	Share float64 `json:"share_of_hashes"`
 	Waits string  `json:"waits,omitempty"`
 }
@@ -125,8 +127,8 @@ func (v isolationView) show(out io.Writer) {
 	}
 }
 
-// createInOwnShard splits off a shard for a namespace, and only then creates the namespace. It therefore never
-// shares a shard with another, and a refused or interrupted run leaves no namespace behind.
+// createInOwnShard splits off a shard for a namespace, and only then creates the namespace. The namespace therefore
+// never shares a shard with another namespace, and a refused or interrupted run leaves no namespace behind.
 func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
 	run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: n.Name, BeforeCreation: true}}
 	view, err := run.complete()
@@ -136,8 +138,8 @@ func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
 	return exit.AfterEffect(err, run.splits > 0)
 }
 
-// checkIsolationsKept refuses a new namespace whose hash lies in the shard of an isolated one. That shard
-// cannot split, so the two would share it for good.
+// checkIsolationsKept refuses a new namespace whose hash lies in the shard of an isolated namespace. That shard
+// cannot split, so the two namespaces would share it permanently.
 func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error {
 	if n.Spread {
 		return nil
@@ -156,7 +158,7 @@ func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error 
 	return nil
 }
 
-// sayNeighbours tells with which namespaces a new one shares its shard.
+// sayNeighbours prints the other namespaces that are in the shard of a new namespace.
 func (e *env) sayNeighbours(cmd *cobra.Command, name string) {
 	listed, err := e.ListNamespaces(cmd.Context())
 	if err != nil {

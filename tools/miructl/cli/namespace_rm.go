@@ -27,18 +27,19 @@ const (
 	maxSweeps = 5
 )
 
-// namespaceRemoval is one run of namespace rm. It may end after any step, and a later run repeats them:
+// namespaceRemoval is one run of `namespace rm`. The run may be interrupted after any step, and a later run repeats
+// all steps:
 //
-//  1. The record is marked, and its users and tokens are removed. Routers then serve it no more.
+//  1. The namespace is marked as being removed, and its users and tokens are removed. Routers then stop serving it.
 //  2. The keys are deleted, until a pass finds none.
-//  3. The record is removed, if every router has confirmed step 1.
+//  3. The namespace is removed from the access policy, if every router has confirmed step 1.
 //
-// The name is taken until step 3, so no new namespace inherits keys.
+// The name stays reserved until step 3, so that a new namespace of that name cannot inherit old keys.
 type namespaceRemoval struct {
 	env       *env
 	cmd       *cobra.Command
 	namespace *pdpb.Namespace
-	marked    bool         // step 1 has had its effect
+	marked    bool         // the namespace has been marked as being removed
 	keys      atomic.Int64 // deleted so far
 }
 

@@ -79,8 +79,8 @@ func toBlockStyle(n *yaml.Node) {
 	}
 }
 
-// grid prints rows under a header, in columns without lines. The columns named
-// in right hold numbers.
+// grid prints rows under a header, in columns without lines. The trailing arguments name the numeric columns, which
+// are aligned to the right.
 func grid(out io.Writer, header table.Row, rows []table.Row, right ...string) {
 	t := newGrid(header, rows, right...)
 	t.SetOutputMirror(out)

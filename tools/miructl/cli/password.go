@@ -27,7 +27,8 @@ func (n *newPassword) addFlags(cmd *cobra.Command) {
 	cmd.MarkFlagsMutuallyExclusive("new-password-file", "generate-password")
 }
 
-// hash returns the hash, which is all that the cluster gets. It adds a generated password to view.
+// hash reads or generates the new password and returns its hash. The cluster never gets the password itself. A
+// generated password is added to the view, so that the user sees it.
 func (n *newPassword) hash(cmd *cobra.Command, view *changedView) (*pdpb.Secret, error) {
 	password, err := n.read(cmd)
 	if err != nil {

@@ -67,7 +67,7 @@ func (p *profile) set(e input.Entry, warn func(string)) (err error) {
 		"tls_ca": &p.tls.CA, "tls_cert": &p.tls.Cert, "tls_key": &p.tls.Key,
 		"password_file": &p.login.PasswordFile, "token_file": &p.login.TokenFile,
 	}
-	// Flags and the daemons' keys are spelled with dashes.
+	// Accept dashes as well as underscores, because flags and the daemons' config keys are spelled with dashes.
 	switch path := paths[strings.ReplaceAll(e.Key, "-", "_")]; {
 	case path == nil && e.Key != "endpoints" && e.Key != "user":
 		return fmt.Errorf("%s: unknown key %q: choose endpoints, tls_ca, tls_cert, tls_key, user, password_file or token_file", e.Where(), e.Key)

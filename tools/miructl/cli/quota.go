@@ -81,7 +81,7 @@ func newQuotaSet(e *env) *cobra.Command {
 	return cmd
 }
 
-// changesQuotaOfCache reports whether an edit changes or removes the quota of a namespace that has evicted so far.
+// changesQuotaOfCache reports whether an edit changes or removes the quota of a namespace that had eviction enabled.
 func changesQuotaOfCache(before, after *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(before.Namespaces, func(n *pdpb.Namespace) bool {
 		return access.Evicts(n.Quota) && !proto.Equal(n.Quota, access.Find(after.Namespaces, n.Name).GetQuota())

@@ -137,7 +137,7 @@ func revokeRights(cmd *cobra.Command, role *pdpb.AccessRole, g *pdpb.Grant) erro
 	return err
 }
 
-// narrowGrant takes the rights of g from the role's grant on the same keys or channels.
+// narrowGrant removes the rights in g from the role's grant on the same keys or channels.
 func narrowGrant(role *pdpb.AccessRole, g *pdpb.Grant) error {
 	old := grantFor(role, g)
 	switch {
@@ -163,12 +163,12 @@ func warnOfRemaining(cmd *cobra.Command, holder string, remaining []*pdpb.Grant,
 	}
 }
 
-// givesAny reports whether g gives one of the rights that are set in named.
+// givesAny reports whether the first grant gives any of the rights that are set in the second grant.
 func givesAny(g, named *pdpb.Grant) bool {
 	return g.Admin || g.Read && named.Read || g.Write && named.Write
 }
 
-// covers reports whether outer applies to the first key or channel of inner.
+// covers reports whether the outer grant applies to the key or channel that equals inner.Prefix.
 func covers(outer, inner *pdpb.Grant) bool {
 	return outer.Channel == inner.Channel && bytes.HasPrefix(inner.Prefix, outer.Prefix) && (!outer.Exact || len(inner.Prefix) == len(outer.Prefix))
 }

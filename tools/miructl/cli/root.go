@@ -28,7 +28,8 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	return RunOver(ctx, nil, args, in, out, errOut)
 }
 
-// RunOver is Run without signals. The simulator gives it a network to the placement drivers.
+// RunOver is like Run, but handles no signals, and dials the placement drivers through the given function. The
+// simulator uses it.
 func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader, out, errOut io.Writer) int {
 	out, errOut = escaping{out}, escaping{errOut}
 	var began bool
@@ -57,8 +58,8 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 	return exit.CodeOf(ctx, err)
 }
 
-// newRoot builds the command tree. It sets began once the flags and arguments of a command were accepted. Any
-// error before that is a usage error.
+// newRoot builds the command tree. *began is set to true once the flags and arguments of a command have been
+// accepted. Any error before that is a usage error.
 func newRoot(began *bool, network dial.Func) *cobra.Command {
 	e := env{Cluster: admin.Cluster{Dial: network}}
 	root := &cobra.Command{
@@ -124,7 +125,7 @@ address of one router is enough for every command, also through a tunnel.`,
 	return root
 }
 
-// group is a command that only holds others.
+// group returns a command that only holds subcommands.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use:   use,

@@ -114,7 +114,7 @@ With --dry-run it only shows the plan and the balance before and after.`,
 // pollInterval is how often a waiting command asks the placement driver.
 const pollInterval = 500 * time.Millisecond
 
-// poll calls look until it reports completion.
+// poll runs the callback every pollInterval until it returns true.
 func (e *env) poll(cmd *cobra.Command, look func(context.Context, *pdclient.Client) (enough bool, err error)) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -146,8 +146,8 @@ func sayChanges(out io.Writer) func(line string) {
 	}
 }
 
-// awaitOperator shows the progress of a shard's change until it ends. A new leader of the
-// placement drivers continues the change under another number.
+// awaitOperator shows the progress of an operation on a shard until it ends. After a failover of the placement
+// driver, the operation continues under a different number.
 func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	say := sayChanges(cmd.ErrOrStderr())
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
@@ -197,7 +197,8 @@ func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.
 	return true, nil
 }
 
-// hasLayout compares a route with the voters of an operation, such as "1 2* 4". A star marks the leader, if that matters.
+// hasLayout reports whether a route has the voters that an operation aims at. The layout lists store IDs, as in "1 2*
+// 4". A star marks the store that must be the leader, if any.
 func hasLayout(route *pdpb.Route, layout string) bool {
 	voters := strings.Fields(layout)
 	return len(voters) == len(route.GetPeers()) && !slices.ContainsFunc(route.GetPeers(), func(p *metapb.Peer) bool {

@@ -114,7 +114,7 @@ func (e *env) awaitSplit(cmd *cobra.Command, id uint64, children []uint64) error
 	})
 }
 
-// splitView is a split that has begun, or would.
+// splitView describes a split that has begun, or that a dry run would begin.
 type splitView struct {
 	operatorView
 	Consequence string `json:"consequence,omitempty"`
@@ -155,7 +155,7 @@ func (s shardView) splitProgress() string {
 	}.stepAndBytesText()
 }
 
-// splitCell is the short form for a table.
+// splitCell describes a running split briefly, for a table cell. It returns "" if no split is running.
 func (s shardView) splitCell() string {
 	if !s.record.GetSplit().Pending() {
 		return ""

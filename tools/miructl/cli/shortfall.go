@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// addShortfallFlag adds --allow-incomplete. when completes the flag's help text, which ends with "if".
+// addShortfallFlag adds --allow-incomplete. The string is the condition that follows the word "if" in the flag's help
+// text.
 func addShortfallFlag(cmd *cobra.Command, when string) *exit.Shortfalls {
 	s := &exit.Shortfalls{Warnf: dialog{cmd}.Warnf}
 	cmd.Flags().BoolVar(&s.Allowed, "allow-incomplete", false, "only warn, instead of exiting with 7, if "+when)

@@ -117,7 +117,7 @@ func confirmRisk(cmd *cobra.Command, consequence, words string) error {
 	return nil
 }
 
-// readLine reads byte by byte, so that nothing behind the line is lost.
+// readLine reads one line. It reads byte by byte, so that it consumes no input after the line.
 func readLine(in io.Reader) (string, error) {
 	var line []byte
 	for one := make([]byte, 1); len(line) < 1024; {

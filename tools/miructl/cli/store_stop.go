@@ -53,9 +53,9 @@ started again or for 5 minutes. Asking again for the same store renews it.`,
 	return c
 }
 
-// awaitStoppable repeats try for up to wait, while it answers that the store must not stop. It retries unreachable
-// placement drivers only for --timeout. That outlasts an election, but does not delay the shutdown of a whole
-// cluster.
+// awaitStoppable repeats the callback as long as it answers that the store must not stop, for at most the given
+// duration. If the placement drivers are unreachable, it retries only for --timeout. That is long enough for an
+// election, but does not hold up the shutdown of a whole cluster.
 func (e *env) awaitStoppable(cmd *cobra.Command, wait time.Duration, try func(context.Context, *pdclient.Client) error) error {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
@@ -94,8 +94,8 @@ func (e *env) tryStop(ctx context.Context, cmd *cobra.Command, pd *pdclient.Clie
 	return e.takeStopGrant(ctx, cmd, pd, id)
 }
 
-// checkStoppable asks whether a store can stop, without taking a grant. The call works with every release and with
-// the role monitor, and writes no line to the audit log.
+// checkStoppable asks whether a store can stop. Unlike takeStopGrant, it does not reserve the right to stop. The call
+// works with every release and with the role "monitor", and writes no line to the audit log.
 func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64) error {
 	answer, err := pd.Placement().Why(ctx, &pdpb.WhyRequest{Store: id})
 	if err != nil {
@@ -143,8 +143,9 @@ func (e *env) releaseStop(cmd *cobra.Command, store string) error {
 	})
 }
 
-// resolveStore takes an ID or an address. Of several stores at one address, it returns the one that
-// reported last, which may be the older one if its disk has been mounted again.
+// resolveStore returns the ID of a store that is given by ID or by address. If several stores have that address, it
+// returns the store that reported last. That need not be the newest store, because an old store's disk may have been
+// mounted again.
 func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store string) (uint64, error) {
 	if !strings.Contains(store, ":") {
 		return storeID(store)

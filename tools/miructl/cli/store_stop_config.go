@@ -32,8 +32,8 @@ type storeConfig struct {
 	tls     tlsconfig.Files
 }
 
-// readStoreConfig asks the miruvor-kvnode beside this program, because only that knows how its
-// flags, variables and file combine.
+// readStoreConfig gets the store's configuration by running the miruvor-kvnode binary in this program's directory.
+// Only that binary knows how its flags, environment variables and config file combine.
 func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -41,7 +41,7 @@ func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, printConfigTimeout)
 	defer cancel()
-	// A pipe needs no space on a disk, which may be full.
+	// Use a pipe rather than a temporary file, because the disk may be full.
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		return storeConfig{}, err
@@ -66,7 +66,7 @@ func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 }
 
 func parseStoreConfig(sections []input.Entry) (storeConfig, error) {
-	// A combined store prints the section of its router too.
+	// A store that runs a router in its process also prints the router's section.
 	at := slices.IndexFunc(sections, func(s input.Entry) bool { return s.Key == "kvnode" })
 	if at < 0 {
 		return storeConfig{}, errors.New("miruvor-kvnode --print-config did not print the section kvnode")

@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// powerOffWait leaves the daemons time to stop within 30 seconds, after which Compute Engine cuts the
-// power of a Spot machine. A store that stops out of turn saves its logs; one that loses power cannot.
+// powerOffWait bounds how long a store waits for permission to stop while the machine powers off. Compute Engine cuts
+// the power of a Spot machine after 30 seconds, and the daemons need time to stop before that. A store that stops
+// without permission still saves its logs, but a store that loses power cannot.
 const powerOffWait = 5 * time.Second
 
 var (
@@ -18,8 +19,8 @@ var (
 	powerOffJob = regexp.MustCompile(`\s(poweroff|halt)\.target\s+start\s`)
 )
 
-// untilPowerOff returns a context that ends within powerOffWait once systemd powers the machine off.
-// It asks repeatedly, because a power-off can begin while the store already waits for a restart.
+// untilPowerOff returns a context that ends within powerOffWait once systemd begins to power the machine off. It
+// polls systemd, because a power-off can begin while the store is already waiting for permission to restart.
 func untilPowerOff(parent context.Context, jobs func(context.Context) string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	go func() {

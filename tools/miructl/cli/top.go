@@ -70,7 +70,7 @@ type shardLoadView struct {
 	ratesView
 }
 
-// keyNameView is in the text form of kvtext.
+// keyNameView shows the name of a key, in the escaped text form of package kvtext.
 type keyNameView struct {
 	Key string `json:"key,omitempty"`
 	Cut bool   `json:"key_cut,omitempty"`
@@ -176,7 +176,7 @@ func viewUsage(u *loadpb.Usage) usageView {
 	}
 }
 
-// show leaves out the tables without rows.
+// show prints the view's tables, except those without rows.
 func (v topView) show(out io.Writer) {
 	separator := ""
 	section := func(header table.Row, rows []table.Row) {

@@ -18,8 +18,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// askRouter makes a call at the first router that can answer it, which asks the others. It warns of
-// each router that is missing from the response.
+// askRouter makes a call at the first router that can answer it. That router collects the answers of all other
+// routers. askRouter warns of each router that is missing from the response.
 func askRouter[Resp any](cmd *cobra.Command, e *env,
 	call func(context.Context, loadpb.LoadClient) (Resp, error),
 ) (response Resp, err error) {

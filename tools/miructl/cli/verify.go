@@ -71,7 +71,7 @@ func explainVerification(e *env, err error) error {
 	return e.Explain(err)
 }
 
-// verificationView sums up the shards that are done.
+// verificationView sums up the results of the shards whose verification has finished.
 type verificationView struct {
 	Shards   int           `json:"shards"`
 	Bytes    uint64        `json:"bytes"`

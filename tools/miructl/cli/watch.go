@@ -127,7 +127,7 @@ type snapshot struct {
 	err    error
 }
 
-// look fetches a snapshot. Traffic is counted since the previous one.
+// look fetches a snapshot of the cluster. Its traffic figures cover the time since the previous snapshot.
 func (e *env) look(ctx context.Context, before *snapshot) *snapshot {
 	s := &snapshot{at: time.Now()}
 	s.err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {

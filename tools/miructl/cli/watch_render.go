@@ -53,7 +53,8 @@ func (s *snapshot) renderStores(stores []storeView, width int) string {
 	return s.storeTable(stores, 0, false)
 }
 
-// storeTable renders the table of stores, with a bar for the replicas of each. bar is the length of the longest.
+// storeTable renders the table of stores, with a bar that shows each store's number of replicas. The argument bar is
+// the length of the longest bar.
 func (s *snapshot) storeTable(stores []storeView, bar uint32, addresses bool) string {
 	traffic := map[uint64]adminview.Traffic{}
 	for _, t := range s.hot.Stores {

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// These marks have no Unwrap method. errors.Is and errors.As therefore do not see the marked error, and any marks
-// inside it are overridden.
+// These wrappers mark an error with an exit code. They have no Unwrap method, so errors.Is and errors.As do not see
+// the wrapped error, and any marks inside it have no effect.
 type (
 	misuse     struct{ error }
 	negative   struct{ error }
@@ -18,7 +18,7 @@ type (
 	uncertain  struct{ error }
 )
 
-// These marks have an Unwrap method, so the marked error can still decide the exit code.
+// These wrappers have an Unwrap method, so the wrapped error can still decide the exit code.
 type (
 	partlyDone  struct{ error }
 	unreachable struct{ error }

@@ -8,12 +8,12 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// builder turns the pieces of one collection into commands on a key that is absent at first.
+// builder turns the pieces of one collection into the Redis commands that create it under a new key.
 type builder struct {
 	key  string
 	send func(args ...any)
 
-	counters     client.Element // of a stream
+	counters     client.Element // the element that holds a stream's counters
 	pendingGroup []byte         // the group of the last pending entry
 }
 
@@ -61,8 +61,9 @@ func (b *builder) addFields(p client.Piece) {
 
 // addGroups creates a stream that has its groups, consumers and pending entries, but no entries yet.
 //
-// An entry stays pending after it was deleted or trimmed, but XCLAIM takes only one that exists. So each
-// pending entry is claimed on a placeholder, and the stream is rewound before the next group and at the end.
+// An entry stays pending after it was deleted or trimmed, but XCLAIM accepts only an existing entry. So addGroups
+// adds a placeholder entry for each pending ID, and claims that. It removes the placeholders with builder.rewind
+// before the next group and at the end.
 func (b *builder) addGroups(p client.Piece) {
 	for _, e := range p.Elements {
 		switch string(e[0]) {

@@ -36,7 +36,8 @@ type Result struct {
 	DryRun     bool    `json:"dry_run"`
 	Exported   bool    `json:"exported"`
 	Changed    Changes `json:"changed"`
-	// Refused says that nothing was written because of omissions, and Began that the writing has begun.
+	// Refused says that nothing was written, because the target cannot hold some keys. Began says that the writing
+	// has begun.
 	Refused, Began bool `json:"-"`
 }
 
@@ -99,8 +100,8 @@ func nothingExported(ctx context.Context, err error) error {
 	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
 }
 
-// read takes the snapshot, from a consistent cut if the cluster grants one. The user of a namespace may not make a
-// cut, and needs none once the writers have stopped.
+// read takes the snapshot. It reads from a cut (a consistent snapshot of all shards) if the cluster grants it. A user
+// who is confined to a namespace is not allowed to make a cut. No cut is needed once the writers have stopped.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {
@@ -129,7 +130,8 @@ func (r *Export) checkEmpty(ctx context.Context, target *Target, snapshot *Snaps
 	return err
 }
 
-// copy writes the snapshot, and then looks for changes that it lacks.
+// copy writes the snapshot to the target, and then looks for keys that have changed in the cluster since the
+// snapshot.
 func (r *Export) copy(ctx context.Context, snapshot *Snapshot, target *Target) (err error) {
 	var written, checked atomic.Int64
 	finish := r.Terminal.BeginStep("writing "+plural.Of(snapshot.Keys, "key"), snapshot.Keys+snapshot.Elements, written.Load)

@@ -11,8 +11,8 @@ const (
 	// about what Redis spends on an element.
 	batchBytes    = 1 << 20
 	argumentBytes = 64
-	// memoryFactor times the size of a batch must be free in a target that evicts. That allows for its input
-	// buffer and its allocator.
+	// memoryFactor is a safety margin for a target that evicts keys: its free memory must be this many times the size
+	// of a batch. The margin covers the target's input buffer and allocator overhead.
 	memoryFactor = 4
 	// scanCount is about how many keys of the target one SCAN looks at.
 	scanCount = 1000

@@ -37,8 +37,8 @@ type reader struct {
 	seen    *atomic.Int64
 }
 
-// Take reads a namespace. It writes a line "kind<TAB>name" to list for each key that cannot be carried to the
-// target, and counts keys and elements in seen as it goes. The caller closes the snapshot.
+// Take reads a namespace into a Snapshot, which the caller must close. For each key that the target cannot hold, it
+// writes a line "kind<TAB>name" to the writer. It adds keys and elements to the counter as it reads them.
 func Take(ctx context.Context, from Source, target *Target, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
 	s, err := newSnapshot(from)
 	if err != nil {

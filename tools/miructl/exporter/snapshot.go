@@ -20,7 +20,8 @@ type Snapshot struct {
 	importer.Summary
 
 	source Source
-	// index has an entry for each key, in key order. The elements of collections are in pieces.
+	// index is the file with an entry for each key, in key order. The other file holds the elements of the
+	// collections.
 	index, pieces *bulk.Spool
 }
 

@@ -18,7 +18,7 @@ import (
 var (
 	// ErrUnreachable is the cause of an error if the target did not answer.
 	ErrUnreachable = errors.New("no answer: is it running, and are its address and the --target-tls flags right?")
-	// ErrNotEmpty is the cause of the refusal of CheckEmpty.
+	// ErrNotEmpty is wrapped by the error of CheckEmpty if the target holds keys.
 	ErrNotEmpty = errors.New("it holds keys")
 )
 
@@ -87,8 +87,8 @@ func (t *Target) CheckEmpty(ctx context.Context, s *Snapshot) error {
 	})
 }
 
-// withConn calls do with a new connection that neither repeats a command nor reconnects. A repeated RPUSH would
-// add its elements twice, and a server that has restarted may lack the beginning of a collection.
+// withConn runs the callback with a new connection that neither repeats a command nor reconnects. A repeated RPUSH
+// would add its elements twice, and a server that has restarted may lack the beginning of a collection.
 func (t *Target) withConn(do func(*redis.Conn) error) error {
 	options := t.connection.RedisOptions()
 	options.MaxRetries = -1
@@ -140,7 +140,9 @@ func (i serverInfo) number(field string) int64 {
 
 func (i serverInfo) checkKind() error {
 	switch {
-	case i["miruvor_version"] != "": // it may be the source, whose newer writes would be overwritten
+	// A Miruvor server may be the source cluster itself. The export would then overwrite writes made since the
+	// snapshot.
+	case i["miruvor_version"] != "":
 		return errors.New("it is a router of Miruvor: name a Redis server, or copy between clusters with `miructl backup`")
 	case cmp.Or(i["redis_mode"], i["server_mode"]) == "sentinel":
 		return errors.New("it is a Sentinel, which holds no keys: name the master")

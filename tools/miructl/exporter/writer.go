@@ -59,7 +59,8 @@ type readyKey struct {
 	temporary string // the name under which a collection was built
 }
 
-// Write writes a snapshot, and counts keys and elements in done. The outcome is valid also after an error.
+// Write writes a snapshot to the target, and adds keys and elements to the counter as it goes. The outcome is valid
+// even after an error.
 func (t *Target) Write(ctx context.Context, s *Snapshot, overwrite bool, done *atomic.Int64) (Outcome, error) {
 	w := &writer{from: s, overwrite: overwrite, done: done, prefix: temporaryPrefix + rand.Text()[:12] + ":", database: noDatabase}
 	err := t.withConn(func(conn *redis.Conn) error {
@@ -134,7 +135,7 @@ func (w *writer) release(ctx context.Context) error {
 
 func (w *writer) removeTemporary(ctx context.Context, prefix string) error {
 	keys, pipe := w.conn.Scan(ctx, 0, prefix+"*", scanCount).Iterator(), w.conn.Pipeline()
-	for keys.Next(ctx) { // an export leaves at most one batch
+	for keys.Next(ctx) { // an export leaves at most one batch of temporary keys behind
 		if keys.Val() != ownerKey {
 			pipe.Unlink(ctx, keys.Val())
 		}
@@ -160,8 +161,8 @@ func (w *writer) add(ctx context.Context, k readyKey) error {
 	return w.flushIfFull(ctx)
 }
 
-// skip reports whether a key need not be sent because it has expired or already exists, and counts it. It asks the
-// target only about a large key, for which the round trip pays.
+// skip reports whether a key need not be sent because it has expired or already exists, and counts such a key. It
+// checks existence only for a large key, where the saved transfer is worth a round trip.
 func (w *writer) skip(ctx context.Context, k readyKey) (bool, error) {
 	if passed(k.ExpiryMs, time.Now()) {
 		w.ExpiredSince++

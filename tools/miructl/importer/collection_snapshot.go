@@ -23,7 +23,8 @@ type spooled struct {
 	// At is the position of its first piece.
 	At     int64
 	Digest bulk.Digest
-	// Small is set if it has one piece of at most smallBytes, and so is written in a batch.
+	// Small is set if the collection has a single piece of at most smallBytes. Such collections are written in
+	// batches.
 	Small bool
 	// FieldsExpire is set for a hash with a field that has an expiry.
 	FieldsExpire bool
@@ -38,7 +39,7 @@ func (c spooled) expiry() time.Time {
 	return time.UnixMilli(c.ExpiryMs)
 }
 
-// collections yields the index.
+// collections yields the index entry of each collection in the snapshot.
 func (s *Snapshot) collections() iter.Seq2[spooled, error] {
 	return func(yield func(spooled, error) bool) {
 		decoder := gob.NewDecoder(io.NewSectionReader(s.index, 0, math.MaxInt64))
@@ -52,8 +53,8 @@ func (s *Snapshot) collections() iter.Seq2[spooled, error] {
 	}
 }
 
-// builder cuts the elements of one collection into pieces. The collection is part of the snapshot only
-// after finish, so one that is given up leaves only unused bytes behind.
+// builder cuts the elements of one collection into pieces. Only builder.finish adds the collection to the snapshot,
+// so an abandoned collection leaves nothing but unused bytes behind.
 type builder struct {
 	to    *Snapshot
 	about spooled
@@ -61,9 +62,9 @@ type builder struct {
 	bytes int64
 }
 
-// uncarriable is the error for an element that the cluster cannot hold. Its text is the kind of the omission. The
-// whole collection is then left out, because without the element it would be wrong: a list with shifted indexes,
-// or a job without its payload.
+// uncarriable is the error for an element that the cluster cannot hold. Its text is the category under which the key
+// is listed as omitted. The whole collection is left out, because it would be wrong without the element. For example,
+// a list would have shifted indexes, or a queued job would lack its payload.
 type uncarriable string
 
 func (u uncarriable) Error() string { return string(u) }

@@ -30,9 +30,9 @@ func (t Target) Check(ctx context.Context, s *Snapshot) error {
 	return s.probes.Check(ctx, t.Cluster, t.Options, new(bulk.Progress))
 }
 
-// eachBatch calls do concurrently: for batches of the small collections if small is set, and otherwise for each
-// large collection alone. After an error it starts no further call. It cancels none, because that would leave its
-// outcome unknown.
+// eachBatch runs the callback concurrently over the snapshot's collections. If small is true, it passes the small
+// collections in batches. Otherwise it passes each large collection alone. After an error it starts no further call.
+// It does not cancel running calls, because their outcomes would be unknown.
 func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
 	inflight, size := max(1, t.Options.Inflight), 1
 	if small {
@@ -69,7 +69,8 @@ type collectionWriter struct {
 	done *Progress
 
 	kept, unknown atomic.Int64
-	// SCAN may repeat a key, and two loads of one key in several pieces would disturb each other.
+	// locks serializes the loads of the same key. SCAN may return a key twice, and two concurrent loads of a
+	// collection with several pieces would disturb each other.
 	locks [1024]sync.Mutex
 	seed  maphash.Seed
 }
@@ -224,9 +225,9 @@ func (x *comparison) describe(ctx context.Context, c spooled) (bulk.Difference, 
 // comparedKey is a key whose pieces are being read from the cluster.
 type comparedKey struct {
 	bulk.Difference
-	horizon time.Time // fields that expire by then count on neither side
+	horizon time.Time // fields that expire by this time are ignored on both sides
 	has     bulk.Digest
-	read    int64 // elements
+	read    int64 // the number of elements read so far
 }
 
 // begin starts the comparison of a collection. The result has the source's digest, and counts as missing until

@@ -13,9 +13,10 @@ import (
 type CopyOptions struct {
 	// DryRun reads and checks everything, and writes nothing.
 	DryRun bool
-	// AcceptOmissions copies the rest if something cannot be carried. Without it, nothing is written then.
+	// AcceptOmissions lets the copy go ahead without the keys that the target cannot hold. If it is false and there
+	// are such keys, nothing is written.
 	AcceptOmissions bool
-	// OmissionsFile, unless it is empty, names a new file for the list of all omissions.
+	// OmissionsFile, unless it is empty, names a new file that lists everything that the copy leaves out.
 	OmissionsFile string
 	// Merge and Overwrite each allow a target that holds keys. Merge keeps existing keys, and Overwrite replaces them.
 	Merge, Overwrite bool
@@ -39,7 +40,7 @@ func (o CopyOptions) ResumeText(cause error) string {
 	return bulk.ResumeText(cause, "--merge")
 }
 
-// WithOmissionsFile calls read with the writer for the list of omissions. If read fails, the file is removed.
+// WithOmissionsFile runs the callback with a writer for OmissionsFile. If the callback fails, the file is removed.
 func (o CopyOptions) WithOmissionsFile(read func(list io.Writer) error) error {
 	if o.OmissionsFile == "" {
 		return read(io.Discard)

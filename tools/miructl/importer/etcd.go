@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// maxLeases bounds the leases whose end is remembered.
+// maxLeases bounds the number of leases whose expiry time is cached.
 const maxLeases = 1 << 20
 
 // Etcd reads a running cluster at one revision.
@@ -35,7 +35,7 @@ func (e *Etcd) Close() {
 	}
 }
 
-// Read implements Source. A key with a lease expires when the lease would without a renewal.
+// Read implements Source. A key with a lease gets the time at which the lease would expire if it were not renewed.
 func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
 	defer func() { err = e.explain(err) }()
 	c := e.connection

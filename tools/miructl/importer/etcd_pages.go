@@ -9,8 +9,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// etcd limits a page only by its number of keys, and builds it in memory. Tiny values may be followed by values of
-// 1.5 MiB, so only maxPageKeys bounds the size of a reply.
+// These are the first and the largest number of keys in a page. etcd builds a page in memory, and cannot limit it by
+// bytes. The sizes seen so far are no guarantee either, because tiny values may be followed by values of 1.5 MiB. So
+// only maxPageKeys bounds the size of a reply.
 const firstPageKeys, maxPageKeys = 16, 256
 
 // etcdPages chooses the range and the limit of each request.
@@ -60,7 +61,8 @@ func sharedLength(a, b []byte) (n int) {
 	return n
 }
 
-// shrinkAfter lowers the limit for good if a page may have failed for its size, and reports whether it did.
+// shrinkAfter permanently lowers the number of keys per page if the error suggests that a page was too large. It
+// reports whether it did.
 func (p *etcdPages) shrinkAfter(err error) bool {
 	tooLarge := errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.ResourceExhausted
 	if !tooLarge || p.limit == 1 {

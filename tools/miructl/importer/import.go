@@ -36,7 +36,7 @@ type Import struct {
 // Result says what an import has read and written.
 type Result struct {
 	Summary
-	// Refused says that nothing was written because of omissions.
+	// Refused says that nothing was written, because the source has data that the cluster cannot hold.
 	Refused bool
 	// Began says that the writing has begun, and Imported that the writing and the comparison have finished.
 	Began, Imported bool
@@ -59,8 +59,8 @@ func (r Result) Check() error {
 	return nil
 }
 
-// FindKeyspace looks up the namespace of Into, and tells database where its keys go. It asks the placement driver
-// only when it must, so an import of database 0 into the root works without one.
+// FindKeyspace looks up the namespace of r.Into, and sets the destination of the given Database. It asks the
+// placement driver only when it must, so an import of database 0 into the root works while no driver is reachable.
 func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 	checkDatabases := sync.OnceValue(func() error {
 		listed, err := r.Cluster.ListNamespaces(ctx)

@@ -66,7 +66,8 @@ func OpenMirror(ctx context.Context, source *Redis, target Target, namespace key
 	if err := source.connect(ctx); err != nil {
 		return nil, source.explain(err)
 	}
-	if source.info["cluster_enabled"] == "1" { // the keys of the other nodes would count as surplus
+	// In a Redis Cluster, the copied keys of the other nodes would seem to be missing from Redis.
+	if source.info["cluster_enabled"] == "1" {
 		return nil, source.explain(errors.New("it is a node of a Redis Cluster, and only a single server can be compared"))
 	}
 	for _, number := range source.otherDatabases() {
@@ -161,7 +162,8 @@ func (s suspectSet) add(k Key) error {
 
 // findDifferent compares the keys that Redis has.
 func (m *Mirror) findDifferent(ctx context.Context, d mirrorDatabase, suspects suspectSet) error {
-	var pageErr error // it may come from the cluster, so it must not be explained as one of Redis
+	// pageErr is kept apart because it may come from the cluster, and must not be reported as an error of Redis.
+	var pageErr error
 	comparePage := func(names []string) error {
 		found, err := d.compare(ctx, names)
 		if err != nil {

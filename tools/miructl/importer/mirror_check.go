@@ -116,7 +116,8 @@ func (r *MirrorCheck) compare(ctx context.Context, mirror *Mirror, keys []Key) (
 	return found, nil
 }
 
-// confirmRepair refuses a doubtful source, and then asks the user unless there is nothing to repair.
+// confirmRepair fails if Mirror.CheckSource suspects that Redis has lost its data. Otherwise it asks the user, unless
+// there is nothing to repair.
 func (r *MirrorCheck) confirmRepair(ctx context.Context, mirror *Mirror, found []Mismatch, copied *pdpb.NamespaceStatus) error {
 	err := mirror.CheckSource(ctx, found)
 	switch {
@@ -138,8 +139,8 @@ func CountSurplus(found []Mismatch) (count int) {
 	return count
 }
 
-// repairCopy returns the mismatches that remain. It fails if Redis is still written, because the copy
-// then lacks those writes.
+// repairCopy repairs the copy, and returns the mismatches that remain. It fails if clients still write to Redis,
+// because the copy would lack those writes.
 func repairCopy(ctx context.Context, mirror *Mirror, source *Redis, found []Mismatch) ([]Mismatch, error) {
 	if err := checkUnchanged(ctx, source, "nothing was repaired"); err != nil {
 		return nil, err

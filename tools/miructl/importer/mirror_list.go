@@ -21,14 +21,17 @@ const (
 	maxListedLine = 1 << 30
 )
 
-// describePair returns the first line of a list.
+// describePair returns the first line of a keyList, which identifies the Redis server and the namespace that were
+// compared.
 func describePair(runID string, namespaceID uint64) string {
 	return fmt.Sprintf("%sRedis run_id %s, namespace ID %d", pairPrefix, runID, namespaceID)
 }
 
-// keyList is the file of --differences-file: the line of describePair, and then a line "database<TAB>escaped key"
-// for each key. It is created before the comparison, so that a bad path fails early, and gets its name only when it
-// is complete, so that no repair trusts a part of it. Without a path it does nothing.
+// keyList is the file of --differences-file: the line of describePair, and then a line "database<TAB>escaped key" for
+// each key. With an empty path, its methods do nothing.
+//
+// The file is created before the comparison, so that a bad path fails early. It gets its final name only when it is
+// complete, so that a repair never uses a partial list.
 type keyList struct {
 	path string
 	file *os.File

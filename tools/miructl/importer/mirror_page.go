@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// expiryTolerance is how far the expiry of a copy may be off. Replication tools send the TTL that
-	// is left, which then starts later by the time that the command has waited.
+	// expiryTolerance is how far the expiry of a copied key may differ from that in Redis. Replication tools send the
+	// remaining TTL, so any delay of their command makes the copy expire later.
 	expiryTolerance = 5 * time.Second
 	// pageAttempts bounds the reads of a page whose keys change their types meanwhile.
 	pageAttempts = 5
@@ -85,7 +85,8 @@ func beginningOf(value []byte) string {
 	return kvtext.Escape(value)
 }
 
-// surplusAmong returns the keys that the cluster holds, unless they are about to expire.
+// surplusAmong takes keys that Redis lacks, and returns those that the cluster holds. It ignores keys that are about
+// to expire.
 func (d mirrorDatabase) surplusAmong(ctx context.Context, absent []string) (found []Mismatch, err error) {
 	for names := range slices.Chunk(absent, scanCount) {
 		keys := make([][]byte, len(names))
@@ -150,8 +151,8 @@ func wasReplaced(err error) bool {
 	return ok && (strings.HasPrefix(reply.Error(), "WRONGTYPE") || strings.HasPrefix(reply.Error(), "NOGROUP"))
 }
 
-// sortOut adds each name that the snapshot lacks to p.uncarriable if it is in omitted, the snapshot's list of
-// omissions, and otherwise to p.absent.
+// sortOut classifies the names that the snapshot lacks. A name in the snapshot's list of omissions (the last
+// argument) goes to p.uncarriable. Any other name goes to p.absent.
 func (p *page) sortOut(database int, names []string, omitted string) error {
 	held, err := p.names()
 	if err != nil {

@@ -68,7 +68,7 @@ var (
 		{"PK\x03\x04", "is a zip archive: unpack it first"},
 		{"*", isAOF},
 		{"#TS:", isAOF},
-		{"file ", isAOF}, // its manifest
+		{"file ", isAOF}, // the manifest of an append-only file
 	}
 	// loadFailures explain the log of a server that could not load the file.
 	loadFailures = []struct{ logged, verdict string }{

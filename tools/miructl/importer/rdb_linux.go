@@ -2,5 +2,6 @@ package importer
 
 import "syscall"
 
-// endWithParent keeps a kill -9 of miructl from leaving a server that holds the whole file in memory.
+// endWithParent returns attributes that make the kernel kill the child when miructl dies. Otherwise a kill -9 of
+// miructl would leave a redis-server that holds the whole file in memory.
 func endWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

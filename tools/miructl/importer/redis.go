@@ -128,7 +128,8 @@ func ParseInfo(reply *redis.StringCmd) (map[string]string, error) {
 	return fields, err
 }
 
-// omitOtherNodes names the other masters of a Redis Cluster. It does not connect to them.
+// omitOtherNodes lists the other masters of a Redis Cluster as omissions, because their keys are not imported. It
+// does not connect to them.
 func (r *Redis) omitOtherNodes(ctx context.Context, to *Snapshot) error {
 	if r.info["cluster_enabled"] != "1" {
 		return nil

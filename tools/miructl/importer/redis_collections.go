@@ -23,8 +23,8 @@ const (
 	firstPages = 32
 )
 
-// pageElements returns how many elements the next request should ask for, by the average size of those
-// so far. A reply takes memory both here and in the source.
+// pageElements returns how many elements the next request should ask for, based on the average size of the elements
+// read so far. The size is limited because a reply takes memory both in this process and in the source.
 func (b *builder) pageElements() int {
 	const growth = maxPageElements / firstPageElements
 	read := int64(b.piece.Offset) + int64(len(b.piece.Elements))
@@ -131,8 +131,8 @@ func (r *Redis) readList(ctx context.Context, key typedKey, page *redis.Cmd, b *
 	}
 }
 
-// readMembers scans a hash, a set or a sorted set. A scan may repeat a member, which a load would
-// refuse, so it remembers a hash of each.
+// readMembers scans a hash, a set or a sorted set. A scan may return a member twice, and the cluster would refuse to
+// load a duplicate. So readMembers remembers a digest of each member, and skips repeats.
 func (r *Redis) readMembers(ctx context.Context, key typedKey, page *redis.Cmd, b *builder) error {
 	seen := map[[16]byte]struct{}{}
 	for {

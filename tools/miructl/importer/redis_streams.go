@@ -23,7 +23,7 @@ func propertiesOf(reply any) properties {
 	return p
 }
 
-// text returns a field as text. If the field is absent or null, it returns the argument otherwise.
+// text returns a field as text. If the field is absent or null, it returns the second argument.
 func (p properties) text(name, otherwise string) string {
 	if p[name] == nil {
 		return otherwise
@@ -31,7 +31,8 @@ func (p properties) text(name, otherwise string) string {
 	return fmt.Sprint(p[name])
 }
 
-// timeBefore turns an idle time into a time, so that the source's clock does not matter. -1 means never.
+// timeBefore turns an idle duration into a timestamp by this machine's clock, so that the source's clock does not
+// matter. -1 means never.
 func timeBefore(idleMs any) string {
 	ms, _ := idleMs.(int64)
 	if ms == -1 {
@@ -104,7 +105,8 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 			return err
 		}
 		id, owner, idle, deliveries := fmt.Sprint(pending[0]), fmt.Sprint(pending[1]), pending[2], fmt.Sprint(pending[3])
-		if err := addConsumer(owner, idle, nil); err != nil { // it may have joined since
+		// The consumer may have joined the group after the consumers were listed.
+		if err := addConsumer(owner, idle, nil); err != nil {
 			return err
 		}
 		if err := b.add(collection.StreamPending, group, id, owner, timeBefore(idle), deliveries); err != nil {
@@ -114,8 +116,8 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 	return nil
 }
 
-// byID yields the items of a command that lists them from an ID on. Each has width fields, and the
-// first is its ID.
+// byID pages through a stream command that takes a start ID, and yields its items. The argument width is the number
+// of fields in an item. The first field is the item's ID.
 func (r *Redis) byID(ctx context.Context, b *builder, width int, request func(from string, count int) []any) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
 		for from, more := (collection.StreamID{}), true; more; {

@@ -45,8 +45,10 @@ type DatabaseKeys struct {
 type Snapshot struct {
 	Summary
 
-	// The file strings has an entry for each string. The file pieces has the elements of collections, and index
-	// has a value of type spooled for each collection that was read completely.
+	// These are the three temporary files:
+	//   - strings has an entry for each string key.
+	//   - index has a value of type spooled for each collection that was read completely.
+	//   - pieces has the elements of the collections.
 	strings, index, pieces *bulk.Spool
 	encoder, indexEncoder  *gob.Encoder
 	probes                 bulk.Probes
@@ -64,8 +66,8 @@ type entry struct {
 	ExpiryMs   int64 // since 1970, or 0 for never
 }
 
-// Take reads a source. It writes a line "kind<TAB>name" to list for all that cannot be carried, and
-// counts keys and elements in seen as it goes.
+// Take reads a source into a Snapshot. For each item that the cluster cannot hold, it writes a line "kind<TAB>name"
+// to the writer. It adds keys and elements to the counter as it reads them.
 func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
 	return newSnapshot(list, seen, func(s *Snapshot) error { return from.Read(ctx, prefix, s) })
 }
@@ -161,7 +163,7 @@ type records struct {
 	decoder *gob.Decoder
 	number  int
 	bytes   int64
-	// anyExpiry makes a key with an expiry match any other time.
+	// anyExpiry makes the comparison check only whether a key has an expiry, and not its time.
 	anyExpiry bool
 }
 

@@ -28,7 +28,8 @@ type Connection struct {
 // ErrUnreachable is the cause of an error if the source did not answer.
 var ErrUnreachable = errors.New("no answer: is it running, and are its address and the --source-tls flags right?")
 
-// Hide removes the password from an error. A server that does not know a command repeats its arguments.
+// Hide removes the password from an error. The password can appear there because a server quotes the arguments of a
+// command that it does not know.
 func (c Connection) Hide(err error) error {
 	if err == nil || c.Password == "" {
 		return err

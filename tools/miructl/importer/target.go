@@ -35,7 +35,8 @@ type Progress struct {
 // Done returns the keys and elements that are processed so far.
 func (p *Progress) Done() int64 { return p.Records.Load() + p.Elements.Load() }
 
-// FirstKey returns the full name of a key of a keyspace that begins with prefix, or nil.
+// FirstKey looks in a keyspace for a key that begins with the prefix. It returns the key's full name, or nil if there
+// is no such key.
 func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix string) ([]byte, error) {
 	ranges := []client.Range{{Prefix: in.Key([]byte(prefix))}}
 	if len(ranges[0].Prefix) == 0 {
@@ -53,7 +54,8 @@ func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix strin
 	return nil, nil
 }
 
-// ScanRanges scans one range after the other, each with the options of like. An error ends the iteration.
+// ScanRanges scans one range after the other. The last argument supplies the options for each scan. An error ends the
+// iteration.
 func ScanRanges(ctx context.Context, in Cluster, ranges []keyspace.Range, like client.Range) iter.Seq2[client.Record, error] {
 	return func(yield func(client.Record, error) bool) {
 		for _, r := range ranges {

@@ -98,7 +98,8 @@ func (a *API) patch(ctx context.Context, s *secret) error {
 	return nil
 }
 
-// DeleteRoleBinding lets a job give up its permissions, which kubectl apply would leave for ever.
+// DeleteRoleBinding deletes a role binding, so that a Kubernetes job can give up its own permissions. After an
+// installation with kubectl apply, the binding would otherwise stay for ever.
 func (a *API) DeleteRoleBinding(ctx context.Context, name string) error {
 	if _, err := a.call(ctx, http.MethodDelete, a.bindingsURL+"/"+url.PathEscape(name), "", nil); err != nil && !errors.Is(err, errNotFound) {
 		return fmt.Errorf("delete the role binding %s: %w", name, err)

@@ -91,7 +91,8 @@ func (s Secrets) EnsureCertificate(ctx context.Context, c Certificate, now time.
 	return []string{outcome, "created " + c.Secret}, s.create(ctx, c.Secret, typeTLS, data)
 }
 
-// ensureAuthority stores a new authority before it signs anything, so that an interrupted run can be repeated.
+// ensureAuthority returns the CA, and creates it if needed. A new CA is stored in its secret before it signs
+// anything, so that an interrupted run can be repeated.
 func (s Secrets) ensureAuthority(ctx context.Context, c Certificate, inUse bool) (data map[string][]byte, outcome string, err error) {
 	found, err := s.API.get(ctx, c.AuthoritySecret)
 	switch {
@@ -141,8 +142,8 @@ func issue(ca map[string][]byte, c Certificate) (map[string][]byte, error) {
 	})
 }
 
-// inTempDir lets write create a certificate and a key in a temporary directory, and returns them as the data of a
-// secret.
+// inTempDir runs a callback that creates a certificate and a key in a temporary directory. It returns both as the
+// data of a secret.
 func inTempDir(write func(authority.Dir) (cert, key string, err error)) (map[string][]byte, error) {
 	dir, err := os.MkdirTemp("", "authority")
 	if err != nil {
@@ -162,8 +163,8 @@ func (s Secrets) create(ctx context.Context, name, kind string, data map[string]
 	return s.API.create(ctx, &secret{Metadata: metadata{Name: name, Labels: s.Labels, Annotations: keep}, Type: kind, Data: data})
 }
 
-// update sets the given keys of a secret, if there are any. It also adds the annotations in keep, which a secret
-// from an older chart's manifest may lack.
+// update sets the given keys of a secret, if there are any. It also adds the annotations that protect the secret from
+// deletion, which a secret from an older chart's manifest may lack.
 func (s Secrets) update(ctx context.Context, old *secret, data map[string][]byte) error {
 	missing := maps.Clone(keep)
 	maps.DeleteFunc(missing, func(key, value string) bool { return old.Metadata.Annotations[key] == value })

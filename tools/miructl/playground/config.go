@@ -20,7 +20,7 @@ type Config struct {
 	Shards int
 	// RaftLog of a new cluster: memory or disk. Default memory.
 	RaftLog string
-	// ReadsLease has the leaders of a new cluster serve reads under leases.
+	// ReadsLease makes the leaders of a new cluster serve reads under leases.
 	ReadsLease bool
 	// Combined runs a router in the process of each store, and no separate one.
 	Combined bool
@@ -39,7 +39,7 @@ type Config struct {
 	Listen netip.Addr
 	// AdminPassword, if not empty, becomes the password of the users admin and default, and enables authentication.
 	AdminPassword string
-	// NoPassword accepts that other machines reach an open cluster.
+	// NoPassword allows other machines to reach the cluster without authentication.
 	NoPassword bool
 	// Ephemeral takes free ports and removes the data at the end.
 	Ephemeral bool
@@ -50,8 +50,8 @@ type Config struct {
 	ReadyFile string
 	// BinDir holds the daemons' binaries. Required.
 	BinDir string
-	// StartTimeout bounds the wait for the next leader. Default 60 s, and half
-	// a second for each shard: a store makes its replicas one by one.
+	// StartTimeout is how long the start may go without a further shard getting a leader. The default is 60 s plus
+	// half a second for each shard, because a store creates its replicas one by one.
 	StartTimeout time.Duration
 	// Out receives progress messages. Required.
 	Out io.Writer

@@ -24,8 +24,9 @@ const demoPatience = 10 * time.Second
 
 func (p plan) demoTokenFile() string { return filepath.Join(p.dir, demoName+".token") }
 
-// prepareDemo creates the sample namespace unless its name is taken, and sets hasDemo. An ephemeral playground
-// gets no sample user, because it is meant for programs, and neither does one with an administrator's password.
+// prepareDemo creates the sample namespace and its user, unless the name is taken, and sets hasDemo. An ephemeral
+// playground gets no sample user, because it is meant for programs. A playground with an administrator's password
+// gets no sample user either.
 func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.Ephemeral {
 		return nil
@@ -73,7 +74,7 @@ func (p *Playground) tokenLeadsToDemo(ctx context.Context, pd *pdclient.Client) 
 	if err != nil {
 		return false
 	}
-	policy, err := pd.ExportAccess(ctx) // with the hashes
+	policy, err := pd.ExportAccess(ctx) // an export includes the hashes of the secrets
 	if err != nil {
 		return false
 	}

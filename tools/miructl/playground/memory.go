@@ -22,7 +22,8 @@ func (c Config) defaultMemory(available memory.Size) memory.Size {
 	return max(c.minMemory(), min(available, c.minMemory()+memory.Size(c.processes())*extra))
 }
 
-// memoryOf gives a process its minimum and an equal share of the rest.
+// memoryOf returns the memory of a process: its minimum, plus an equal share of what is left after the minimums of
+// all processes.
 func (c Config) memoryOf(least memory.Size) memory.Size {
 	return least + (c.Memory-c.minMemory())/memory.Size(c.processes())/memory.MiB*memory.MiB
 }

@@ -70,8 +70,8 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	driver := launch.Driver{
 		Addr: addrs[0], EtcdClientAddr: addrs[1], EtcdPeerAddr: addrs[2], MetricsAddr: addrs[3],
 		DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards,
-		// The flag is passed only if the user has given it. Otherwise health would report it as ignored after a
-		// change of the setting raft.log.
+		// The flag is passed only if the user has given it. If it were always passed, `cluster health` would report
+		// it as ignored once the setting raft.log has been changed.
 		RaftLog: c.RaftLog,
 	}
 	made.pd = made.node(c, "placement driver", "pd-1", launch.DriverBinary, addrs,

@@ -15,7 +15,8 @@ const (
 	slowReplicas = 256
 )
 
-// stage says how far the start is. led and shards are zero until it waits for leaders.
+// stage says how far the start has come. The field led counts the shards that have a leader, and shards counts all
+// shards. Both are zero until the start waits for leaders.
 type stage struct {
 	text        string
 	led, shards uint32
@@ -37,7 +38,7 @@ func (p *progress) line(s stage, elapsed time.Duration) string {
 	if s.led <= p.baseLed {
 		return line
 	}
-	// For each new replica RocksDB rewrites the options of all, so the work is quadratic.
+	// For each new replica, RocksDB rewrites the options of all replicas of the store, so the work is quadratic.
 	work := func(from, to uint32) float64 { return float64(to*to - from*from) }
 	left := time.Duration(float64(elapsed-p.base) * work(s.led, s.shards) / work(p.baseLed, s.led))
 	return fmt.Sprintf("%s; about %v left", line, max(left.Round(reportInterval), reportInterval))

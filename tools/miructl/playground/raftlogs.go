@@ -49,8 +49,8 @@ func roomy(mount string, need uint64) bool {
 	return err == nil && !space.Below(need)
 }
 
-// sweep removes the logs of data directories that were deleted or that name
-// another place by now. Whatever cannot be read is left alone.
+// sweep removes orphaned Raft log directories. A log directory is orphaned if its data directory was deleted, or now
+// refers to a different log directory. Whatever cannot be read is left alone.
 func sweep(memory string) {
 	places, _ := filepath.Glob(filepath.Join(memory, "playground-*"))
 	for _, place := range places {

@@ -29,7 +29,7 @@ func (p *Playground) watch(ctx context.Context) error {
 	}
 }
 
-// observe detects the exit or restart of a process. gone names the processes that are down.
+// observe detects the exit or restart of a process. The map holds the names of the processes that are down.
 func (p *Playground) observe(n node, gone map[string]bool) {
 	name := n.spec.Name
 	how, ended := p.children[name].Ended()

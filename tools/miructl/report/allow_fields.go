@@ -19,7 +19,7 @@ const (
 	asAlias               // see filter.alias
 )
 
-// allowedFields has a rule for each field of the queries' responses that needsRule. A test keeps it complete.
+// allowedFields has a rule for each response field for which needsRule is true. A test keeps it complete.
 var allowedFields = byField(map[rule]string{
 	keep: `ClusterStatusResponse.mode Finding.kind StoreProblem.kind ObservedMode.name HashRange.first HashRange.last
 		Operator.by Operator.from Operator.to Split.by Scheduler.name Setting.name Setting.default_value
@@ -66,8 +66,9 @@ func needsRule(field protoreflect.FieldDescriptor) bool {
 
 // fields applies allowedFields to a response, in place.
 func (f *filter) fields(m protoreflect.Message) {
-	// Issues of backups and standbys quote the errors of a backup process. It handles keys and the secrets of S3,
-	// and its messages are not those of a server.
+	// Health issues about backups and standbys quote the errors of a backup process, so their text is hidden
+	// completely. That process handles users' keys and S3 secrets, and the filter is designed only for the messages
+	// of servers.
 	if issue, ok := m.Interface().(*pdpb.Finding); ok && (strings.HasPrefix(issue.Kind, "backup") || strings.HasPrefix(issue.Kind, "standby")) {
 		defer func() { issue.What = hidden }()
 	}

@@ -59,8 +59,9 @@ func (f *filter) allowHostOf(addr string) {
 // message removes users' data from a message of a server. The message may come from any release, and contain any
 // error text.
 //
-// Servers print keys and values in quotes or in hex. So the message ends at its first quote, and a key is hidden even if it
-// is an ordinary word. Of the text before it, only the servers' own words, quantities and the cluster's addresses remain.
+// Servers print keys and values in quotes or in hex. The filter therefore cuts the message at its first quote, which
+// hides a key even if it is an ordinary word. Of the text before the quote, it keeps only the servers' vocabulary,
+// quantities and the cluster's addresses.
 func (f *filter) message(text string) string {
 	rest := ""
 	if at := quotation.FindStringIndex(text); at != nil {

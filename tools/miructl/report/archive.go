@@ -17,7 +17,7 @@ type archive struct {
 	mu   sync.Mutex
 	gzip *gzip.Writer
 	tar  *tar.Writer
-	left int // bytes
+	left int // the number of bytes that may still be added
 	err  error
 }
 

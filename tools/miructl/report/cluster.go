@@ -17,7 +17,7 @@ import (
 type query struct {
 	file string
 	ask  func(*pdclient.Client, context.Context) (proto.Message, error)
-	// returns has the type of the response, for the test of allowedFields.
+	// returns is a value of the response's type. The test of allowedFields uses it.
 	returns proto.Message
 }
 
@@ -43,7 +43,7 @@ func newQuery[M proto.Message](file string, ask func(*pdclient.Client, context.C
 	return query{file, func(pd *pdclient.Client, ctx context.Context) (proto.Message, error) { return ask(pd, ctx) }, none}
 }
 
-// result is the outcome of the query with the same index.
+// result is the outcome of one query. A slice of results has the same order as the list of queries.
 type result struct {
 	response proto.Message
 	err      error
@@ -78,8 +78,8 @@ func (c *collector) findDriver(ctx context.Context, endpoints []string) (*pdclie
 	return pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: ident.ClusterID(c.clusterID), Credentials: c.creds, User: login.User, Secret: login.Secret})
 }
 
-// saveState writes the placement driver's responses to the archive. It must run after the processes are found,
-// because the filter hides all other addresses.
+// saveState writes the placement driver's responses to the archive. It must run after the cluster's processes have
+// been found, because the filter hides any address that does not belong to a known process.
 func (c *collector) saveState(results []result, summary *Summary) {
 	for i, r := range results {
 		file := queries[i].file

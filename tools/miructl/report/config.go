@@ -15,11 +15,13 @@ const (
 	// maxProfileBytes bounds a profile after decompression.
 	maxProfileBytes = 32 << 20
 	maxProcesses    = 1000
-	// parallelProcesses is as many pages as a router fetches at once.
+	// parallelProcesses is how many processes are read concurrently. It equals the number of diagnostic pages that a
+	// relaying router fetches at once.
 	parallelProcesses = 8
 	// profileSlack is the time that a process needs to finish a CPU profile, beyond its length.
 	profileSlack = 2 * time.Second
-	// maxRelays is how many routers are tried for a process. The second covers a broken link of the first.
+	// maxRelays is how many routers are tried as relays to a process. The second router helps if the first cannot
+	// reach the process.
 	maxRelays = 2
 	// maxRelayCandidates is how many of the routers that the cluster lists are asked whether they can relay.
 	maxRelayCandidates = 8

@@ -57,7 +57,8 @@ func (p process) metricsPort() string {
 	return net.JoinHostPort(host, port)
 }
 
-// relay is a router that fetches the pages of other processes.
+// relay is a router that fetches diagnostic pages, such as metrics and profiles, from other processes on behalf of
+// miructl.
 type relay struct {
 	addr string
 	conn *grpc.ClientConn
@@ -203,7 +204,8 @@ func (c *collector) addLostRouters(issues []*pdpb.Finding) {
 	}
 }
 
-// addStore keeps the newest of several stores that have had one address, since only it can be running there.
+// addStore adds a store to the processes to read. If several stores have had the same address, it keeps the store
+// with the highest ID, because only the newest store can be running there.
 func (c *collector) addStore(id uint64, addr, metricsAddr string) {
 	if id > c.storeAt[addr] {
 		c.storeAt[addr] = id
@@ -212,7 +214,8 @@ func (c *collector) addStore(id uint64, addr, metricsAddr string) {
 	}
 }
 
-// addNeighbours assumes that a machine with a daemon on its default port has a router and a store, as cluster init arranges it.
+// addNeighbours guesses further processes. If a machine has a daemon on its default port, it assumes that the machine
+// also runs a router and a store, as `cluster init` sets it up.
 func (c *collector) addNeighbours() {
 	for _, p := range c.processes {
 		if host, port, _ := net.SplitHostPort(p.addr); defaultMetricsPorts[port] != "" {

@@ -38,7 +38,8 @@ func Write(ctx context.Context, out io.Writer, config Config) (Summary, error) {
 	if err != nil {
 		return Summary{}, err
 	}
-	// A deadline would be reported as the timeout of a process.
+	// Cancel with a timer instead of a deadline, because an exceeded deadline would be reported as the timeout of a
+	// process.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(maxDuration, cancel).Stop()
@@ -69,7 +70,8 @@ func Write(ctx context.Context, out io.Writer, config Config) (Summary, error) {
 	return summary, c.archive.finish(summary)
 }
 
-// page is one file of a process.
+// page is one piece of diagnostic output of a process, such as its metrics or a profile. It becomes one file in the
+// archive.
 type page struct {
 	id    diagpb.Page
 	file  string

@@ -15,14 +15,14 @@ import (
 	"github.com/miruvor/miruvor/proto/diagpb"
 )
 
-// source is one path to the pages of a process.
+// source is one way to fetch the diagnostic pages of a process (see sourcesOf).
 type source struct {
 	name string
 	get  func(context.Context, *diagpb.GetPageRequest) ([]byte, error)
 
 	contacted bool
-	// failure says why the first request has failed. The source is then not used again, so a frozen process costs
-	// only one short wait.
+	// failure says why the first request has failed. The source is then not used again, so an unresponsive process
+	// costs only one short wait.
 	failure string
 }
 
@@ -89,8 +89,8 @@ func (c *collector) readPage(ctx context.Context, sources []*source, p page) (co
 	return nil, strings.Join(causes, "\n")
 }
 
-// readInTurn waits for one other CPU profile to end. A store and a router in one process share its
-// profiler, and the report asks both at once.
+// readInTurn reads a page. If the process is already taking a CPU profile, it waits for that profile to end and tries
+// again. This happens when a store and a router share a process, because the report asks both at once.
 func (c *collector) readInTurn(ctx context.Context, s *source, p page) (content []byte, why string) {
 	if content, why = c.readFrom(ctx, s, p, c.config.Timeout); why != string(errProfiling) {
 		return content, why
@@ -148,7 +148,8 @@ func getOverHTTP(ctx context.Context, addr string, req *diagpb.GetPageRequest) (
 	return nil, fmt.Errorf("%s: %.200s", resp.Status, content)
 }
 
-// dialMetricsPort connects to an address of this machine from loopback, as the port requires for profiles.
+// dialMetricsPort connects to a metrics port. If the port is on this machine, it connects from a loopback address,
+// because the port serves profiles only to loopback clients.
 func dialMetricsPort(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 	if err != nil {

@@ -22,7 +22,7 @@ type Summary struct {
 	Missing Gaps `json:"missing,omitempty"`
 }
 
-// ProcessSummary is the part of one process.
+// ProcessSummary is the part of the Summary that describes one process.
 type ProcessSummary struct {
 	Name      string `json:"name"`
 	Directory string `json:"directory"`

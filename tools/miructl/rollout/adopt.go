@@ -15,20 +15,21 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Adoption names a running cluster.
+// Adoption holds the options of Adopt, which rebuilds the plan of a running cluster from its machines.
 type Adoption struct {
-	// Host is any of its machines, or "" for this one.
+	// Host is any machine of the cluster. An empty Host means the local machine.
 	Host string
-	// Files hold the descriptions of its machines, for a rollout without Machines.
+	// Files hold the descriptions of the cluster's machines. They are used if Rollout.Machines is nil, so that the
+	// machines cannot be asked directly.
 	Files []string
-	// Password replaces the one that the machines have for the user admin.
+	// Password, if set, is used for the user admin instead of the password that is stored on the machines.
 	Password string
 	// From is the directory of the new CA. If it is empty, a CA is created.
 	From authority.Dir
 }
 
-// Adopt writes the directory of a running cluster, and begins a rotation to its new CA. With a
-// directory that has a plan, it only continues a rotation.
+// Adopt rebuilds the administrator's directory from a running cluster, and begins a rotation to a new CA. If the
+// directory already has a plan, Adopt only continues the rotation.
 func (r *Rollout) Adopt(ctx context.Context, a Adoption) (o Outcome, err error) {
 	if !r.Dir.HasPlan() {
 		found, password, err := r.discover(ctx, a)

@@ -15,11 +15,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// silentAfterMs is the age of its last report at which a draining store counts as down. It covers several reports.
-// The state of such a store does not say whether it runs.
+// silentAfterMs is how long a draining store may go without a report before it counts as down. It covers several
+// report intervals. The age is needed because the state "draining" does not say whether the store runs.
 const silentAfterMs = 5000
 
-// errLogin ends a wait, because no repetition would help.
+// errLogin marks a failed login. It ends a retry loop, because retrying would not help.
 var errLogin = errors.New("if the password of the user admin has changed, give it with --password-file, or update admin-password in the directory")
 
 // Cluster is what a rollout asks of the placement drivers.
@@ -29,11 +29,13 @@ type Cluster interface {
 	SteerStore(ctx context.Context, request *pdpb.SteerStoreRequest) error
 	// GrantStop fails unless every shard stays available without the store.
 	GrantStop(ctx context.Context, store uint64) error
-	// ForgetRouter succeeds also if no router is missing at that address.
+	// ForgetRouter tells the cluster to stop reporting a router as missing. It also succeeds if no router is missing
+	// at that address.
 	ForgetRouter(ctx context.Context, addr string) error
 }
 
-// Drivers implements Cluster. It runs a call with a new client, because a rollout changes the drivers.
+// Drivers implements Cluster. The function must run each call with a new client, because a rollout can change the set
+// of placement drivers.
 type Drivers func(ctx context.Context, call func(context.Context, *pdclient.Client) error) error
 
 // Look implements Cluster.
@@ -165,7 +167,8 @@ func (v View) checkRebuilt() error {
 	return nil
 }
 
-// looking returns a function for await or retry, which fetches the cluster's current state and passes it to judge.
+// looking returns a step for Rollout.await or Rollout.retry. The step fetches the cluster's current state, and passes
+// it to the callback.
 func looking(ctx context.Context, c Cluster, judge func(View) error) func() error {
 	return func() error {
 		v, err := c.Look(ctx)
@@ -176,7 +179,8 @@ func looking(ctx context.Context, c Cluster, judge func(View) error) func() erro
 	}
 }
 
-// grantStop takes the grant to stop the machine's store, if that runs. It fails if a shard needs the store.
+// grantStop gets the placement driver's permission to stop the machine's store, if that store runs. It fails if a
+// shard needs the store.
 func grantStop(ctx context.Context, c Cluster, v View, m bundle.Machine) error {
 	running, _ := v.storesOf(m)
 	if len(running) == 0 {

@@ -53,7 +53,7 @@ func (r *Rollout) checkSuccessors(before, after bundle.State, d bundle.Departure
 	return nil
 }
 
-// prepare returns once the cluster can do without the machine at its former host.
+// prepare waits until the cluster no longer needs the departing machine at its old address.
 func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departure) error {
 	c, err := r.cluster(s)
 	if err != nil {
@@ -110,8 +110,8 @@ func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.
 				return remaining{int(s.Replicas), fmt.Sprintf("replicas to move off store %d", s.Store.Id)}
 			}
 		}
-		// Ask about the removal while the store still runs. Only then can the placement driver tell that the store
-		// has no kept copy with writes that the cluster has lost.
+		// Do a dry run of the removal while the store still runs. Only a running store can show the placement driver
+		// that it has no kept copy (data that it has set aside) with writes that the cluster has lost.
 		err := steer(ctx, c, slices.Concat(running, silent), pdpb.StoreAction_STORE_ACTION_REMOVE, true)
 		return cmp.Or(err, checkSpareDriver(v, p, m))
 	}))

@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// finishDepartures removes what the former hosts have left in the cluster, once their successors
-// run, and waits until the shards have all replicas again.
+// finishDepartures completes the moves, replacements and removals of machines. Once the daemons run at their new
+// addresses, it removes the old stores and routers from the cluster. It then waits until the shards have all replicas
+// again.
 func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	c, err := r.cluster(o.State)
 	unfinished := slices.DeleteFunc(slices.Clone(o.Unfinished), func(d bundle.Departure) bool {
@@ -43,7 +44,7 @@ func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 // checkFollowed fails until the daemons run at the new host, and no longer at the former one.
 func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 	switch m, planned := p.Machine(d.To); {
-	case !planned: // a retirement, or the machine has left that host too
+	case !planned: // the machine was removed, or has since left the new host too
 	case !v.hasStore(m):
 		return fmt.Errorf("the store of %s has not joined", m.Host)
 	case m.Driver != "" && !v.hasDriver(m):

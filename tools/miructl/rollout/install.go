@@ -66,8 +66,8 @@ func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	return nil
 }
 
-// deliver installs one bundle. It records the machine's new mode, so that a later bundle of this run is not taken
-// for another switch.
+// deliver installs one bundle. It records the machine's new bundle.Mode, so that a later bundle of this run does not
+// seem to change the mode again.
 func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) error {
 	r.sayf("installing %s", b.File)
 	if err := r.Machines.Install(ctx, b); err != nil {
@@ -80,9 +80,11 @@ func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) 
 	return nil
 }
 
-// turnOf returns the rank of a bundle in the order of installation. A retired machine is directly followed by the
-// machines that move or take over its placement driver, so that a driver is missing only briefly. The backup's
-// machines come last, because the backup needs the others, and a failure of its location must not hold them up.
+// turnOf returns the rank of a bundle in the order of installation.
+//
+// A machine that is being removed is directly followed by the machines that get a new address or take over its
+// placement driver, so that a driver is missing only briefly. The machines that run the backup come last. The backup
+// needs the other machines, and a failure of the backup's location must not hold them up.
 func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
 	m, _ := s.Plan.Machine(b.Host)
 	switch d := r.described[b.Host]; {
@@ -98,14 +100,15 @@ func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
 	return 3
 }
 
-// takesSeat reports whether a machine of the cluster has yet to start the placement driver of a retired one.
+// takesSeat reports whether a machine has yet to start a placement driver that it takes over from a removed machine.
 func (r *Rollout) takesSeat(p bundle.Plan, m bundle.Machine) bool {
 	d := r.described[m.Host]
 	return m.Driver != "" && d.Cluster == p.ID && !d.HasDriver
 }
 
-// checkSpare fails if the bundle of a host would stop a daemon that the cluster needs now. Any
-// command can deliver the bundles of a departure or a switch that an earlier one has left unfinished.
+// checkSpare fails if the bundle of a host would stop a daemon that the cluster needs now. Every command needs this
+// check, because it may deliver the bundles of a departure or mode change that an earlier command has left
+// unfinished.
 func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, retired bool) error {
 	d := r.described[host]
 	movesWhileServing := d.Cluster == s.Plan.ID && d.Host != host && d.HasHost
@@ -130,8 +133,8 @@ func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, r
 	}))
 }
 
-// postpone skips a machine in this run. For a retired machine, it also skips the one that would take over its
-// placement driver.
+// postpone skips a machine in this run. If that machine is being removed, postpone also skips the machine that would
+// take over its placement driver.
 func (r *Rollout) postpone(p bundle.Plan, b bundle.Written, cause error) {
 	r.skipped[b.Host] = fmt.Errorf("%s: %w", b.Host, cause)
 	for _, m := range p.Machines {

@@ -7,10 +7,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Switch gives a mode to the named machines, or to all if none is named.
+// Switch combines or separates the router and the store on the named machines, or on all machines if none is named.
 //
-// The plan changes for one machine at a time, just before its restart. So an interrupted command
-// leaves at most one restart to whichever command delivers bundles next.
+// The plan changes for one machine at a time, just before that machine's restart. After an interruption, at most one
+// restart is therefore pending. The next command that delivers bundles carries it out.
 func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (Outcome, error) {
 	s, err := r.Dir.State()
 	if err != nil {
@@ -24,7 +24,8 @@ func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (
 		result, err := r.Dir.Switch(mode, hosts...)
 		return Outcome{Result: result}, err
 	}
-	if len(s.Unfinished) > 0 { // its bundles must be installed in another order
+	// The bundles of an unfinished departure must be installed in a different order than Switch uses.
+	if len(s.Unfinished) > 0 {
 		return Outcome{}, fmt.Errorf("an earlier change is not finished: first repeat %v", s.Unfinished[0])
 	}
 	return r.Change(ctx, func() (result bundle.Result, err error) {

@@ -18,7 +18,7 @@ const (
 	// checkTimeout lets the cluster notice a failure, or elect a placement driver, before a change is refused.
 	// A new leader waits 15 s for a lost store.
 	checkTimeout = 40 * time.Second
-	// progressInterval is the least time between two lines of a wait.
+	// progressInterval is the least time between two progress messages during a wait.
 	progressInterval = 5 * time.Second
 )
 
@@ -27,12 +27,13 @@ type Rollout struct {
 	Dir bundle.Dir
 	// Machines is nil if the administrator installs the bundles.
 	Machines Machines
-	// Connect returns the cluster that accepts the given access.
+	// Connect returns a Cluster that uses the given endpoints and credentials.
 	Connect  func(bundle.Access) Cluster
 	Probe    func(ctx context.Context, addr string) (bundle.Handshake, error)
 	Progress io.Writer
 
-	// described has the answers of the hosts, and skipped the reason for each that gets no bundle in this run.
+	// described has each host's description of itself. skipped has, for each host that gets no bundle in this run,
+	// the reason why.
 	described map[string]bundle.Description
 	skipped   map[string]error
 }
@@ -40,8 +41,8 @@ type Rollout struct {
 // Outcome says how far a change has come.
 type Outcome struct {
 	bundle.Result
-	// AwaitsBundles names the symptom which shows that the administrator has yet to install the bundles. It is
-	// empty if there is none.
+	// AwaitsBundles is set if the administrator has yet to install the bundles. It says which of their effects the
+	// cluster does not show yet.
 	AwaitsBundles string
 	// AwaitsClients says that a rotation goes on once the clients trust the new CA.
 	AwaitsClients bool
@@ -90,8 +91,8 @@ func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 	return s, r.inspect(ctx, s)
 }
 
-// awaitEffect waits for the effect of the bundles. If the administrator installs them, it looks
-// once, and notes in the outcome what is missing.
+// awaitEffect waits until the callback confirms that the bundles have taken effect. If the administrator installs the
+// bundles by hand, awaitEffect checks only once, and notes in the outcome what is missing.
 func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() error) error {
 	if r.Machines != nil {
 		return r.await(ctx, effect)

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// BeginRotation makes all machines trust a new CA beside the former ones. If a rotation is past that
-// stage, it finishes it.
+// BeginRotation makes all machines trust a new CA in addition to the former CAs. If a rotation is already past that
+// stage, BeginRotation finishes the rotation.
 func (r *Rollout) BeginRotation(ctx context.Context, from authority.Dir) (o Outcome, err error) {
 	if _, err := r.begin(ctx); err != nil {
 		return o, err
@@ -82,8 +82,8 @@ func (r *Rollout) runStage(ctx context.Context, o *Outcome) error {
 	}))
 }
 
-// checkAllPlanned names a store or placement driver that gets no bundle, and that a rotation would
-// cut off. A router outside the plan counts as a client.
+// checkAllPlanned fails if the cluster has a store or placement driver outside the plan. Such a process gets no
+// bundle, so a CA rotation would cut it off. A router outside the plan is treated like a client.
 func checkAllPlanned(v View, p bundle.Plan) error {
 	addrs := slices.Clone(v.Status.Pds)
 	for _, s := range v.Stores {

@@ -20,11 +20,12 @@ import (
 const (
 	// commandTimeout is above the longest installation, in which a store waits for its turn to stop.
 	commandTimeout = 15 * time.Minute
-	// describeTimeout leaves time to answer a question of ssh.
+	// describeTimeout is long enough for the user to answer a prompt of ssh.
 	describeTimeout = time.Minute
-	// asRoot begins a command line. sudo must not ask for a password, because its input is a bundle.
+	// asRoot is the prefix that runs a shell command as root. sudo must not ask for a password, because standard
+	// input carries a bundle.
 	asRoot = `$([ "$(id -u)" = 0 ] || echo sudo -n) `
-	// codeUsage is the exit code of a miructl that lacks a verb.
+	// codeUsage is miructl's exit code for a usage error, which an older miructl returns for a command that it lacks.
 	codeUsage = 2
 )
 
@@ -59,7 +60,7 @@ func (s Shell) Describe(ctx context.Context, host string, setup bool) (bundle.De
 
 var descriptionStart = regexp.MustCompile(`(?s)\{\s*"cluster".*`)
 
-// parseDescription skips what a login script has printed around it.
+// parseDescription parses a machine's description. It skips any text that a login script has printed around the JSON.
 func parseDescription(source string, text []byte) (d bundle.Description, err error) {
 	if json.NewDecoder(bytes.NewReader(descriptionStart.Find(text))).Decode(&d) != nil {
 		return d, fmt.Errorf("%s: expected the output of miructl cluster describe-machine -o json, in UTF-8", source)

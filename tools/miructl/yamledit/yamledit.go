@@ -46,7 +46,7 @@ func Parse(text string) (*File, error) {
 // Section returns the mapping under a top-level key.
 func (f *File) Section(name string) Mapping { return Mapping{f, name} }
 
-// CopySection takes a section that another file has, with its comments.
+// CopySection copies a section from another file, with its comments.
 func (f *File) CopySection(from *File, name string) {
 	section := from.entries()[name]
 	f.put(name, &section)
@@ -130,7 +130,8 @@ func (m Mapping) node() *yaml.Node {
 	return &yaml.Node{}
 }
 
-// put changes a value in place, so that its aliases follow.
+// put sets the value of a key. It changes an existing node in place, so that YAML aliases of the node get the new
+// value too.
 func (m Mapping) put(key string, value *yaml.Node) {
 	m.file.changed = true
 	if m.node().Kind != yaml.MappingNode {

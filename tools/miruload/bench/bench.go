@@ -57,7 +57,7 @@ type bench struct {
 	cells  map[Load]*result.Cell
 }
 
-// newBench makes an empty cell for each job, in the order of the report.
+// newBench makes an empty result.Cell for each load to be measured, in the order of the report.
 func newBench(c Config, all []contender, notes []string) *bench {
 	b := &bench{Config: c, began: time.Now(), cells: map[Load]*result.Cell{}}
 	b.out = &result.Bench{
@@ -74,7 +74,8 @@ func newBench(c Config, all []contender, notes []string) *bench {
 	return b
 }
 
-// resume takes over all earlier results, also those of loads that this run leaves out.
+// resume copies the results of Config.Earlier into this run, including the results of loads that this run does not
+// measure.
 func (b *bench) resume() error {
 	if b.Earlier == nil {
 		return nil
@@ -108,7 +109,7 @@ func (b *bench) resume() error {
 	return nil
 }
 
-// visit is one start of a contender, and the jobs that it then serves.
+// visit is one start of a system under test in one round, with the loads that are measured before it stops.
 type visit struct {
 	round int
 	of    contender

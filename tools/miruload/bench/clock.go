@@ -2,8 +2,8 @@ package bench
 
 import "time"
 
-// Estimated overhead per contender (start, fill, stop) and per job. Errors do not add up,
-// because the window is recomputed for each job.
+// These are estimates of the overhead for each cluster (start, fill, stop) and for each measured load. Wrong
+// estimates do not accumulate, because the measuring window is recomputed for each load.
 const (
 	overhead = 8 * time.Second
 	warmup   = 1500 * time.Millisecond
@@ -44,7 +44,8 @@ func (c *clock) needs(window time.Duration) time.Duration {
 	return time.Duration(c.starts)*overhead + time.Duration(c.jobs)*(window+warmupFor(window)+between)
 }
 
-// warmupFor shortens the warm-up of trial runs, whose windows are too short for figures anyway.
+// warmupFor returns the warm-up time before a measuring window. A window below minWindow gets a shorter warm-up,
+// because such a run gives no reliable figures anyway.
 func warmupFor(window time.Duration) time.Duration {
 	if window < minWindow {
 		return window

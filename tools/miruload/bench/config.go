@@ -21,12 +21,12 @@ type Config struct {
 	// Beside holds another build of Miruvor that is measured as the peer "base".
 	// Empty means none.
 	Beside string
-	// Etcd and Redis are the peers' servers. One that is not there is left out,
-	// and the report says so.
+	// Etcd and Redis are the server programs of the systems to compare with. A missing program is left out, and the
+	// report says so.
 	Etcd, Redis string
-	// Oxia is a further peer's server. Empty means none.
+	// Oxia is the server program of Oxia. If it is empty, Oxia is not measured.
 	Oxia string
-	// Loads replaces the usual loads. A contender without any is not started.
+	// Loads replaces the default loads. A system that has no load in the list is not started.
 	Loads []Load
 	// Window, if set, is how long each load is measured, whatever the budget.
 	Window time.Duration
@@ -38,7 +38,7 @@ type Config struct {
 	Save func(*result.Bench) error
 	// Only names the contenders to measure. Empty means all.
 	Only []string
-	// Budget bounds the whole. Default 15 minutes.
+	// Budget bounds the duration of the whole run. Default 15 minutes.
 	Budget time.Duration
 	// Rounds is how often each cell is measured. Default 3, or 1 if the budget
 	// is small.

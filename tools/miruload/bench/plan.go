@@ -39,7 +39,7 @@ const (
 	Many = 256
 )
 
-// contender is a cluster and its client variants.
+// contender is a system under test: a way to start its cluster, and the client configurations to measure.
 type contender struct {
 	name  string
 	start func(context.Context) (*cluster.Cluster, error)
@@ -139,7 +139,7 @@ func ContenderNames() []string {
 	return names
 }
 
-// job is one cell to be measured.
+// job is one load to be measured: a client configuration, a workload and a number of callers.
 type job struct {
 	variant
 	work    string
@@ -162,7 +162,7 @@ func (j job) endpoints(on *cluster.Cluster) []string {
 // key identifies a job.
 func (j job) key() Load { return Load{j.system, j.work, j.callers} }
 
-// Load names one cell of a bench.
+// Load identifies one measurement by its system, its workload and its number of callers.
 type Load struct {
 	System, Work string
 	Callers      int

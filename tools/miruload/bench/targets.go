@@ -2,8 +2,8 @@ package bench
 
 import "github.com/miruvor/miruvor/tools/miruload/result"
 
-// goal is what Miruvor wants to reach beside a peer. The figures hold for a
-// machine that does nothing else.
+// goal is a performance target of Miruvor, relative to another system (the peer). The figures assume an otherwise
+// idle machine.
 type goal struct {
 	text    string
 	system  string
@@ -57,7 +57,7 @@ func judge(b *result.Bench) []result.Verdict {
 		if kindest, ok := b.Cell(EtcdLeader, g.work, g.callers); ok && g.peer == Etcd {
 			v.Kindest = own.Ratio(g.metric, kindest, g.than)
 		}
-		v.Met = v.Ratio.Median > 0 && v.Ratio.Median <= g.factor // a ratio of 0 was not measured
+		v.Met = v.Ratio.Median > 0 && v.Ratio.Median <= g.factor // a ratio of 0 means "not measured"
 		if g.least {
 			v.Met = v.Ratio.Median >= g.factor
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Run runs one command line and returns the exit code. SIGINT and SIGTERM end
-// the command, a second one the program.
+// Run runs one command line and returns the exit code. The first SIGINT or SIGTERM cancels the command. A second
+// signal ends the program.
 func Run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()

@@ -23,7 +23,7 @@ type Cluster struct {
 
 	endpoints func(target string) []string
 	combined  Router   // the router in the first store, if the Layout has one
-	pds       []string // the addresses of the placement drivers; empty for a peer
+	pds       []string // the placement drivers' addresses; empty for systems other than Miruvor
 	dir       string
 	grace     time.Duration // how long a process may take to stop before it is killed
 	children  []*proc.Child
@@ -35,7 +35,7 @@ type Cluster struct {
 // Endpoints lists the addresses for a target, or none if its protocol is not served.
 func (c *Cluster) Endpoints(target string) []string { return c.endpoints(target) }
 
-// Dir holds the logs, and the data of a peer.
+// Dir returns the directory with the logs. For a system other than Miruvor, it also holds the data.
 func (c *Cluster) Dir() string { return c.dir }
 
 // everywhere gives all clients the same endpoints.
@@ -63,7 +63,7 @@ func (c *Cluster) run(name, binary string, args ...string) (*proc.Child, error) 
 	return child, err
 }
 
-// started starts a process as run does, and adds it to the processes whose CPU time is measured.
+// started is like Cluster.run, but also adds the new process to those whose CPU time is measured.
 func (c *Cluster) started(kind, name, binary string, args ...string) error {
 	child, err := c.run(name, binary, args...)
 	if err == nil {
@@ -76,7 +76,8 @@ const (
 	startTimeout = time.Minute
 	lookEvery    = launch.PollInterval
 
-	// A playground cleans up after its children; a peer needs no graceful stop.
+	// These are the times that a process gets to stop. A playground needs time to clean up after its children. The
+	// servers of other systems need no graceful stop.
 	playgroundGrace = 15 * time.Second
 	peerGrace       = time.Second
 )
@@ -139,5 +140,5 @@ func (c *Cluster) Stop() {
 	}
 	proc.Stop(context.Background(), c.grace, running...)
 	c.children = nil
-	_ = os.RemoveAll(c.dir) // what is left is in the temporary directory
+	_ = os.RemoveAll(c.dir) // after a failure, only temporary files remain
 }

@@ -18,7 +18,8 @@ const (
 	followTimeout = 2 * time.Minute
 )
 
-// CombinedWithLeases returns the layout in which reads can be local.
+// CombinedWithLeases returns a layout with a router in the first store's process, and with lease reads. That router
+// can serve a read without a network hop.
 func CombinedWithLeases() Layout { return Layout{Combined: true, PDFlags: []string{"--reads-lease"}} }
 
 // addRouterTo makes a store run the cluster's first router.
@@ -33,8 +34,8 @@ func (s *starter) addRouterTo(store *launch.Store) error {
 	return launch.WriteRouterConfig(store.RouterConfig, slices.Concat(c.routerArgs(c.combined, s.memoryFlag("router")), c.tlsFlags(), s.RouterFlags))
 }
 
-// AwaitLocalReads repeats a read through the router of a Combined layout, until the leader of its shard has followed
-// that traffic and serves it locally. The cluster must have leases.
+// AwaitLocalReads repeats a read through the router of a Combined layout. It returns once the shard's leadership has
+// moved to the store in the router's process, and that store serves the read locally. The cluster must have leases.
 func (c *Cluster) AwaitLocalReads(ctx context.Context, read func(context.Context) error) error {
 	const reads = 200
 	return c.Await(ctx, followTimeout, func(ctx context.Context) error {

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/delay"
 )
 
-// Delays slow down the stores of a local Layout. The CPU time that this takes is not the cluster's.
+// Delays slow down the stores of a local Layout. The CPU time for injecting the delays is not charged to the cluster.
 type Delays struct {
 	// RoundTrip is added between a store and every process that connects to it.
 	RoundTrip time.Duration

@@ -48,8 +48,9 @@ func (l Layout) memoryFlag(kind string) string {
 	return "--memory=" + map[string]string{"pd": "640MiB", "kvnode": "1GiB", "router": "768MiB"}[kind]
 }
 
-// Daemons starts Miruvor without a playground, which has one machine, one router and no flags for the
-// placement driver. It waits for the leaders to be spread evenly. Automatic splits are off.
+// Daemons starts Miruvor's daemons directly. It is for layouts that a playground cannot offer, because a playground
+// has one machine, one router and no flags for the placement driver. Daemons waits for the leaders to be spread
+// evenly. Automatic splits are off.
 func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (*Cluster, error) {
 	c, err := start("daemons", peerGrace)
 	if err != nil {
@@ -69,7 +70,7 @@ type starter struct {
 	cluster  *Cluster
 	binDir   string
 	warnings io.Writer
-	ports    int // used so far
+	ports    int // the number of ports used so far
 }
 
 const thisMachine = "this machine"

@@ -25,11 +25,11 @@ type host struct {
 	name     string
 	shell    *proc.Child
 	in, out  *os.File
-	lines    *bufio.Reader // of out
+	lines    *bufio.Reader // reads from the field out
 	marker   string        // begins the line that ends a command's output
 	warnings io.Writer
 
-	// Known after prepare.
+	// host.prepare sets these fields.
 	ip       string
 	raftLogs string // a directory on tmpfs
 	daemons  []daemon
@@ -37,7 +37,7 @@ type host struct {
 
 type daemon struct {
 	usage.Process
-	name string // also of its log
+	name string // also the name of the daemon's log
 }
 
 const (
@@ -134,7 +134,8 @@ func (h *host) lost(cause error) error {
 	return fmt.Errorf("%s: the shell does not answer (%w): %s", h.name, cause, proc.Tail(h.shell.Spec.Log, 10))
 }
 
-// start runs a daemon in the background. A wrapper is a command that runs the daemon under its own pid.
+// start runs a daemon in the background. The optional wrapper is put before the daemon's command line. The daemon
+// must get the wrapper's pid, as it does with exec.
 func (h *host) start(kind, name string, wrapper, args []string) (usage.Process, error) {
 	command := `"$bin"` + proc.Spec{Path: "miruvor-" + kind, Args: args}.Command()
 	if len(wrapper) > 0 {
@@ -174,7 +175,7 @@ func (h *host) checkRunning() error {
 	return nil
 }
 
-// close waits until the shell has cleaned up, and warns if it has not said so.
+// close waits until the shell has cleaned up. It warns if the shell has not confirmed the cleanup.
 func (h *host) close() {
 	defer h.out.Close()
 	h.in.Close()

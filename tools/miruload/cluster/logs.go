@@ -6,10 +6,10 @@ import (
 	"syscall"
 )
 
-// LogBytes is the space that the stores' Raft logs take. On tmpfs that is memory beside the
-// resident size of the processes. It is 0 for a peer.
+// LogBytes returns the space that the stores' Raft logs take. On tmpfs that is memory in addition to the resident
+// size of the processes. It is 0 for systems other than Miruvor.
 func (c *Cluster) LogBytes() (sum int64) {
-	ready, _ := c.Ready() // a peer has no ready file
+	ready, _ := c.Ready() // only a playground has a ready file
 	for _, s := range ready.Stores {
 		_ = filepath.WalkDir(s.LogDir, func(path string, _ fs.DirEntry, _ error) error {
 			var stat syscall.Stat_t

@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// Miruvor starts a placement driver, three stores and a router with default
-// settings: the playground of the miructl in binDir, which takes further flags.
-// Only automatic splits are off, because the number of shards is part of a measurement.
+// Miruvor runs the playground of the miructl in binDir with the given flags. That starts a placement driver, three
+// stores and a router. The settings are the defaults, except that automatic splits are off, because the number of
+// shards is a parameter of a measurement.
 func Miruvor(ctx context.Context, binDir string, flags ...string) (*Cluster, error) {
 	c, err := start("miruvor", playgroundGrace)
 	if err != nil {
@@ -129,14 +129,15 @@ func (c *Cluster) awaitRouter(ctx context.Context, r Router) error {
 	client := redis.NewClient(&redis.Options{Addr: r.Redis, TLSConfig: config})
 	defer client.Close()
 	return c.await(ctx, func(ctx context.Context) error {
-		if err := listening(ctx, r.Redis); err != nil { // the client would log its failure
+		// Check the port first, because the Redis client would log a failure to connect.
+		if err := listening(ctx, r.Redis); err != nil {
 			return err
 		}
 		return client.Ping(ctx).Err()
 	})
 }
 
-// WithRouter runs another router while use runs.
+// WithRouter starts an additional router, passes it to the callback, and stops it afterwards.
 func (c *Cluster) WithRouter(ctx context.Context, binDir string, use func(Router) error) error {
 	r, err := c.AddRouter(ctx, binDir)
 	if err != nil {

@@ -14,16 +14,16 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// Redis starts a master and two replicas that append every write to a file and
-// flush it as fsync says: everysec or always. The endpoint is the master's. The binary may be Valkey's.
+// Redis starts a master and two replicas with append-only files. The argument fsync is the value of appendfsync:
+// "everysec" or "always". The endpoint is the master's. The binary may be Valkey's.
 func Redis(ctx context.Context, binary, fsync string) (*Cluster, error) {
 	return startReplicated(ctx, "redis", binary, replicas,
 		"--appendonly", "yes", "--appendfsync", fsync, "--save", "",
 		"--repl-diskless-sync-delay", "0") // only makes the start quicker
 }
 
-// Kvrocks starts a master and two replicas with default settings, which do not sync RocksDB's log. With
-// syncs, each server syncs every write.
+// Kvrocks starts a master and two replicas with default settings, which do not sync RocksDB's log. If the last
+// argument is true, each server syncs every write instead.
 func Kvrocks(ctx context.Context, binary string, syncs bool) (*Cluster, error) {
 	if syncs {
 		return startReplicated(ctx, "kvrocks", binary, replicas, "--rocksdb.write_options.sync", "yes")
@@ -78,7 +78,8 @@ func (c *Cluster) replicate(ctx context.Context, kind, binary string, servers in
 
 // replicated succeeds once a write to the master has reached all replicas.
 func replicated(ctx context.Context, addr string) error {
-	if err := listening(ctx, addr); err != nil { // the client would log its failure
+	// Check the port first, because the Redis client would log a failure to connect.
+	if err := listening(ctx, addr); err != nil {
 		return err
 	}
 	master := redis.NewClient(&redis.Options{

@@ -51,8 +51,7 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 // restartTimeout lets a full store replay its log on a busy machine.
 const restartTimeout = 5 * time.Minute
 
-// Restart starts a store that has ended by the command that started it, and
-// waits until the playground has noticed.
+// Restart starts a stopped store again with its original command line, and waits until the playground has noticed.
 func (c *Cluster) Restart(ctx context.Context, store uint64) error {
 	before, err := c.store(store)
 	if err != nil {
@@ -89,8 +88,8 @@ func (c *Cluster) store(id uint64) (ReadyStore, error) {
 	return ReadyStore{}, fmt.Errorf("the playground has no store %d", id)
 }
 
-// alive reports whether a process exists and is not a zombie. The first thread can be a zombie
-// while others still hold the files and their locks.
+// alive reports whether a process exists and has not fully exited. It is not enough that the main thread is a zombie,
+// because other threads may still hold the process's files and locks.
 func alive(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

@@ -17,8 +17,8 @@ type SSH struct {
 	// RouterHosts get the routers in turn. Default: Hosts.
 	RouterHosts []string
 	Config      string // a file for ssh -F; optional
-	BinDir      string // of the daemons there; empty stands for the PATH
-	Dir         string // in which each machine gets a temporary directory
+	BinDir      string // the daemons' directory on the remote machines; empty means the PATH
+	Dir         string // the parent of the temporary directory on each machine
 	PortBase    int    // the first port that the daemons listen on
 	// Insecure allows addresses that are not private. The daemons have neither TLS nor users.
 	Insecure bool
@@ -28,7 +28,7 @@ type SSH struct {
 // ProxyCommand.
 var hostName = regexp.MustCompile(`^(\w[\w.-]*@)?[\w:][\w.:-]*$`)
 
-// Validate refuses what cannot run that many stores.
+// Validate checks the host names, and that the configuration can run the given number of stores.
 func (s SSH) Validate(stores int) error {
 	for _, name := range slices.Concat(s.Hosts, s.RouterHosts) {
 		if !hostName.MatchString(name) {
@@ -56,7 +56,8 @@ func (s SSH) routerHost(router int) string {
 	return s.Hosts[router%len(s.Hosts)]
 }
 
-// args makes ssh run a shell. It asks nothing, and leaves keys and their checks to the user's configuration.
+// args returns the arguments that make ssh run a shell without any prompt. Keys and host key checks follow the user's
+// ssh configuration.
 func (s SSH) args(name string) []string {
 	args := []string{"-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20", "-o", "ServerAliveInterval=10"}
 	if s.Config != "" {

@@ -61,7 +61,8 @@ func (c *caller) do(ctx context.Context, op workload.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, c.shared.config.Timeout)
 	defer cancel()
 	c.missing = false
-	// Allocated per operation: a client that timed out may still be sending the last one.
+	// Each operation gets a newly allocated key, because a client that has timed out may still be sending the
+	// previous key.
 	key := c.shared.keys.Key(op.Index)
 	switch op.Kind {
 	case workload.Read:

@@ -13,12 +13,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Config says what to do to which store.
+// Config describes a load and the system that it runs against.
 type Config struct {
-	Target string // its name, for the result
+	Target string // the name of the system under test, for the result
 	// Connections are shared by the callers evenly. Required.
 	Connections []target.KV
-	// Servers are charged for their CPU time. Empty means it is not measured.
+	// Servers are the processes whose CPU time is measured. The list may be empty.
 	Servers []usage.Process
 
 	// Mix is get, put, ycsb-a to ycsb-f, or weights such as read=9,update=1.

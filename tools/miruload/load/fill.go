@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// fillAttempts bounds how often a record is written before Fill gives up. The
-// same value twice does no harm.
+// fillAttempts bounds how often Fill tries to write a record. Retrying is safe, because each attempt writes the same
+// value.
 const fillAttempts = 20
 
 // fillPause is the backoff between attempts. It is multiplied by the number of attempts so far.
@@ -21,7 +21,8 @@ const fillPause = 50 * time.Millisecond
 // preloaders is enough callers to fill a store quickly.
 const preloaders = 256
 
-// Preload writes the keys of a load that does not verify, however few callers it has.
+// Preload writes the keys for a load that does not set Config.Verify. It uses many callers even if the load itself
+// has few.
 func Preload(ctx context.Context, c Config) error {
 	c.Callers = max(c.Callers, preloaders)
 	l, err := New(c)

@@ -19,11 +19,12 @@ type keyState struct {
 	// A logical clock that orders the completions of reads and writes.
 	ends  uint64
 	began uint64 // the value of ends when the last write began
-	// shown lists the writes in late that a read has returned, and that no other write has replaced since.
+	// shown lists the possibly delayed writes (see the type late) that a read has returned, and that no other write
+	// has replaced since.
 	shown []uint64
 }
 
-// late is a write that may take effect long after it ended.
+// late is a write that may take effect long after its call has returned.
 type late struct {
 	again    bool // the write may take effect more than once, so it never counts as replaced
 	seen     uint64
@@ -42,8 +43,9 @@ func (p *keyState) mayBeLate(sequence uint64, again bool) {
 	p.late[sequence] = &late{again: again}
 }
 
-// observe records that a write was current at some time between began and now. All writes seen
-// before then are replaced, and cannot take effect again.
+// observe records that the write with this sequence number was the key's value at some time during an operation that
+// ends now. The second argument is the logical time at which the operation began. All other writes that were seen
+// before that time count as replaced, and cannot take effect again.
 func (p *keyState) observe(sequence, began uint64) {
 	p.ends++
 	p.shown = slices.DeleteFunc(p.shown, func(other uint64) bool {

@@ -14,7 +14,7 @@ import (
 // effect at any later time, but only once. A refused write must never be seen.
 type ledger struct {
 	run    uint64
-	size   int // of values
+	size   int // the size of each value
 	shards [256]struct {
 		sync.Mutex
 		pages map[uint64]*keyState
@@ -46,7 +46,8 @@ func (l *ledger) keyState(index uint64) *keyState {
 	return p
 }
 
-// beginWrite numbers the next write of a key. The caller must end it.
+// beginWrite waits for the key's previous write, and returns the stamp of the next write. The caller must call
+// endWrite afterwards.
 func (l *ledger) beginWrite(index uint64) stamp {
 	p := l.keyState(index)
 	p.writing <- struct{}{}
@@ -93,7 +94,7 @@ func (l *ledger) endWrite(s stamp, o outcome) {
 	}
 }
 
-// beginRead returns what a read that begins now must see at least.
+// beginRead returns the key's state at the start of a read. It determines the oldest write that the read may return.
 func (l *ledger) beginRead(index uint64) readStart {
 	p := l.keyState(index)
 	p.mu.Lock()
@@ -161,7 +162,7 @@ func (l *ledger) count(how func(*result.Verify)) {
 	how(&l.found)
 }
 
-// verdict is what was found so far.
+// verdict returns the results of the checks so far.
 func (l *ledger) verdict() *result.Verify {
 	l.mu.Lock()
 	defer l.mu.Unlock()

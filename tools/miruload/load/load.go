@@ -66,8 +66,8 @@ func (l *Load) Judge(index uint64, value []byte, found bool) {
 // Verdict returns what all runs and Judge have found. It needs Config.Verify.
 func (l *Load) Verdict() *result.Verify { return l.shared.ledger.verdict() }
 
-// Run puts the load on and returns what was measured. If ctx ends within the
-// measured window, it returns the result so far together with the error.
+// Run generates the load and returns the measurements. If ctx ends within the measured window, it returns the result
+// so far together with the error.
 func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 	start := time.Now()
 	w := window{begin: start.Add(l.config.Warmup)}

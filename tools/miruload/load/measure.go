@@ -35,8 +35,8 @@ const (
 	maxInterval = 10 * time.Second
 )
 
-// watch samples the processes at both ends of the window and takes what was
-// recorded in between.
+// watch samples the processes' resource usage at both ends of the window. In between, it collects the callers'
+// results once per interval.
 func (m *measurement) watch(ctx context.Context) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -76,7 +76,7 @@ func (m *measurement) interrupt() {
 	m.charge()
 }
 
-// marks is what processes had used at one end of the window.
+// marks holds the resource usage of the processes at the start or the end of the measured window.
 type marks struct {
 	servers, client []usage.Sample
 	busy            time.Duration
@@ -113,8 +113,8 @@ func (m *measurement) charge() {
 	}
 }
 
-// pass adds a tally to the total, and to the timeline as an interval that ends now. A zero time marks results
-// that arrived after the window, which count only in the total.
+// pass adds a tally to the total, and to the timeline as an interval that ends at the given time. A zero time marks
+// results that arrived after the window, which count only in the total.
 func (m *measurement) pass(t *tally, now time.Time) {
 	m.total.merge(t)
 	if now.IsZero() {

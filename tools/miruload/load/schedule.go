@@ -13,12 +13,12 @@ func (w window) holds(t time.Time) bool { return !t.Before(w.begin) && t.Before(
 
 // schedule says when operations are due.
 type schedule interface {
-	// next waits until the caller's next operation is due. It is late if no caller was free before
-	// the window ended. At the end, or when ctx ends, ok is false.
+	// next waits until the caller's next operation is due. The result late is true if no caller was free to send the
+	// operation before the window ended. The result ok is false when the schedule or ctx has ended.
 	next(ctx context.Context, timer *time.Timer) (due time.Time, late, ok bool)
 	// counts reports whether the latency of an operation belongs to the window.
 	counts(due, answered time.Time) bool
-	// holds reports whether a time is in the window; responses then count as throughput.
+	// holds reports whether a time is in the measured window. Only responses within the window count as throughput.
 	holds(time.Time) bool
 }
 
@@ -38,7 +38,7 @@ func (c closed) counts(_, answered time.Time) bool { return !answered.Before(c.b
 type open struct {
 	window
 	start time.Time
-	every float64 // nanoseconds
+	every float64 // the time between two operations, in nanoseconds
 	taken atomic.Int64
 }
 

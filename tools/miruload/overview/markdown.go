@@ -43,7 +43,7 @@ func ycsbTable(b *result.Bench) string {
 	return strings.Join(lines, "\n")
 }
 
-// rows has a line for each system, with the workloads side by side. Only the first has the heading.
+// rows returns a table row for each system, with the workloads side by side. Only the first row shows the heading.
 func rows(b *result.Bench, heading string, callers int, works ...string) (lines []string) {
 	for _, s := range systems {
 		cells, measured := []string{heading, s.label}, false

@@ -13,7 +13,7 @@ type system struct {
 	name  string // the system's name in package bench
 	label string
 	ours  bool
-	// brief systems are measured only where the chart needs them.
+	// brief says that the system is measured only with the loads that the chart shows.
 	brief bool
 }
 
@@ -53,8 +53,8 @@ func ChartLoads() []bench.Load {
 	})
 }
 
-// Loads lists what the overview measures, in order. YCSB comes last, because it adds keys to the
-// cluster, which the interfaces of Miruvor share.
+// Loads lists what the overview measures, in order. YCSB comes last because it adds keys. All of Miruvor's client
+// protocols are measured on the same cluster, so those keys would affect later loads.
 func Loads() (loads []bench.Load) {
 	for _, s := range systems {
 		for _, work := range works {

@@ -83,8 +83,8 @@ func ratios(b *result.Bench) section {
 
 func ours(c *result.Cell) bool { return strings.HasPrefix(c.System, "Miruvor") }
 
-// matches reports whether two cells are comparable. Another build of Miruvor must also use the
-// same client variant.
+// matches reports whether a result of Miruvor can be compared with a result of another system. If that system is
+// another build of Miruvor, both results must also come from the same kind of client.
 func matches(own, peer *result.Cell) bool {
 	if peer.Work != own.Work || peer.Callers != own.Callers {
 		return false

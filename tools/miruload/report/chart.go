@@ -141,7 +141,7 @@ func latencyTicks(first, last float64) []plot.Tick {
 	return ticks
 }
 
-// pointTicks marks where the first line was measured.
+// pointTicks returns an axis tick for the X value of each point of the first line.
 func pointTicks(lines []line) (ticks []plot.Tick) {
 	for _, p := range lines[0].points {
 		ticks = append(ticks, plot.Tick{Value: p.X, Label: strconv.FormatFloat(p.X, 'f', -1, 64)})
@@ -160,8 +160,8 @@ func percentileLine(name string, r *result.Run) line {
 	return l
 }
 
-// latencyLine is one of a run's latencies as time passes. Intervals in which nothing
-// was answered have none.
+// latencyLine plots one latency figure of a run over time. The callback selects the figure. Intervals without any
+// response get no point.
 func latencyLine(name string, r *result.Run, of func(result.Interval) int64) line {
 	l := line{name: name}
 	for _, i := range r.Timeline {

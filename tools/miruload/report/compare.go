@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Compare prints what changed from one result to another, for every load that
-// both hold. It returns how many those were.
+// Compare prints what changed from one result to another, for every load that both contain. It returns the number of
+// compared loads.
 func Compare(out io.Writer, from, to *result.Bench) (compared int) {
 	for _, warning := range caveats(from, to) {
 		fmt.Fprintln(out, warning)

@@ -117,8 +117,8 @@ func runCharts(r *result.Run) []chart {
 	}
 }
 
-// benchCharts draws two charts for each load: all systems together, each in
-// its middle round.
+// benchCharts draws two charts for each load. A chart shows all systems, and uses each system's round with the median
+// throughput.
 func benchCharts(b *result.Bench) []chart {
 	type load struct {
 		work    string

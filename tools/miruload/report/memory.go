@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// memoryByServer shows each system's servers after the load that left them largest.
+// memoryByServer shows the memory of each system's servers. For each system it takes the load after which they used
+// the most.
 func memoryByServer(b *result.Bench) section {
 	s := section{
 		title:  "Memory per server",

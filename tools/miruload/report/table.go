@@ -98,7 +98,7 @@ func remarks(r *result.Run) []string {
 	return all
 }
 
-// NoisyPercent is the use of one core by other processes that makes a run unreliable. It
+// NoisyPercent is the CPU use of unrelated processes, in percent of one core, at which a run becomes unreliable. It
 // applies only if the servers' pids are known.
 const NoisyPercent = 20
 

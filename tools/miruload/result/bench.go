@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Bench is the same loads on several systems, in rounds.
+// Bench holds the results of the same loads on several systems. Each load is measured repeatedly, once per round.
 type Bench struct {
 	Format  int       `json:"format"`
 	Version string    `json:"version"`
@@ -18,7 +18,7 @@ type Bench struct {
 	Notes    []string  `json:"notes,omitempty"`
 }
 
-// Verdict is one target and what came of it. The median of the rounds counts.
+// Verdict says whether Miruvor has met one performance target, judged by the median of the rounds.
 type Verdict struct {
 	Target  string  `json:"target"`
 	Factor  float64 `json:"factor"` // the target, as a multiple of the peer's figure

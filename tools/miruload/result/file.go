@@ -9,7 +9,7 @@ import (
 // Format is the version of the files written here.
 const Format = 1
 
-// WriteFile keeps a Run or a Bench as JSON.
+// WriteFile saves a Run or a Bench as JSON.
 func WriteFile(path string, figures any) error {
 	text, err := json.MarshalIndent(figures, "", "  ")
 	if err != nil {

@@ -11,12 +11,12 @@ import (
 // Run is one load against one target.
 type Run struct {
 	Format  int       `json:"format"`
-	Version string    `json:"version"` // of the program that measured
+	Version string    `json:"version"` // the version of miruload
 	Started time.Time `json:"started"`
 	Machine Machine   `json:"machine"`
 	Load    Load      `json:"load"`
 
-	Seconds      float64 `json:"seconds"` // of the measured window
+	Seconds      float64 `json:"seconds"` // the length of the measured window
 	Operations   int64   `json:"operations"`
 	OpsPerSecond float64 `json:"ops_per_second"`
 	// Missing counts reads of keys that were not there.
@@ -67,7 +67,7 @@ type Load struct {
 	Seed         uint64  `json:"seed"`
 }
 
-// Latency sums a histogram up, in microseconds.
+// Latency summarizes a histogram of latencies, in microseconds.
 type Latency struct {
 	Count int64   `json:"count"`
 	Mean  float64 `json:"mean_us"`
@@ -110,7 +110,7 @@ func PercentilesOf(h *hdr.Histogram) []Percentile {
 	return points
 }
 
-// Interval is a part of the window.
+// Interval holds the results of one time slice of the measured window.
 type Interval struct {
 	Seconds      float64 `json:"at_seconds"` // the end of the interval, counted from the start of the window
 	OpsPerSecond float64 `json:"ops_per_second"`
@@ -130,7 +130,7 @@ type Server struct {
 	CPUPercent float64 `json:"cpu_percent"` // of one core
 }
 
-// Charge divides what the processes spent among the operations.
+// Charge records the resource usage of the server processes, and computes their CPU time per operation.
 func (r *Run) Charge(spent []usage.Spent) {
 	if len(spent) == 0 || r.Operations == 0 {
 		return
@@ -157,7 +157,7 @@ func (r *Run) RSSBytes() (sum int64) {
 
 // Verify is the result of checking every read against the acknowledged writes.
 type Verify struct {
-	Reads      int64    `json:"reads"` // checked
+	Reads      int64    `json:"reads"` // the number of checked reads
 	Wrong      int64    `json:"wrong"`
 	Examples   []string `json:"examples,omitempty"` // descriptions of a few wrong reads
 	Unknown    int64    `json:"unknown_writes"`     // with an unknown outcome

@@ -6,11 +6,11 @@ import (
 	"github.com/miruvor/miruvor/internal/version"
 )
 
-// Study answers a question that takes more than one load, with tables and
-// charts. The points of its charts are all that was measured.
+// Study is the report of an experiment that takes more than one load. It consists of tables and charts. The charts
+// contain every measured point.
 type Study struct {
 	Format  int       `json:"format"`
-	Version string    `json:"version"` // of the program that measured
+	Version string    `json:"version"` // the version of miruload
 	Started time.Time `json:"started"`
 	Seconds float64   `json:"seconds"` // the duration of the whole study
 	Machine Machine   `json:"machine"`

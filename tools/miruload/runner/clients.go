@@ -47,7 +47,7 @@ func RedisOptions(addr string, connections int) *redis.Options {
 	}
 }
 
-// CheckSum fails unless some counters add up to want. A missing key counts as 0.
+// CheckSum fails unless the counters under the keys add up to the expected sum. A missing key counts as 0.
 func CheckSum(ctx context.Context, c *redis.Client, keys []string, want int) error {
 	values, err := c.MGet(ctx, keys...).Result()
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // Flags is the flag set of a study. It also collects the checks of the flags' values.
 type Flags struct {
 	*pflag.FlagSet
-	// ZeroMeansDefault replaces a 0 in each Number by its default. The released studies big, failover, scan
-	// and sweep do that, and new studies should not.
+	// ZeroMeansDefault makes the value 0 select the default, for each flag declared with Number. The released studies
+	// "big", "failover", "scan" and "sweep" set it. New studies should not.
 	ZeroMeansDefault bool
 
 	runner *Runner

@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 
-// ErrTryAgain is a refusal under contention. It is counted, and any other error ends the run.
+// ErrTryAgain is a refusal under contention. A Load counts this error and continues. Any other error ends the run.
 var ErrTryAgain = errors.New("TRYAGAIN")
 
 // Load is a closed loop of callers on one cluster, with the samples that were taken of it.
 type Load struct {
 	Name string
-	// Cluster is charged for its CPU time.
+	// Cluster is the cluster whose CPU time is measured.
 	Cluster *cluster.Cluster
 	Callers int
 	// Pipelined is the number of commands in one Call. Default 1. Latency is that of the whole Call.
@@ -95,7 +95,8 @@ func (l *Load) Measure(ctx context.Context, window time.Duration) error {
 	return group.Wait()
 }
 
-// Record adds a sample, with the CPU time that the cluster spends while measure runs.
+// Record runs the callback, and adds the sample that it returns. The sample also gets the CPU time that the cluster
+// has spent meanwhile.
 func (l *Load) Record(measure func() (Sample, error)) error {
 	var s Sample
 	cost, err := Charge(l.Cluster.Processes, func() (err error) {
@@ -110,7 +111,8 @@ func (l *Load) Record(measure func() (Sample, error)) error {
 	return nil
 }
 
-// Run repeats the calls until the window has passed, and waits for the last. Each caller makes at least one.
+// Run repeats the calls until the window has passed, and waits for those in flight. Each caller makes at least one
+// call.
 func (l *Load) Run(ctx context.Context, window time.Duration) (Sample, error) {
 	var refused atomic.Int64
 	began, latencies := time.Now(), make([][]time.Duration, l.Callers)

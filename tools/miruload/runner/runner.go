@@ -31,7 +31,8 @@ type Runner struct {
 	// Began is when the study started.
 	Began time.Time
 
-	// Each load is measured for Window in each of the Rounds. A study binds its flags to both.
+	// Rounds is how often each load is measured, and Window is the length of one measurement. A study binds its flags
+	// to both.
 	Rounds int
 	Window time.Duration
 	// Only selects the parts of the study.
@@ -40,10 +41,11 @@ type Runner struct {
 	cleanups []func()
 }
 
-// Defer calls cleanup when the current table ends, or else the study.
+// Defer schedules a cleanup for the end of the Table that is being measured. Outside a Table, the cleanup runs when
+// the study ends.
 func (r *Runner) Defer(cleanup func()) { r.cleanups = append(r.cleanups, cleanup) }
 
-// cleanUp runs the cleanups in reverse order, except for the first keep of them.
+// cleanUp runs r.cleanups[keep:] in reverse order.
 func (r *Runner) cleanUp(keep int) {
 	for _, cleanup := range slices.Backward(r.cleanups[keep:]) {
 		cleanup()
@@ -126,13 +128,13 @@ func Rounds[T any](r *Runner, items []T, measure func(item T) error) error {
 // Cost is what some servers spent on a piece of work.
 type Cost struct {
 	CPU time.Duration
-	// RSSBytes is their resident memory when the work has ended.
+	// RSSBytes is the servers' resident memory when the work has ended.
 	RSSBytes int64
-	// ByProcess has both figures for each process.
+	// ByProcess has the CPU time and the memory of each process.
 	ByProcess []usage.Spent
 }
 
-// Charge measures the servers while work runs.
+// Charge runs the callback, and returns what the servers have spent meanwhile.
 func Charge(servers []usage.Process, work func() error) (cost Cost, _ error) {
 	before, err := usage.Take(servers)
 	if err != nil {

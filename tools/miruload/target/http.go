@@ -19,10 +19,10 @@ import (
 // httpKV uses a router's HTTP API, with keep-alive connections.
 type httpKV struct {
 	client  *http.Client
-	kv      string // the URL below which keys are
+	kv      string // the URL prefix of all keys
 	scanURL string
 	scans   *scanMode
-	// authorization is the value of that header, or empty.
+	// authorization is the value of the Authorization header, or empty.
 	authorization string
 }
 
@@ -73,7 +73,7 @@ func (h httpKV) Put(ctx context.Context, key, value []byte) error {
 	if answer.StatusCode != http.StatusOK {
 		return failed(answer)
 	}
-	_, err = io.Copy(io.Discard, answer.Body) // or the connection cannot be used again
+	_, err = io.Copy(io.Discard, answer.Body) // the connection is reused only if the body is read
 	return err
 }
 

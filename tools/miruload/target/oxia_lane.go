@@ -45,7 +45,8 @@ func (l *oxiaLane) run(ctx context.Context, queue <-chan *oxiaCall, linger time.
 	}
 }
 
-// collect returns the next call and those that follow within linger, or nil once ctx ends.
+// collect returns a batch: the next call from the queue, and the calls that arrive within the given duration after
+// it. It returns nil once ctx ends.
 func collect(ctx context.Context, queue <-chan *oxiaCall, linger time.Duration) (calls []*oxiaCall) {
 	var due <-chan time.Time
 	for size := 0; size < oxiaBatchBytes && len(calls) < oxiaBatchCalls; {

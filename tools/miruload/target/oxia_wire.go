@@ -71,7 +71,8 @@ func (o *oxia) stream(ctx context.Context, addr, method string, manyRequests boo
 func exchange(stream grpc.ClientStream, request message) (message, error) {
 	var m emptypb.Empty
 	m.ProtoReflect().SetUnknown([]byte(request))
-	if err := stream.SendMsg(&m); err != nil && !errors.Is(err, io.EOF) { // after EOF, receive has the cause
+	// If the send fails with EOF, the next receive returns the real cause.
+	if err := stream.SendMsg(&m); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	return receive(stream)
@@ -83,7 +84,7 @@ func receive(stream grpc.ClientStream) (message, error) {
 	return message(m.ProtoReflect().GetUnknown()), err
 }
 
-// message is an encoded protocol buffer. It travels as the unknown fields of an empty one.
+// message is an encoded protocol buffer. It passes through gRPC as the unknown fields of an empty proto message.
 type message []byte
 
 func (m message) withBytes(field protowire.Number, b []byte) message {

@@ -60,7 +60,7 @@ func (r redisKV) Put(ctx context.Context, key, value []byte) error {
 
 func (r redisKV) FillBatch() int { return redisBatch }
 
-// Fill waits for the replicas once, behind the last key.
+// Fill writes the keys. It waits for the replicas only once, after the last key.
 func (r redisKV) Fill(ctx context.Context, keys, values [][]byte) error {
 	if r.wait == 0 && len(keys) == 1 {
 		return r.client.Set(ctx, string(keys[0]), values[0], 0).Err()

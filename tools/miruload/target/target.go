@@ -47,7 +47,7 @@ type Options struct {
 	Credentials credentials.TransportCredentials
 	// TLS is for Redis and HTTP what Credentials is for gRPC.
 	TLS *tls.Config
-	// Login is not sent to etcd or Oxia.
+	// Login holds the user's credentials. It is not sent to etcd or Oxia.
 	Login access.Credentials
 	// Callers is how many goroutines will use the connection.
 	Callers int

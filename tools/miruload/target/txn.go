@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Change replaces the value of a key, if it is the old one.
+// Change is a compare-and-swap: it sets Key to New if its value is Old.
 type Change struct{ Key, Old, New []byte }
 
 // Transactor is a [KV] with transactions.

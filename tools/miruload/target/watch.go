@@ -13,8 +13,8 @@ import (
 // Watcher is a KV that has watches.
 type Watcher interface {
 	KV
-	// Watch follows a key or a prefix from now on, until ctx ends or the watch fails. It calls ready
-	// once when the watch is established, and put with each new value.
+	// Watch follows a key or a prefix from now on, until ctx ends or the watch fails. It calls ready() once when the
+	// watch is established, and put(value) for each new value.
 	Watch(ctx context.Context, key []byte, isPrefix bool, ready func(), put func(value []byte)) error
 }
 

@@ -26,7 +26,7 @@ const (
 	CutOff     CutMode = "off"
 )
 
-// Create is one run of backup create.
+// Create is one run of `miructl backup create`.
 type Create struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal

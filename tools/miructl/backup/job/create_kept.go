@@ -16,7 +16,8 @@ import (
 // keptPageTimeout is how long one page is retried. It outlasts a failover of the placement driver.
 const keptPageTimeout = time.Minute
 
-// SaveKept is one run of kept backup. It turns a copy of a replica, which a store has set aside, into a backup.
+// SaveKept is one run of `miructl kept backup`. It turns a kept copy (a replica's data that a store has set aside)
+// into a backup.
 type SaveKept struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal

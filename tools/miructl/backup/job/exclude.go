@@ -21,7 +21,7 @@ func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backu
 	defer cancel()
 	listed, err := c.ListNamespaces(ctx)
 	if err != nil {
-		return // the backup reports that it lacks the namespaces
+		return // The backup itself reports it if the namespaces cannot be read.
 	}
 	for _, name := range excluded {
 		if admin.FindNamespace(listed, name) == nil {
@@ -30,7 +30,7 @@ func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backu
 	}
 }
 
-// checkExcluded calls report for each excluded namespace that is no cache.
+// checkExcluded calls report for each excluded namespace that is not configured as a cache.
 func checkExcluded(ctx context.Context, c *admin.Cluster, excluded backup.Excluded, report func(message string)) error {
 	if len(excluded) == 0 {
 		return nil
@@ -45,7 +45,8 @@ func checkExcluded(ctx context.Context, c *admin.Cluster, excluded backup.Exclud
 	return nil
 }
 
-// durableAmong returns the excluded namespaces that exist and are no caches. Their keys are probably needed.
+// durableAmong returns the excluded namespaces that exist and are not configured as caches. Excluding them is
+// probably a mistake.
 func durableAmong(listed *pdpb.ListNamespacesResponse, excluded backup.Excluded) []string {
 	return slices.DeleteFunc(slices.Clone(excluded), func(name string) bool {
 		n := admin.FindNamespace(listed, name).GetNamespace()

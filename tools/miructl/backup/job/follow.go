@@ -31,7 +31,7 @@ const (
 	findRoutersAfter = 30 * time.Second
 )
 
-// Follow is one run of backup follow. Only the goroutine that calls Run uses it.
+// Follow is one run of `miructl backup follow`. Only the goroutine that calls Run uses it.
 type Follow struct {
 	Cluster *admin.Cluster
 	Log     *slog.Logger
@@ -42,14 +42,14 @@ type Follow struct {
 	routers []string
 	// reconnect ends the backup process, so that it starts again with other routers.
 	reconnect context.CancelFunc
-	advanced  time.Time // when it last wrote a delta, or looked for routers
+	advanced  time.Time // when the process last wrote a delta, or looked for routers
 	newest    *backup.Delta
 	// failing has the warnings that warnOnce has logged, for as long as their calls keep failing.
 	failing map[string]bool
-	// unread is why the last delta lacks changes to the settings, namespaces or users.
+	// unread is the error from reading the settings, namespaces or users for the last delta, or nil.
 	unread error
-	// revision is the revision of the access policy that was read just before the attachments were last read
-	// completely.
+	// revision is a revision of the access policy that the saved attachments are known to include. It was read just
+	// before the last successful read of all attachments.
 	revision uint64
 	// checkedNamespaces is the attachment with which the excluded namespaces were last checked.
 	checkedNamespaces []byte
@@ -94,7 +94,7 @@ func (r *Follow) run(ctx context.Context) error {
 	return nil
 }
 
-// follow connects to the routers, and writes the backup until ctx ends or they have other addresses.
+// follow connects to the routers, and writes the backup until ctx ends or the routers' addresses change.
 func (r *Follow) follow(ctx context.Context, o backup.FollowOptions) error {
 	cluster, routers, err := r.Cluster.FindRouters(ctx)
 	if err != nil {
@@ -115,7 +115,7 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	defer cancel()
 	var namespacesKnown bool
 	r.unread = nil
-	// The revision is read first, so that the attachments are at least as new.
+	// The revision is read first, so that the attachments are at least as new as that revision.
 	revision, err := r.Cluster.AccessRevision(ctx)
 	attached := readAttachments(ctx, r.Cluster, r.Options.Users, func(name string, err error) {
 		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
@@ -184,7 +184,7 @@ func (r *Follow) reportIdle(ctx context.Context, s backup.Status) {
 	})
 }
 
-// describe returns what cluster check needs to know about this process.
+// describe returns what `miructl cluster check` needs to know about this process.
 func (r *Follow) describe(s backup.Status) *pdpb.BackupProcess {
 	host, _ := os.Hostname() // the name is only shown
 	return &pdpb.BackupProcess{
@@ -194,7 +194,7 @@ func (r *Follow) describe(s backup.Status) *pdpb.BackupProcess {
 	}
 }
 
-// checkRouters reconnects if the deltas have stopped and the routers have other addresses.
+// checkRouters reconnects if no new deltas are being written and the routers' addresses have changed.
 func (r *Follow) checkRouters(ctx context.Context, newest *backup.Delta) {
 	if newest != r.newest {
 		r.newest, r.advanced = newest, time.Now()

@@ -12,10 +12,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// List is one run of backup ls. It needs no cluster.
+// List is one run of `miructl backup ls`. It needs no cluster.
 type List struct {
 	Terminal admin.Terminal
-	// Shortfalls records, with Verify, the continuous backups that do not reach the present.
+	// Shortfalls records the continuous backups that are out of date. It is used only if Verify is set.
 	Shortfalls *exit.Shortfalls
 	Identities backup.Identities
 	// Verify reads all data. Without it, only the presence and the sizes of the files are checked.
@@ -46,7 +46,7 @@ type Summary struct {
 	Bytes    int64     `json:"bytes"`
 	Stored   int64     `json:"stored"`
 	Files    int       `json:"files"`
-	// Collections is how many of the keys are no strings.
+	// Collections counts the keys that are collections rather than strings.
 	Collections int64    `json:"collections,omitempty"`
 	Holds       []string `json:"holds,omitempty"` // keys or strings, settings, users
 
@@ -57,7 +57,7 @@ type Summary struct {
 	Cut  *backup.Cut `json:"cut,omitempty"`
 }
 
-// Add describes a location, also one that cannot be read.
+// Add adds a description of a location to l.Listing, even if the location cannot be read.
 func (l *List) Add(ctx context.Context, at backup.Location) {
 	l.failures = append(l.failures, l.add(ctx, at))
 }

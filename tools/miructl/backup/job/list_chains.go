@@ -28,7 +28,7 @@ type ChainSummary struct {
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
 	// EndedBy says why the next chain does not continue this one.
 	EndedBy string `json:"ended_by,omitempty"`
-	// Behind says why the newest chain does not restore the present.
+	// Behind says why the newest chain is out of date. It is empty otherwise.
 	Behind string `json:"behind,omitempty"`
 }
 
@@ -51,7 +51,7 @@ func (l *List) describeChains(ctx context.Context, at backup.Location) (views []
 		}
 		err := c.Check()
 		if err == nil && len(c.Bases) == 0 && i+1 < len(chains) {
-			continue // it ended before its first base, so it never restored anything
+			continue // the chain ended before its first base, so it was never restorable
 		}
 		if err == nil && l.Verify {
 			var p bulk.Progress

@@ -27,7 +27,7 @@ var modeNames = map[kvpb.ModeKind]string{
 	kvpb.ModeKind_MODE_KIND_STANDBY:    pdpb.ModeStandby,
 }
 
-// Mode is one run of cluster mode.
+// Mode is one run of `miructl cluster mode`.
 type Mode struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
@@ -80,7 +80,8 @@ func (m *Mode) HandOver(ctx context.Context, at backup.Location) (last *backup.D
 	return last, standbyError(err)
 }
 
-// handOver looks at the location first, so that a mistyped one stops no writes.
+// handOver does the work of HandOver. It checks the location before it makes the cluster read-only, so that a
+// mistyped location does not stop the writes.
 func (m *Mode) handOver(ctx context.Context, kv *client.Client, at backup.Location) (*backup.Delta, error) {
 	cluster, _, err := m.Cluster.FindRouters(ctx)
 	if err != nil {
@@ -96,7 +97,8 @@ func (m *Mode) handOver(ctx context.Context, kv *client.Client, at backup.Locati
 	m.Terminal.Notef("the cluster is read-only; waiting for miructl backup follow, whose last delta is %v old",
 		time.Since(newest.Time).Round(time.Second))
 	revision, err := m.Cluster.AccessRevision(ctx)
-	// This is no reason to stop: the switch may be needed because the region has lost its placement drivers.
+	// The handover continues after this error, because a loss of the placement drivers may be the very reason for
+	// switching to the standby.
 	if err != nil {
 		m.Shortfalls.Addf("the last changes of users and namespaces may be missing: %v", err)
 	}

@@ -193,7 +193,7 @@ func (r *Restore) howToResume(cause error) string {
 	if errors.Is(cause, backup.ErrPruned) {
 		return "The written keys are of the pruned time: remove them, or add --merge --existing overwrite."
 	}
-	resume := backup.Skip // Fail would refuse the keys that this run has written
+	resume := backup.Skip // With the policy Fail, a repeated restore would refuse the keys that this run has written.
 	if r.Options.Existing == backup.Overwrite {
 		resume = backup.Overwrite
 	}

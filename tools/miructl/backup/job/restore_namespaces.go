@@ -23,7 +23,8 @@ import (
 type Scope struct {
 	// Prefix selects the keys that begin with it, and ToPrefix replaces it. If both are equal, keys keep their names.
 	Prefix, ToPrefix string
-	// The keys of Namespace, or of the root if it is empty, go into ToNamespace. Namespace needs a ToNamespace.
+	// Namespace is the namespace whose keys are restored, and ToNamespace receives them. An empty Namespace means the
+	// root. If Namespace is set, ToNamespace must be set too.
 	Namespace, ToNamespace string
 	// Spread, unless it is nil, is the layout that ToNamespace must have.
 	Spread *bool
@@ -140,8 +141,8 @@ func (s *Scope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespace
 	return nil
 }
 
-// maxUnrecorded bounds Scope.unrecorded. It exceeds the number of namespaces that a cluster can have, so the
-// cluster refuses a list that was cut short, and none is dropped silently.
+// maxUnrecorded bounds Scope.unrecorded. It exceeds the number of namespaces that a cluster can have. A list that was
+// truncated at this bound is therefore still too long, and the cluster refuses it. No namespace is dropped silently.
 const maxUnrecorded = 10000
 
 func (s *Scope) noteKey(key []byte) {

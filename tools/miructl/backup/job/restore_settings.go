@@ -85,8 +85,9 @@ func (r *Restore) settingsTarget(ctx context.Context, pd *pdclient.Client) (to b
 	return to, nil
 }
 
-// restoreRootEvents applies the backup's notify-keyspace-events to the root, unless the cluster has its own value.
-// A namespace gets its value when it is created. With Users, restoreUsers applies both instead.
+// restoreRootEvents applies the backup's notify-keyspace-events to the root namespace, unless the cluster has its own
+// value. Other namespaces get their values when they are created. If r.Users is set, restoreUsers applies all these
+// values instead.
 func (r *Restore) restoreRootEvents(ctx context.Context) {
 	text, held := r.attached[backup.NamespacesAttachment]
 	if !held || r.Scope.partial() || r.NoKeys || r.Users {

@@ -13,7 +13,7 @@ import (
 // Latest is the value of Restore.At that selects the newest state. It is later than every delta.
 var Latest = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// restoreSource is what backup restore reads: one backup, or a point of a continuous one.
+// restoreSource is what a restore reads: a single backup, or a point in time of a continuous backup.
 type restoreSource struct {
 	contents backup.Contents
 	bytes    int64
@@ -68,7 +68,7 @@ func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
 // minGap keeps a slow delta from counting as a gap if the interval is very short.
 const minGap = 2 * time.Second
 
-// noteGap adds a shortfall if the delta that a restore has found is too old to stand for the time At.
+// noteGap adds to r.Shortfalls if the delta that will be restored is too much older than the requested time r.At.
 func (r *Restore) noteGap(chains []*backup.Chain, found *backup.Delta) {
 	isLast := func(c *backup.Chain) bool { return c.Last.Link() == found.Link() }
 	reached := found.Time.In(r.Zone).Format(backup.TimeFormat)
@@ -80,7 +80,7 @@ func (r *Restore) noteGap(chains []*backup.Chain, found *backup.Delta) {
 	}
 }
 
-// moment is the time of a point, or zero.
+// moment returns the time to which a continuous backup is restored. It is zero for a single backup.
 func (s *restoreSource) moment() time.Time {
 	if s.point == nil {
 		return time.Time{}

@@ -81,7 +81,8 @@ func (r *Restore) savedUsers() (*pdpb.AccessPolicy, error) {
 	return saved, nil
 }
 
-// tokenHolders returns the users outside --namespace that have tokens for it, with only those tokens.
+// tokenHolders returns the users who have tokens for s.Namespace but do not belong to that namespace. Their other
+// tokens are left out.
 func (s *Scope) tokenHolders(saved *pdpb.AccessPolicy) (holders []*pdpb.User) {
 	if s.Namespace == "" {
 		return nil
@@ -98,7 +99,7 @@ func (s *Scope) tokenHolders(saved *pdpb.AccessPolicy) (holders []*pdpb.User) {
 	return holders
 }
 
-// narrowUsers leaves only --namespace, its users and their roles in a backup's policy.
+// narrowUsers reduces a backup's policy to the namespace s.Namespace, its users and their roles.
 func (s *Scope) narrowUsers(saved *pdpb.AccessPolicy) {
 	if s.Namespace == "" {
 		return

@@ -38,7 +38,7 @@ type Standby struct {
 	routers []string
 	// reconnect, unless nil, ends the standby, so that it starts again with other routers.
 	reconnect context.CancelFunc
-	advanced  time.Time // when it last had no failure, or looked for routers
+	advanced  time.Time // when the standby last succeeded, or looked for routers
 }
 
 // Follow applies the primary's deltas until ctx ends or the cluster is promoted.
@@ -139,7 +139,7 @@ func (r *Standby) logStatus(s backup.StandbyStatus) {
 	}
 }
 
-// checkRouters reconnects if the failures go on and the routers have other addresses.
+// checkRouters reconnects if the standby keeps failing and the routers' addresses have changed.
 func (r *Standby) checkRouters(ctx context.Context, failure error) {
 	if failure != nil && time.Since(r.advanced) < findRoutersAfter {
 		return
@@ -153,7 +153,8 @@ func (r *Standby) checkRouters(ctx context.Context, failure error) {
 	}
 }
 
-// forget removes the standby from the health of a promoted cluster.
+// forget removes the standby's status from the placement driver after a promotion, so that `cluster health` no longer
+// shows it.
 func (r *Standby) forget(ctx context.Context) {
 	err := r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)

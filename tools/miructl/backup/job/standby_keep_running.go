@@ -17,9 +17,10 @@ type awaitsOperator struct{ error }
 
 func (a awaitsOperator) Unwrap() error { return a.error }
 
-// KeepRunning calls follow, which runs Standby.Follow, in a pod. It waits instead of returning while the cluster
-// cannot be reached, and when there is nothing more to follow. Kubernetes restarts a container after any exit,
-// with pauses of up to five minutes, during which kubectl exec fails too.
+// KeepRunning keeps a standby's process alive in a Kubernetes pod. The callback must run Standby.Follow. While the
+// cluster cannot be reached, and when there is nothing more to follow, KeepRunning waits instead of returning. After
+// any exit, Kubernetes would restart the container with pauses of up to five minutes, during which kubectl exec fails
+// too.
 func KeepRunning(ctx context.Context, log *slog.Logger, follow func() error) error {
 	for {
 		var again <-chan time.Time

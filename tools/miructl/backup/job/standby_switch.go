@@ -81,7 +81,8 @@ func (r *Standby) Reload(ctx context.Context, confirmed bool) (result StandbyRes
 	return result, standbyError(err)
 }
 
-// confirmReload names the namespaces that the backup leaves out, because this cluster may have their only copy.
+// confirmReload asks the user to confirm a reload. It names the namespaces that the backup leaves out, because this
+// cluster may have the only copy of their keys.
 func (r *Standby) confirmReload(ctx context.Context) error {
 	chains, err := backup.ReadChains(ctx, r.from, nil)
 	if err != nil {

@@ -55,7 +55,7 @@ func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, co
 	return nil
 }
 
-// changePolicy writes only if the edit makes a difference.
+// changePolicy applies an edit to the standby's access policy. It writes the policy only if the edit has changed it.
 func (r *Standby) changePolicy(ctx context.Context, confirm func() error, edit func(*pdpb.AccessPolicy)) error {
 	err := r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		return pd.MirrorAccess(ctx, func(p *pdpb.AccessPolicy) error {

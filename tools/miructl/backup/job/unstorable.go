@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// dropUnstorable removes from policies what the cluster's release or feature level cannot store, and returns the
-// lines that report this. The cluster would otherwise refuse their namespaces and users too.
+// dropUnstorable removes from the policies the options that the cluster's release or feature level cannot store, and
+// returns a report of them. With such an option, the cluster would refuse the whole policy, including its namespaces
+// and users.
 func dropUnstorable(ctx context.Context, c *admin.Cluster, policies ...*pdpb.AccessPolicy) (dropped []backup.Change, err error) {
 	for _, option := range []struct {
 		isUsed   func(*pdpb.AccessPolicy) bool
@@ -64,8 +65,8 @@ func dropRedisCluster(policies []*pdpb.AccessPolicy) []backup.Change {
 	return []backup.Change{{What: "the Redis mode cluster", Outcome: backup.NotApplied, Note: note}}
 }
 
-// dropEviction turns eviction off in each cache, and leaves its quota. It reports a namespace once, although
-// several policies may have it.
+// dropEviction turns eviction off in each namespace that is configured as a cache, and keeps the namespace's quota.
+// It reports a namespace once, even if it is in several policies.
 func dropEviction(policies []*pdpb.AccessPolicy) (dropped []backup.Change) {
 	note := fmt.Sprintf("the cluster evicts from feature level %d on; until then, the namespace refuses writes at its quota", level.Eviction)
 	for _, p := range policies {

@@ -10,12 +10,13 @@ import (
 // toEnd is a count that reaches the end of any collection.
 const toEnd = 1 << 40
 
-// core is a part of a list that can stay in place during an edit. It is a sequence of runs whose kept elements all
-// move by the same distance. Each inserted run within it replaces as many elements as it has.
+// core is a part of a list that can stay in place during an edit. An edit consists of runs, each of which keeps or
+// inserts consecutive elements. A core is a sequence of runs whose kept elements all shift by the same number of
+// ranks. Within a core, each insertion therefore replaces the same number of old elements.
 type core struct {
-	// firstRun and lastRun are the indexes of its first and last run in the edit.
+	// firstRun and lastRun are the indexes of the core's first and last run in the edit.
 	firstRun, lastRun int
-	// old has the ranks that it covers before the edit.
+	// old has the ranks that the core covers before the edit.
 	old Span
 }
 
@@ -72,8 +73,8 @@ func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	return ops.all, nil
 }
 
-// longestCore returns the core with the most elements. The length of the last core is unknown, because it reaches the
-// end of the list. So it reads one element to learn whether that core is longer than all others.
+// longestCore returns the core with the most elements. The last core reaches the end of the list, whose length is
+// unknown. To learn whether that core is the longest, longestCore reads one element of the list.
 func longestCore(runs []edit.Run, read Reader) (core, error) {
 	var longest, last core
 	replaced := uint64(0)

@@ -73,8 +73,8 @@ func (c Change) removedSpans() (spans []Span) {
 	return spans
 }
 
-// runs returns the runs of the edit, and a final run that keeps the rest of the collection. An edit does not know the
-// length of that rest, so the caller gives one.
+// runs returns the runs of the edit, plus a final run that keeps the remaining elements of the collection. An edit
+// does not know how many elements remain, so the caller passes the count for that final run.
 func (c Change) runs(rest uint64) []edit.Run {
 	return append(slices.Clone(c.Edit.Runs), edit.Run{From: c.Edit.Rest, Count: rest})
 }

@@ -52,8 +52,8 @@ func (c Change) streamOps(read Reader, removed []collection.Element) ([]collecti
 	return s.ops.all, nil
 }
 
-// removeEntries adds the ops that remove entries. It removes so many leading entries with XTrim, because XDel would
-// raise the stream's highest deleted ID.
+// removeEntries adds the ops that remove entries. The argument is how many of them are at the start of the stream.
+// Those are removed with XTrim, because XDel would raise the stream's highest deleted ID.
 func (s *streamChange) removeEntries(leading int) {
 	leading = min(leading, len(s.removed.entries))
 	if leading > 0 {
@@ -104,8 +104,8 @@ func (g groupChange) addOps() error {
 	return g.setTimes(earliest)
 }
 
-// setTimes adds the ops that set each consumer's active time and seen time. No op sets them directly: a claim of an
-// entry sets the active time, and a claim without an entry sets the seen time.
+// setTimes adds the ops that set each consumer's active time and seen time. No op sets these times directly. An
+// XCLAIM of an entry sets the active time, and an XCLAIM without an entry sets the seen time.
 func (g groupChange) setTimes(earliest map[string]streamID) error {
 	spare, hasSpare := g.spareEntry()
 	for name, c := range g.inserted.consumers {

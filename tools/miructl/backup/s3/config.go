@@ -141,7 +141,7 @@ func readAWSFile(variable, name string) (*ini.File, error) {
 		return nil, err
 	}
 	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
-	if err != nil { // the error quotes the line, which may hold a secret
+	if err != nil { // The parser's error is not passed on, because it quotes the line, which may hold a secret.
 		return nil, fmt.Errorf("%s has a line that is neither [SECTION] nor NAME = VALUE", path)
 	}
 	return file, nil

@@ -17,8 +17,8 @@ import (
 // throughCLI is the advice for a profile that uses a feature which the library lacks.
 const throughCLI = `use a second profile with "credential_process = aws configure export-credentials --profile %s"`
 
-// roleVariable selects the instance role for all commands in a pod. Keys in the environment come first, as they do in
-// Amazon's tools.
+// roleVariable is the environment variable that selects the instance role for all commands in a pod. Access keys in
+// the environment take precedence, as they do in Amazon's tools.
 const roleVariable = "MIRUVOR_S3_INSTANCE_ROLE"
 
 // findCredentials chooses one source of credentials: the instance role, the environment, or the profile. It never

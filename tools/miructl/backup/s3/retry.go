@@ -55,8 +55,9 @@ func (p *Prefix) retry(ctx context.Context, verb, name string, request func() er
 	}
 }
 
-// followRegion switches to the region that a refusal names, and reports whether it did. Asking the server for the
-// region needs the permission s3:GetBucketLocation, and without that the library assumes us-east-1.
+// followRegion switches to the region that the server's error names, and reports whether it did. The library can
+// start with the wrong region: without the permission s3:GetBucketLocation it cannot ask the server, and assumes
+// us-east-1.
 func (p *Prefix) followRegion(err error) bool {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)
 	if !isWrongRegion(answer) || answer.Region == "" || !p.regionUnknown.Swap(false) {
@@ -155,8 +156,8 @@ func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
 // without a metadata service silently drops the packets.
 func roleClient() *http.Client { return &http.Client{Timeout: 5 * time.Second} }
 
-// watchedConn is a connection that fails if it neither reads nor writes for the duration silence. A write also extends
-// the deadline of the read that waits for the response.
+// watchedConn is a connection with an idle timeout, which is in the field silence. A write also extends the deadline
+// of the read that waits for the response.
 type watchedConn struct {
 	net.Conn
 	silence time.Duration

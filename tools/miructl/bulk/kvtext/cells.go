@@ -28,11 +28,11 @@ func (r *Reader) parseTSV(line []byte) (Record, error) {
 
 func filled(cell []byte) bool { return len(cell) > 0 }
 
-// splitRow returns copies of the cells of a row. Where a quoted cell continues, it calls more for
-// the line break and the next line.
+// splitRow returns copies of the cells of a row. If a quoted cell spans lines, it calls more() to get the line break
+// and the next line.
 //
-// encoding/csv does not fit: it has no bound on a row, drops carriage returns from quoted cells,
-// and accepts a quote within an unquoted cell only if it also accepts a quote that is never closed.
+// encoding/csv does not fit: it has no bound on a row, drops carriage returns from quoted cells, and accepts a quote
+// within an unquoted cell only if it also accepts a quote that is never closed.
 func splitRow(text []byte, separator byte, more func() ([]byte, error)) (cells [][]byte, err error) {
 	for size := 0; len(cells) < maxCells; text = text[1:] {
 		var cell []byte

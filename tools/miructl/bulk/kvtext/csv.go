@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// separators are those that a file of CSV may have.
+// separators are the characters that may separate the columns of a CSV file.
 const separators = ",;\t|"
 
 // The names of columns, and of fields in JSON.
@@ -20,7 +20,7 @@ const (
 	fieldTTL     = "ttl"
 )
 
-// csvColumns are those that Writer prints, and those of a file without a header.
+// csvColumns are the columns that Writer prints. Reader assumes them for a file without a header.
 var csvColumns = []string{fieldKey, fieldValue, fieldExpires}
 
 // csvLayout is what a Reader has learned about a file of CSV.
@@ -28,7 +28,7 @@ type csvLayout struct {
 	separator string
 	columns   []string // nil before the first row
 	header    [][]byte // the names as they are written; nil without a header
-	headerAt  int      // its line
+	headerAt  int      // the line number of the header
 	named     bool     // a header names the key and the value
 	begun     bool     // a record was read
 }

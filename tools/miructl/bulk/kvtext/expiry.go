@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// unixPrefix marks a time in milliseconds since 1970. RFC 3339 ends with the year 9999, and a bare
-// number could be seconds.
+// unixPrefix marks a time in milliseconds since 1970. This form exists because RFC 3339 cannot express years after
+// 9999. Without a prefix, the number could be mistaken for seconds.
 const unixPrefix = "unix-ms:"
 
 // Expiry is what a file says about a record's lifetime. With neither At nor TTL it never expires.
@@ -17,7 +17,7 @@ type Expiry struct {
 	// Stated is false if the file has no place for an expiry.
 	Stated bool
 	At     time.Time
-	TTL    time.Duration // from the write
+	TTL    time.Duration // counted from the time of the write
 }
 
 // Passed reports whether the record has expired.
@@ -42,7 +42,7 @@ func (e Expiry) String() string {
 	return FormatTime(e.At)
 }
 
-// parse reads the field expires or ttl. An empty text means never.
+// parse reads the text of the field "expires" or "ttl". An empty text means that the record never expires.
 func (e *Expiry) parse(field, text string) (err error) {
 	e.Stated = true
 	switch text = strings.TrimSpace(text); {

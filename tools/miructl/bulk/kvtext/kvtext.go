@@ -60,7 +60,7 @@ func AppendEscaped(dst, raw []byte) []byte {
 // Escape returns the text form of raw.
 func Escape(raw []byte) string { return string(AppendEscaped(nil, raw)) }
 
-// Unescape returns what the text stands for. It copies.
+// Unescape is the inverse of Escape. The result shares no memory with text.
 func Unescape(text []byte) ([]byte, error) {
 	raw := make([]byte, 0, len(text))
 	for len(text) > 0 {

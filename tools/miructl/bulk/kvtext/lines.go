@@ -32,11 +32,11 @@ type lines struct {
 	source   *bufio.Reader
 	verbatim bool // decode and remove nothing
 
-	number int              // of the last line read
+	number int              // the number of the last line read
 	read   int64            // bytes taken from the source
-	order  binary.ByteOrder // of UTF-16; nil means UTF-8
-	// windows is set from the first byte order mark or carriage return on.
-	// `kv scan` prints neither, so another program saved the file.
+	order  binary.ByteOrder // the byte order of a UTF-16 file; nil means UTF-8
+	// windows is set once a byte order mark or a carriage return has been seen. `kv scan` prints neither, so another
+	// program must have saved the file.
 	windows bool
 	buf     []byte
 }
@@ -64,13 +64,13 @@ func (l *lines) next() ([]byte, error) {
 	if string(line) == dosEndOfFile {
 		return nil, nil
 	}
-	// Any line may begin with a mark, because files get concatenated.
+	// Any line may begin with a byte order mark, because files get concatenated.
 	text := bytes.TrimRight(bytes.TrimLeft(line, byteOrderMark), "\r")
 	l.windows = l.windows || len(text) < len(line)
 	return text, nil
 }
 
-// end returns the line break that next removed from the last line.
+// end returns the line break of the last line read, which lines.next has stripped.
 func (l *lines) end() string { return string(l.buf[len(bytes.TrimRight(l.buf, "\r\n")):]) }
 
 func (l *lines) detectUTF16() error {
@@ -98,8 +98,8 @@ func (l *lines) fillBytes() error {
 	return errTooLong
 }
 
-// fillUTF16 does not use golang.org/x/text, whose decoder replaces damaged
-// input without an error.
+// fillUTF16 decodes the next line of a UTF-16 file into l.buf. It does not use golang.org/x/text, whose decoder
+// replaces damaged input without an error.
 func (l *lines) fillUTF16() error {
 	for len(l.buf) <= maxLine {
 		r, err := l.codeUnit()
@@ -137,9 +137,9 @@ func (l *lines) codeUnit() (rune, error) {
 	return unit, err
 }
 
-// checkText refuses a line whose bytes would be stored as something other than
-// what an editor shows. `kv scan` escapes all of them. It checks for errNotUTF8
-// last, because Auto tolerates only that error.
+// checkText refuses a line whose bytes would be stored as something other than what an editor shows. The output of
+// `kv scan` passes, because it escapes all such bytes. The check for errNotUTF8 comes last: the format Auto tolerates
+// that error, so it must not hide another.
 func (r *Reader) checkText(line []byte) error {
 	orBytes := "; --format bytes takes every byte as it is"
 	if r.options.Format == CSV || r.options.Format == JSONL {

@@ -25,7 +25,8 @@ const (
 	Bytes Format = "bytes"
 	// CSV has the columns key, value, and perhaps expires or ttl. Quotes enclose cells.
 	CSV Format = "csv"
-	// JSONL is one object per line, with the fields of CSV and base64 for other bytes.
+	// JSONL is one JSON object per line. Its fields have the names of the CSV columns. Binary keys and values are
+	// given in base64.
 	JSONL Format = "jsonl"
 )
 
@@ -35,7 +36,8 @@ type Header string
 const (
 	// HeaderAuto writes a header, and recognizes one by the names key and value.
 	HeaderAuto Header = ""
-	// HeaderYes also accepts other names. The first two columns are then key and value.
+	// HeaderYes also accepts a header with names other than "key" and "value". The first two columns are then the key
+	// and the value.
 	HeaderYes Header = "yes"
 	// HeaderNo means that every row is a record.
 	HeaderNo Header = "no"

@@ -66,7 +66,7 @@ func (r *Reader) Next() (Record, error) {
 	}
 }
 
-// Line is where the record begins that Next returned last, or failed to read.
+// Line returns the line on which the most recent record begins, even if Next has failed to read that record.
 func (r *Reader) Line() int { return max(r.line, r.options.FromLine) }
 
 // Bytes is how much of the source was consumed, for a progress bar.
@@ -89,7 +89,7 @@ func (r *Reader) endOfFile() error {
 
 func (r *Reader) isEmpty(line []byte) bool {
 	if r.line == 1 && string(line) == "sep=\t" && (r.lines.windows || r.options.Format == TSV) {
-		return true // tells Excel the separator
+		return true // a line such as "sep=;" only tells Excel the separator
 	}
 	if r.options.Format != Keys && len(bytes.TrimLeft(line, " ")) == 0 {
 		return true // the line looks empty, and without a tab it cannot be a record
@@ -132,7 +132,7 @@ func (r *Reader) parse(line []byte) (Record, error) {
 // whatever the file's extension is, because `kv scan` may have printed it.
 func (r *Reader) detect(line []byte) Format {
 	extension := strings.ToLower(path.Ext(r.options.Name))
-	trial := *r // parseCSV must see the header again
+	trial := *r // probe a copy, because parseCSV must see the header again
 	switch {
 	case r.csv.named && r.csv.separator != "\t":
 		return CSV
@@ -149,7 +149,7 @@ func (r *Reader) detect(line []byte) Format {
 	return Auto
 }
 
-// parseTabbed reads Auto, TSV and Keys.
+// parseTabbed parses a line in one of the formats Auto, TSV and Keys.
 func (r *Reader) parseTabbed(line []byte) (Record, error) {
 	key, value, hasTab := bytes.Cut(line, []byte{'\t'})
 	r.checkKey(key)

@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// Writer prints records so that Reader returns the same bytes, or refuses them. Each record is one
-// write.
+// Writer prints records in a form from which Reader returns the same bytes. It refuses a record that the format
+// cannot represent exactly. Each record is one write to the underlying writer.
 type Writer struct {
 	out      io.Writer
 	options  Options
@@ -19,8 +19,8 @@ type Writer struct {
 	line     []byte
 }
 
-// NewWriter writes CSV, JSONL, or else Escaped, and begins with the header if there is one. With
-// keysOnly it leaves out values and expiries.
+// NewWriter returns a Writer, and writes the header if there is one. Any format other than CSV and JSONL is written
+// as Escaped. With keysOnly, the Writer leaves out values and expiries.
 func NewWriter(out io.Writer, o Options, keysOnly bool) (*Writer, error) {
 	o.Separator = cmp.Or(o.Separator, ",")
 	w := &Writer{out: out, options: o, keysOnly: keysOnly}
@@ -35,7 +35,7 @@ func NewWriter(out io.Writer, o Options, keysOnly bool) (*Writer, error) {
 	return w, err
 }
 
-// Write prints one record. Escaped has no place for its expiry.
+// Write prints one record. The format Escaped omits the record's expiry.
 func (w *Writer) Write(r Record) error {
 	switch {
 	case w.options.Format == JSONL:
@@ -96,7 +96,8 @@ func (w *Writer) writeCSV(r Record) error {
 	return err
 }
 
-// unfitForCSV names what readers of text, Reader included, would refuse or drop.
+// unfitForCSV describes the content of a cell that Reader and other programs that read text would refuse or drop. It
+// returns "" if the cell is safe.
 func unfitForCSV(cell []byte) string {
 	switch {
 	case !utf8.Valid(cell):

@@ -43,7 +43,8 @@ func (r *run) start(ctx context.Context, shards int, keys uint64, flags ...strin
 	return running, l.Fill(ctx)
 }
 
-// batchFiller is a target that only fills. Batches cost less than single puts.
+// batchFiller is a target that writes the initial keys in batches, which cost less than single puts. It is used for
+// nothing else.
 type batchFiller struct {
 	target.KV
 	client *client.Client

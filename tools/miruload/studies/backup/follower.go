@@ -16,7 +16,8 @@ import (
 const (
 	// followerKind names miructl among the processes of a cluster.
 	followerKind = "follower"
-	// loadTimeout bounds a base, the first state of a standby, and the time that a standby takes to catch up.
+	// loadTimeout bounds each of three waits: for a full backup, for a standby's initial load, and for a standby to
+	// catch up.
 	loadTimeout = time.Hour
 )
 
@@ -44,8 +45,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	})
 }
 
-// watchReports polls the status of the continuous backup, and passes it to done until that returns true. It
-// fails if the backup chain has ended, because the study would then measure a new base instead of deltas.
+// watchReports polls the status of the continuous backup until the callback returns true for it. It fails if the
+// backup chain has ended, because the study would then measure a new full backup instead of deltas.
 func watchReports(ctx context.Context, c *cluster.Cluster, done func(*pdpb.BackupStatus) bool) error {
 	pd, err := c.OpenPD()
 	if err != nil {

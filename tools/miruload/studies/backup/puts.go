@@ -67,7 +67,7 @@ func (r *run) describeLoad() string {
 // includes the same number of deltas.
 func (r *run) putTime() time.Duration { return time.Duration(r.Deltas) * r.Every }
 
-// measure adds a round to a side.
+// measure measures one more round for a row of the table.
 func (r *run) measure(ctx context.Context, s *side) error {
 	running, err := r.start(ctx, s.shards, r.Keys)
 	if err != nil {

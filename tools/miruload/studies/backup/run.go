@@ -1,8 +1,8 @@
-// Package backup measures what a continuous backup costs the puts of its cluster, how far a standby is
-// behind, and how fast many keys are backed up and restored.
+// Package backup measures how much a continuous backup slows the puts of its cluster, how far a standby is behind,
+// and how fast many keys are backed up and restored.
 //
-// Shards go on recording for hours after a follower has stopped, and an idle follower still makes cuts. So
-// each measurement has a new cluster, and no other runs beside it.
+// Each measurement gets a new cluster, because shards go on recording changes for hours after a backup process has
+// stopped. Clusters of other measurements do not run meanwhile, because even an idle backup process takes snapshots.
 package backup
 
 import (

@@ -41,7 +41,8 @@ func (s *fullStudy) connect(to *cluster.Cluster, pid int, dir string) *fullStore
 	return &fullStore{fullStudy: s, cluster: to, client: client, process: usage.Process{Kind: "store", PID: pid}, dir: dir}
 }
 
-// measure fills the store, and returns its row up to the peak memory.
+// measure fills and measures the store. It returns the cells of the store's table row, up to the column for the peak
+// memory.
 func (f *fullStore) measure(ctx context.Context, name string) ([]string, error) {
 	f.Say("%s: filling", name)
 	if err := f.put(ctx, func(i int) int { return i }); err != nil {

@@ -35,7 +35,7 @@ func eachFile(dir string, do func(*os.File) error) error {
 		}
 		f, err := os.Open(path)
 		if err != nil {
-			return nil // it was compacted away
+			return nil // a compaction has removed the file
 		}
 		defer f.Close()
 		return do(f)

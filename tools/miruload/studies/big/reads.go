@@ -16,7 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Reads are random reads with the stores' files in the page cache, and without.
+// Reads holds the results of random reads. Warm is measured with the stores' files in the page cache, and Cold
+// without.
 type Reads struct {
 	Warm, Cold result.Cell
 	// Evicted means that the warm reads went to disk after all.
@@ -69,7 +70,7 @@ func RunReads(ctx context.Context, base *runner.Runner, keys uint64) (_ *Reads, 
 const (
 	warmupWindows = 2
 	idleTimeout   = time.Minute
-	// warmingTimeout ends the attempts to cache more files than fit.
+	// warmingTimeout bounds the warming of the page cache, in case the files do not fit into it.
 	warmingTimeout = 45 * time.Second
 	// mostWarmBytes is the most that an average get may read from disk for the page cache to count as warm. It
 	// lets about one get in twenty miss the cache.

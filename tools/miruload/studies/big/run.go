@@ -112,7 +112,7 @@ func (r *run) config(kv target.KV, ready cluster.Ready) load.Config {
 	}
 }
 
-// with passes a load on a new connection to do, and closes the connection afterwards.
+// with runs the callback with a load on a new connection, and closes the connection afterwards.
 func (r *run) with(ctx context.Context, do func(*load.Load, cluster.Ready) error) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -204,7 +204,7 @@ func (r *run) answered(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// read reads keys at random. Each call draws other keys, or it would find them cached.
+// read reads keys at random. Each call draws different keys, because the keys of the previous call are cached.
 func (r *run) read(ctx context.Context) error {
 	r.seed++
 	return r.with(ctx, func(l *load.Load, _ cluster.Ready) (err error) {

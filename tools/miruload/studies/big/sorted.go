@@ -26,8 +26,8 @@ const (
 	sayEvery     = 2_000_000 // keys
 )
 
-// loadSorted writes the same keys as load, but in batches, shard after shard and in key order.
-// One memtable then has the whole budget and grows at its end, and compactions have little to merge.
+// loadSorted writes the same keys as run.load, but in batches, one shard at a time and in key order. That is faster:
+// the one active memtable gets the whole memory budget and is only appended to, and compactions have little to merge.
 func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	keys, err := workload.NewKeys(r.KeyBytes, r.Keys)
 	if err != nil {

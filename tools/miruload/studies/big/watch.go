@@ -14,8 +14,8 @@ import (
 
 // sample is one measurement of the watcher.
 type sample struct {
-	at     time.Duration // since the begin
-	loaded uint64        // keys
+	at     time.Duration // since the watcher started
+	loaded uint64        // the number of keys loaded so far
 	stores []int64       // resident bytes of each store that runs
 	router int64
 	disk   int64 // bytes of all data directories
@@ -37,7 +37,7 @@ func (w *watcher) run(ctx context.Context) {
 	look := time.NewTicker(watchEvery)
 	defer look.Stop()
 	for {
-		if m, err := w.look(); err == nil { // a store that is away has no figures
+		if m, err := w.look(); err == nil { // a store that is down has no figures
 			w.mu.Lock()
 			w.seen = append(w.seen, m)
 			w.mu.Unlock()

@@ -61,11 +61,12 @@ type study struct {
 	StoresPerRouter, ShardsPerStore, CallersPerStore int
 	KeysPerStore                                     uint64
 	NoCgroups                                        bool
-	// Layout has the daemons' flags and machines. The study sets its numbers for each size.
+	// Layout has the daemons' flags and machines. The study fills in the numbers of stores, routers and shards for
+	// each cluster size.
 	Layout cluster.Layout
 
 	sizes []*size
-	// unlimited says why the processes on this machine have no cgroups. It is nil if they have.
+	// unlimited is the error that prevents CPU limits through cgroups on this machine, or nil.
 	unlimited error
 	machines  []string
 }
@@ -84,8 +85,9 @@ const (
 	// Transfers run with 1/callersPerTransfer of the callers, because each transfer takes several writes.
 	callersPerTransfer = 4
 
-	// serverCores is the part of this machine that the largest cluster may use. The load needs a
-	// third as much, and a process must find a free core when its share is due.
+	// serverCores is the fraction of this machine's cores that the largest cluster may use. The load generator needs
+	// a third as much as the cluster. The rest stays idle, so that a throttled process finds a free core as soon as
+	// it may run again.
 	serverCores = 0.6
 	// saturated is the fraction of its CPU limit that the busiest process must use. Below that, the CPU did not
 	// limit the rate, and the measured gain does not count.

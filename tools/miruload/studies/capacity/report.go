@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// method says what limits the processes.
+// method returns the paragraph of the report that says what limits the processes.
 func (s *study) method() string {
 	switch {
 	case s.Layout.Remote():

@@ -1,8 +1,8 @@
 // Package capacity measures how the rates of puts, gets and transfers grow with the number of stores.
 //
-// On one machine, each process gets the same small share of a core, as if it had a slow machine of its
-// own. The CPU time per operation of the busiest process gives a bound that needs no such limit. Over
-// ssh the machines are real.
+// On one machine, each process is limited to the same small share of a core, as if it had a slow machine of its own.
+// Even without such limits, the CPU time per operation of the busiest process gives an upper bound for the rate. With
+// ssh, the processes run on real machines.
 package capacity
 
 import (

@@ -11,7 +11,8 @@ import (
 // backlog is the length of a queue. It is long enough for a tree of several nodes, so that pops delete records.
 const backlog = 1000
 
-// aged compares a queue through which many elements have passed with a new one in the same shard.
+// aged compares two queues in the same shard: a new queue, and a queue through which many elements have already
+// passed.
 func (s *study) aged(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Queues after many pops", Numbers: 1,
@@ -55,7 +56,7 @@ func (s *study) age(ctx context.Context, k *kind, key string) error {
 	return nil
 }
 
-// popBacklog pops the elements from oldest on.
+// popBacklog pops one backlog of elements. The last argument is the number of the element that must come first.
 func (s *server) popBacklog(ctx context.Context, k *kind, key string, oldest int) error {
 	var popped []string
 	var err error

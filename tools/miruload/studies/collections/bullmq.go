@@ -18,7 +18,7 @@ import (
 // namespace is the name of the queue's namespace, which has one shard.
 const namespace = "jobs"
 
-// A worker with a concurrency of 1 is slow, so it gets only one in fewerAlone of the jobs.
+// fewerAlone divides the number of BullMQ jobs for a worker with a concurrency of 1, because such a worker is slow.
 const fewerAlone = 4
 
 type phase struct {
@@ -57,7 +57,8 @@ func (j *jobSystem) addRow(table *result.Table, p phase, onRedis *jobSystem) {
 		l.Cell(runner.Rate.As("jobs per second")), l.Cell(runner.CPU.As("CPU per job")), l.Ratio("rate / Redis", runner.Rate, onRedis.loads[p.mode]))
 }
 
-// bullMQ compares the rate of one queue on Redis with that in a namespace, and with spread keys on one router and on two.
+// bullMQ compares the throughput of one BullMQ queue on Redis and on Miruvor. On Miruvor, the queue is either in a
+// namespace, or has its keys spread over the shards. The spread case runs with one router and with two.
 func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "BullMQ", Numbers: 3,
@@ -132,7 +133,7 @@ func (s *study) inNamespace(ctx context.Context) (*server, error) {
 	return &server{cluster: ours, client: s.ConnectRedis(runner.RedisOptions(router.Redis, fillers))}, nil
 }
 
-// startCombined starts a cluster whose router serves the namespace from the process of its leader.
+// startCombined starts a cluster in which the router runs in the same process as the leader of the namespace's shard.
 func (s *study) startCombined(ctx context.Context) (*server, error) {
 	layout := cluster.CombinedWithLeases()
 	layout.Namespace = namespace

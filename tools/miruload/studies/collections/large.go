@@ -23,7 +23,7 @@ var (
 		if err := push.run(ctx, s, key, size); err != nil {
 			return err
 		}
-		return s.write(ctx, "RPOP", key).Err() // nil is an error
+		return s.write(ctx, "RPOP", key).Err() // a nil reply counts as an error
 	}}
 	addAndPopMin = call{"ZADD of a new member, ZPOPMIN", zset, 0, func(ctx context.Context, s *server, key string, _ int) error {
 		n := s.next()

@@ -35,7 +35,8 @@ element or a job is lost. BullMQ needs Node.js, and is fetched with npm.`,
 			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
 		},
 		Run: s.setUp,
-		// The large collections are last, because the compactions after their filling would count for the others.
+		// The large collections come last. Filling them causes compactions, whose CPU time would be charged to later
+		// tables.
 		Tables: []runner.Table{
 			{Name: "small", Measure: s.small},
 			{Name: "bullmq", Measure: s.bullMQ},

@@ -28,7 +28,7 @@ type server struct {
 	serial  atomic.Int64
 }
 
-// write sends one command, and WAIT in the same round trip.
+// write sends one command. If s.wait is set, it sends WAIT in the same round trip.
 func (s *server) write(ctx context.Context, args ...any) *redis.Cmd {
 	if !s.wait {
 		return s.client.Do(ctx, args...)
@@ -51,7 +51,8 @@ func (s *server) expect(ctx context.Context, want int, args ...any) error {
 	return err
 }
 
-// next returns a number that no filled element has, and that is above all earlier ones.
+// next returns a number for a new element. It is above the numbers of the initial elements, and above all earlier
+// results.
 func (s *server) next() int { return 1<<30 + int(s.serial.Add(1)) }
 
 func member(n int) string { return fmt.Sprintf("m%010d", n) }
@@ -63,7 +64,7 @@ type kind struct {
 	add, length  string // the commands that add elements and count them
 	element      func(n int) []any
 	perCall      int  // the number of elements that one call adds during the fill
-	oneByOneOnly bool // add takes one element, so a call is a MULTI
+	oneByOneOnly bool // The command adds only one element, so the fill groups several commands with MULTI.
 }
 
 var (
@@ -105,7 +106,7 @@ func (s *server) addRange(ctx context.Context, k *kind, key string, first, end i
 	return s.client.Do(ctx, args...).Err()
 }
 
-// checkElements compares the number of elements in all keys.
+// checkElements fails unless the keys together have the expected number of elements.
 func (s *server) checkElements(ctx context.Context, k *kind, want int, keys ...string) error {
 	pipe := s.client.Pipeline()
 	lengths := make([]*redis.Cmd, len(keys))

@@ -12,11 +12,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// call is what a caller repeats, on a collection that was filled with size elements.
+// call is an operation on a collection that each caller of a load repeats. Its function gets the number of elements
+// with which the collection was filled.
 type call struct {
 	name  string
 	kind  *kind
-	grows int // elements that it adds
+	grows int // the number of elements that one call adds
 	run   func(ctx context.Context, s *server, key string, size int) error
 }
 

@@ -30,10 +30,10 @@ type mode struct {
 	name   string
 	layout cluster.Layout
 
-	// Set by start.
+	// mode.start sets these fields.
 	cluster *cluster.Cluster
 	kv      target.KV
-	keys    int // Puts choose among this many keys. The readKeys follow them.
+	keys    int // keys is the number of keys that puts choose from. The keys that gets read are numbered after them.
 	value   []byte
 }
 
@@ -80,12 +80,12 @@ func (m *mode) get(ctx context.Context, _ int) error {
 	return err
 }
 
-// work is what the callers of a row repeat.
+// work is the operation that is measured in one row of the table.
 type work struct {
 	name    string
 	call    func(*mode, context.Context, int) error
 	callers int
-	writers int // These write beside the callers, and are not measured.
+	writers int // the number of background writers, which are not measured
 }
 
 func (s *study) works() (all []work) {

@@ -97,7 +97,8 @@ func describeDelays(on *cluster.Cluster) (string, error) {
 		zoneDelays.RoundTrip, zoneDelays.Sync, report.Micros(roundTrip.Microseconds()), report.Micros(sync.Microseconds())), err
 }
 
-// compare starts a cluster for each mode, and measures each work on all of them. Ratios divide by the first mode.
+// compare starts a cluster for each mode, and measures each workload on all of them. The first mode is the baseline
+// for the ratios.
 func (s *study) compare(ctx context.Context, title string, modes []*mode) (result.Table, error) {
 	table := result.Table{Title: title, Numbers: 2}
 	for _, m := range modes {

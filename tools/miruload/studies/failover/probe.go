@@ -18,7 +18,8 @@ type outage struct {
 	mu sync.Mutex
 	// began is when the store was signalled. dead is when its exit was seen, or zero.
 	began, dead time.Time
-	// first is the time from the signal to the end of each shard's first write that began after the exit.
+	// first has, for each shard, the time from the signal until a write has succeeded again. Only writes that began
+	// after the store's exit count.
 	first map[ident.ShardID]time.Duration
 	// slowest is the latency of each shard's slowest write that ended after the signal.
 	slowest map[ident.ShardID]time.Duration
@@ -58,7 +59,7 @@ func (o *outage) failed(reason string) {
 	o.errors[reason]++
 }
 
-// back reports whether all the shards were written after the store was dead.
+// back reports whether each of the shards has accepted a write since the store's exit.
 func (o *outage) back(shards []ident.ShardID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -107,7 +108,7 @@ func (r *run) probe(ctx context.Context, kv target.KV, shard ident.ShardID, key 
 	}
 }
 
-// afterError is the backoff after a failed write. It limits the resolution.
+// afterError is the backoff after a failed write. It limits the precision with which an outage is measured.
 const afterError = time.Millisecond
 
 func put(ctx context.Context, kv target.KV, key, value []byte) error {

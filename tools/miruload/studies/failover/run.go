@@ -150,8 +150,8 @@ func (r *run) begin(ctx context.Context) error {
 	return r.load(ctx)
 }
 
-// probeAll replaces the probers by one for each shard, unless they write to these shards already.
-// A split changes the set.
+// probeAll makes sure that each shard has a goroutine that writes to it (a prober). It restarts the probers if the
+// set of shards has changed, as after a split.
 func (r *run) probeAll(ctx context.Context, shards map[ident.ShardID]known) {
 	ids := slices.Sorted(maps.Keys(shards))
 	if slices.Equal(ids, r.probed) {
@@ -234,8 +234,8 @@ type known struct {
 	leader ident.StoreID
 }
 
-// awaitStable waits for full replication and returns the shards with their leaders. Reports
-// are up to a second old, so they must be stable for longer than that.
+// awaitStable waits for full replication and returns the shards with their leaders. The stores' reports are up to a
+// second old, so it also waits until the result has been unchanged for longer than that.
 func (r *run) awaitStable(ctx context.Context) (map[ident.ShardID]known, error) {
 	var last map[ident.ShardID]known
 	since := time.Now()

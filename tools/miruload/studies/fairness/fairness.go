@@ -110,7 +110,8 @@ func row(out io.Writer, name string, heavy *tally, small []*tally) []string {
 	return slices.Concat(counts, p99s, []string{report.Micros(slowest), aim})
 }
 
-// These are the users. Each case with a quota has its own, so that it does not pay for what an earlier case has used.
+// These are the names of the study's users. Each case with a quota has its own user, so that an earlier case cannot
+// have used up the quota.
 const (
 	admin           = "admin"
 	light           = "light"
@@ -225,7 +226,8 @@ func heavyUsers(clients int) []heavyUser {
 	}
 }
 
-// measure returns when all calls have ended. small is in the order of smallCommands.
+// measure runs the heavy user and the small commands concurrently, and returns when all calls have ended. The second
+// result has a tally for each entry of smallCommands.
 func measure(ctx context.Context, addr string, h heavyUser, duration time.Duration) (heavy *tally, small []*tally) {
 	heavyClient, lightClient := connect(ctx, addr, h.user), connect(ctx, addr, light)
 	defer heavyClient.Close()
@@ -254,7 +256,7 @@ type tally struct {
 	command
 
 	mu      sync.Mutex
-	micros  []int64 // of each call
+	micros  []int64 // the latency of each call
 	failed  int
 	lastErr error
 }

@@ -1,10 +1,15 @@
-// Package recording measures what a put costs more while its shard records changes for watches.
+// Package recording measures the extra cost of a put while its shard records changes for watches.
 //
-// Shards stop recording only after --feed-retain, so one cluster cannot alternate quickly. Four
-// equal clusters run side by side instead, and take short turns under load: one that does not record,
-// another such as the control, one that only records, and one with a watch on keys that are never
-// written. A cluster is charged for the whole round, so that trims and compactions count even
-// outside its turn.
+// Shards stop recording only after --feed-retain, so one cluster cannot switch recording on and off quickly. Instead,
+// four equal clusters run side by side, and take short turns under load:
+//
+//   - a cluster that does not record;
+//   - a second cluster that does not record, as the control;
+//   - a cluster that records, but has no watch;
+//   - a cluster with a watch on keys that are never written.
+//
+// A cluster's CPU time is measured over all four turns, so that its trims and compactions count even outside its own
+// turn.
 package recording
 
 import (
@@ -154,7 +159,7 @@ func (s *study) runRound(ctx context.Context, sides [roles]*side, one cell, orde
 const (
 	// feedRetain is the shortest --feed-retain that stores allow, so that they begin to trim their changes within the run.
 	feedRetain = "1m"
-	// watchedPrefix has no tag, so its watch makes every shard record.
+	// watchedPrefix has no hash tag, so a watch on it makes every shard record changes.
 	watchedPrefix = "watched/"
 	watchTimeout  = 30 * time.Second
 )
@@ -190,7 +195,7 @@ func (s *side) stop() {
 	_ = s.kv.Close()
 }
 
-// watch makes the shards record until stop.
+// watch starts a watch, which makes the shards record changes until side.stop is called.
 func (s *side) watch() error {
 	signal := func() {
 		select {
@@ -204,7 +209,8 @@ func (s *side) watch() error {
 	return s.awaitWatch()
 }
 
-// checkWatch proves that the watch has followed all puts: it still gets a change.
+// checkWatch writes a watched key and waits for its event. That proves that the watch has kept up with all earlier
+// puts.
 func (s *side) checkWatch(ctx context.Context) error {
 	if err := s.kv.Put(ctx, []byte(watchedPrefix+"end"), nil); err != nil {
 		return err
@@ -240,8 +246,9 @@ func (s *side) load(ctx context.Context, one cell, keys int, turn time.Duration)
 // renewEvery is well within feedRetain.
 const renewEvery = 25 * time.Second
 
-// unwatched keeps the shards of a cluster recording while no router fetches their changes. A router
-// goes on fetching after its last watch, so each watch has a router that ends with it.
+// unwatched keeps the shards of a cluster recording changes while no router fetches them. It does so by opening a
+// short watch from time to time. A router goes on fetching after its last watch has ended, so each watch uses a
+// temporary router.
 type unwatched struct {
 	cluster *cluster.Cluster
 	binDir  string

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// combined compares a default cluster, and a combined process with leases, with a Kvrocks that syncs each write.
+// combined compares two setups of Miruvor with a Kvrocks that syncs each write: the default cluster, and a cluster
+// with lease reads whose router runs in a store's process.
 func (s *study) combined(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "A combined process with leases", Numbers: 1,

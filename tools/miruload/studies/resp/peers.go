@@ -22,7 +22,8 @@ type peer struct {
 	start         func(ctx context.Context, program string) (*cluster.Cluster, error)
 }
 
-// peers compares each work with the peers that are installed. No server syncs before it answers.
+// peers runs each workload on Miruvor and on the other Redis-compatible servers that are installed. No server syncs
+// before it answers.
 func (s *study) peers(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Beside Kvrocks and Valkey", Numbers: 1,
@@ -58,7 +59,7 @@ func (s *study) peers(ctx context.Context) (result.Table, error) {
 		{alone(mset), namespaced},
 		{alone(limiter), namespaced},
 		{limiter, namespaced},
-		// These write most, and their compactions would count for a later row.
+		// These commands come last. They write the most, and their compactions would be charged to any later row.
 		{hset, nil},
 		{lpush, nil},
 		{zadd, nil},
@@ -145,7 +146,8 @@ func (s *study) startPeer(ctx context.Context, p peer) (*server, error) {
 	return s.connect(ctx, fmt.Sprintf("%s %s", p.name, version), running, access.Credentials{})
 }
 
-// compareWithPeers adds a row for ours, and one for the variant unless that is nil.
+// compareWithPeers adds a row that compares Miruvor with the other systems. If a variant of Miruvor is given, it gets
+// a second row.
 func (s *study) compareWithPeers(ctx context.Context, table *result.Table, w work, ours, variant *server, theirs []*server) error {
 	own := []*runner.Load{s.load(w, ours)}
 	own[0].Name = w.name

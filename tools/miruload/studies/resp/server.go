@@ -29,7 +29,7 @@ type server struct {
 	product string // A peer's name without its version.
 	cluster *cluster.Cluster
 	client  *redis.Client
-	keys    int // All these keys exist.
+	keys    int // the number of keys, all of which have been written
 	value   string
 }
 

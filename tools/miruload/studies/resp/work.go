@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/scripts"
 )
 
-// work is what the callers of a row repeat.
+// work is the operation that is measured in one row of the table.
 type work struct {
 	name      string
 	pipelined int  // commands in one call; default 1
@@ -77,7 +77,7 @@ var (
 	}}
 )
 
-// blockFor shows how late a timer of the router fires.
+// blockFor returns a workload of BLPOPs that time out. Their latency shows how late the router's timers fire.
 func blockFor(timeout time.Duration) work {
 	seconds := strconv.FormatFloat(timeout.Seconds(), 'f', -1, 64)
 	return work{name: "BLPOP that times out after " + timeout.String(), call: func(ctx context.Context, s *server) error {

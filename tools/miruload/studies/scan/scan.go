@@ -215,7 +215,7 @@ func (r *run) scan(ctx context.Context, w walk) (*pass, error) {
 	return p, nil
 }
 
-// ascending counts keys that come in order, each once.
+// ascending returns a callback that counts keys, and fails unless each key is greater than the previous key.
 func ascending(passed *atomic.Uint64) func(key []byte) error {
 	var last []byte
 	return func(key []byte) error {
@@ -263,10 +263,10 @@ func (p *pass) peak(first, end uint64) int64 {
 	return most
 }
 
-// growth is by how much the router grew at most.
+// growth returns the largest increase of the router's memory during the scan.
 func (p *pass) growth() int64 { return p.peak(0, p.keys+1) - p.before }
 
-// walk is a protocol for a scan. Its function passes each key to see.
+// walk is a way to scan all keys through one protocol. Its function passes each key to a callback.
 type walk struct {
 	name, target string
 	do           func(ctx context.Context, addr string, see func(key []byte) error) error

@@ -59,7 +59,7 @@ func (r *run) deletionRound(ctx context.Context, pause time.Duration, before, at
 	}); err != nil {
 		return err
 	}
-	// A flush that is still under way would slow the baseline, and flatter the ratio.
+	// Pause first. A flush that is still under way would slow the baseline, and make the ratio look too good.
 	if err := timeFirstKey(ctx, kv, pause/4, manyScans, queueKey(0), before); err != nil {
 		return err
 	}

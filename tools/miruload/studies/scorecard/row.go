@@ -14,13 +14,13 @@ import (
 // row is one line of the table.
 type row struct {
 	name, work, against string
-	target              float64 // bounds the ratio; 0 is none
+	target              float64 // the target for the ratio, or 0 if there is none
 	atLeast             bool
 
 	ours, theirs string
 	ratio        result.Spread
 	errors       bool   // some operations failed
-	instead      string // replaces the verdict
+	instead      string // if set, this text is shown instead of the verdict
 	notes        []string
 }
 

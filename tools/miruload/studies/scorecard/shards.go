@@ -30,14 +30,14 @@ func (r *run) shards(ctx context.Context) error {
 	return nil
 }
 
-// addedReplicas is the number of column families that a store creates at once, so that each
-// difference between two starts includes one such step.
+// addedReplicas is the difference in replicas between two compared cluster starts. It equals the number of column
+// families that a store creates in one batch, so that each difference includes exactly one batch.
 const addedReplicas = 64
 
 var startSizes = []int{fewShards, fewShards + addedReplicas, manyShards - addedReplicas, manyShards}
 
-// create derives the cost of a new replica from first starts with different numbers of shards.
-// A whole start divided by its shards would mostly show what every start costs.
+// create measures the cost of creating a replica, from the difference between new clusters with different numbers of
+// shards. Dividing a single start by its number of shards would mostly show the fixed cost of a start.
 func (r *run) create(ctx context.Context) error {
 	starts := map[int]*result.Cell{}
 	for _, shards := range startSizes {
@@ -67,7 +67,7 @@ func (r *run) firstStart(ctx context.Context, shards int) (*result.Run, error) {
 	}
 	defer running.Stop()
 	took := time.Since(began)
-	// A shard serves once two of its replicas exist, and the third must count too.
+	// A shard serves once two of its replicas exist. Wait for the third replica, so that its CPU time counts too.
 	if err := runner.Sleep(ctx, 500*time.Millisecond); err != nil {
 		return nil, err
 	}

@@ -76,7 +76,7 @@ type study struct {
 	report *result.Study
 }
 
-// distinct keeps the first of equal values.
+// distinct removes duplicates, and keeps the first occurrence of each value.
 func distinct[T comparable](all []T) (kept []T) {
 	for _, one := range all {
 		if !slices.Contains(kept, one) {
@@ -185,7 +185,7 @@ func (m *measurement) measure(ctx context.Context) error {
 	return nil
 }
 
-// on measures points on one cluster.
+// on starts one cluster, and measures the given points of the axis on it.
 func (m *measurement) on(ctx context.Context, flags []string, points []int) error {
 	running, err := m.StartMiruvor(ctx, flags...)
 	if err != nil {
@@ -311,8 +311,8 @@ func (m *measurement) charts() []result.Chart {
 type axis struct {
 	name, unit string
 	points     []int
-	callers    int                     // 0 if they are varied
-	load       func(*load.Config, int) // nil: the load stays
+	callers    int                     // 0 if this axis varies the number of callers
+	load       func(*load.Config, int) // nil if all points have the same load
 	flags      func(int) []string      // nil: one cluster serves all points
 	// asked, if set, is the target for the growth of the cost.
 	asked *growth

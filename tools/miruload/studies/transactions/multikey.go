@@ -26,7 +26,8 @@ const (
 var (
 	keyCounts = []int{2, 10, 100}
 	value     = strings.Repeat("v", 100)
-	// toRead lists each key twice, so that any run of keys can wrap around.
+	// toRead is the list of keys repeated twice, so that a slice of it can wrap around from the last key to the
+	// first.
 	toRead = slices.Repeat(numbered("read/", readKeys), 2)
 )
 

@@ -24,7 +24,7 @@ type pair struct {
 	moved    int64
 }
 
-// transfers compares a Txn within a tag, over two shards, and on etcd.
+// transfers compares three transactions: on two keys with the same hash tag, on keys in two shards, and on etcd.
 func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 	kv, err := s.ConnectGo(ctx, s.ours)
 	if err != nil {
@@ -146,5 +146,6 @@ func (p *pair) transfer(ctx context.Context, kv target.Transactor) error {
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
-// settingTakes is longer than the interval of the stores' reports, whose responses carry a setting.
+// settingTakes is how long a changed setting may take to reach all stores. Stores get settings in the responses to
+// their reports, so it is longer than the report interval.
 const settingTakes = 1200 * time.Millisecond

@@ -111,7 +111,7 @@ func (a *audience) watch(kv target.Watcher, n int, ready chan<- struct{}) {
 	a.fail(fmt.Errorf("watcher %d: %w", n, err))
 }
 
-// await waits for the events of some more puts.
+// await waits until the watchers have received the events of the given number of further puts.
 func (a *audience) await(ctx context.Context, puts int) error {
 	if a.scenario.shared {
 		puts *= a.watchers
@@ -146,7 +146,7 @@ func (a *audience) takeDelays() *hdr.Histogram {
 	return all
 }
 
-// failure is nil while all watchers run and are right.
+// failure returns the first error of any watcher, or nil.
 func (a *audience) failure() error { return context.Cause(a.ctx) }
 
 func (a *audience) stop() {

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// measurement is one round of a cell.
+// measurement is the result of one run of a scenario on one system.
 type measurement struct {
 	alone, watched phase
 	events         int64
@@ -77,7 +77,7 @@ func (s *study) measure(ctx context.Context, sys system, sc scenario) (m measure
 	return m, nil
 }
 
-// charge measures the servers while work runs.
+// charge runs the callback, and returns what the servers have spent meanwhile.
 func charge(servers []usage.Process, work func() (puts int, err error)) (p phase, err error) {
 	p.Cost, err = runner.Charge(servers, func() (err error) {
 		p.puts, err = work()

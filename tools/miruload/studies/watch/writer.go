@@ -53,7 +53,7 @@ type writer struct {
 	kv      target.KV
 	rate    int
 	origin  time.Time
-	written []uint32 // by key
+	written []uint32 // the number of puts so far, by key
 	next    int      // the key of the next put
 }
 
@@ -61,7 +61,7 @@ func newWriter(kv target.KV, sc scenario) *writer {
 	return &writer{kv: kv, rate: sc.rate, origin: time.Now(), written: make([]uint32, sc.keys)}
 }
 
-// write makes the puts of a window, at least one, and returns their number.
+// write sends puts at the writer's rate for the given duration, and returns their number. It sends at least one put.
 func (w *writer) write(ctx context.Context, window time.Duration) (int, error) {
 	puts := max(1, int(window.Seconds()*float64(w.rate)))
 	keys, began := len(w.written), time.Now()
