@@ -24,10 +24,10 @@ func (h *heartbeats) omits(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgHeartbeat && len(m.Context) == 0 && slices.Contains(h.current, m.To)
 }
 
-// reviewFollowers decides what a leader sends at this tick. It must precede the tick of r.ends.
+// reviewFollowers decides what a leader sends at this tick. Call it before r.ends is ticked.
 //
-// It follows Raft's tick, which may forget which followers are active. They then need a heartbeat,
-// because only an active one can take over the leadership.
+// Call it after Raft's tick, which may mark all followers as inactive. An inactive follower needs a heartbeat,
+// because only an active follower can take over the leadership.
 func (r *Replica) reviewFollowers() {
 	h := &r.heartbeats
 	h.current = h.current[:0]

@@ -32,8 +32,8 @@ func (r *Replica) lead(term uint64) {
 	r.lease.begin()
 }
 
-// checkTerm steps down if leadership was lost and regained since the last check: the pending
-// rounds belong to the old term.
+// checkTerm steps down if Raft's term is no longer the term in which the replica began to lead. It does so even if
+// the replica leads again, because the pending read rounds belong to the old term.
 func (r *Replica) checkTerm() {
 	if r.leaderTerm == 0 || r.leaderTerm == r.node.BasicStatus().Term {
 		return
@@ -74,9 +74,9 @@ func (r *Replica) notLeader() *kvpb.ErrorDetail {
 	}
 }
 
-// hint returns raft's current leader. r.leader dates from the last Ready; paired with a newer
-// term it would mislead routers until that term ends. During a transfer the hint is the
-// transferee with term 0, because it may lose the election.
+// hint tells a router which replica leads. It asks Raft, because r.leader dates from the last Ready: an old leader
+// paired with a newer term would mislead routers until that term ends. During a transfer the hint names the
+// transferee, with term 0 because the transferee may lose the election.
 func (r *Replica) hint(now *raft.BasicStatus) *kvpb.LeaderHint {
 	leader, term := ident.PeerID(now.Lead), now.Term
 	if leader == 0 || leader == r.id {

@@ -40,8 +40,8 @@ type LeaseSwitch struct {
 	honoured, used atomic.Bool
 }
 
-// Set says whether voters assume that their leader has a lease, and whether leaders use leases.
-// Once it has turned off their use, no lease of the store holds (R80).
+// Set says whether voters assume that their leader has a lease (honoured), and whether leaders serve reads under
+// leases (used). After a call with used == false, no lease on this store holds (R80).
 func (s *LeaseSwitch) Set(honoured, used bool) {
 	s.honoured.Store(honoured)
 	s.used.Store(used)
@@ -71,10 +71,10 @@ type leasing struct {
 	mode   *LeaseSwitch
 	// current is this term's lease; nil on a follower and once a transfer has started.
 	current *Lease
-	// renew asks for a round though no read waits for it.
+	// renew asks for a read round that extends the lease, even if no read is waiting.
 	renew bool
-	// announceTicks counts down from the last round that could extend the lease. It begins at lengthTicks, which is
-	// longer than a lease.
+	// announceTicks is for how many more ticks the leader announces its lease to followers. Each read round that can
+	// extend the lease resets it to lengthTicks, which is longer than a lease.
 	announceTicks, lengthTicks int
 }
 
@@ -115,9 +115,9 @@ func (l *leasing) sending() Instant {
 
 func (l *leasing) tick() { l.announceTicks = max(l.announceTicks-1, 0) }
 
-// announce tells a follower that a lease may rely on it. The follower then honours the lease even if its
-// store has another plan than this one, as after a restore of etcd (R81). Appends announce it too, because
-// a voter that is added during a lease may see no round.
+// announce flags a message to tell the follower that a lease may depend on it. The follower then honours the lease
+// even if leases are switched off on its store, as can happen after a restore of etcd (R81). Appends carry the flag
+// too, because a voter that is added during a lease may see no read round.
 func (l *leasing) announce(m *raftpb.Message) {
 	if l.announceTicks > 0 && isFromLeader(m) {
 		m.Vote |= hintLease
@@ -133,9 +133,9 @@ func (l *leasing) extend(sent Instant) {
 	}
 }
 
-// readUnderLease releases the queued reads if the lease holds. The state has every
-// acknowledged write, since each was acknowledged here or before this term. The reader checks
-// the lease again.
+// readUnderLease releases the queued reads if the lease holds. The applied state then has every acknowledged write,
+// because each was acknowledged either by this leader or before its term. The reader checks the lease again after it
+// has read the value.
 //
 // Only reads trigger a renewal; an idle lease expires.
 func (r *Replica) readUnderLease(out *Outbox) {

@@ -13,6 +13,6 @@ func (r *Replica) KeepLease() (lease *Lease, term uint64) {
 	return l.current, r.leaderTerm
 }
 
-// Granted reports whether the lease has begun and was not revoked. It may have expired. The leader has then
-// applied all writes of earlier terms.
+// Granted reports whether the lease has begun and was not revoked, even if it has expired since. If so, the leader
+// has applied all writes of earlier terms.
 func (l *Lease) Granted() bool { return l.Holds(0) }

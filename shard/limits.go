@@ -2,7 +2,7 @@ package shard
 
 // For age.go.
 const (
-	// MaxAgeTicks is the highest age that AgeTicks tells.
+	// MaxAgeTicks is the largest value that AgeTicks returns.
 	MaxAgeTicks = 2
 )
 
@@ -12,7 +12,8 @@ const (
 	paceWindowTicks = 200
 	// paceAfterWindows lets a burst of writes, or the cold start of a follower, pass without slowing writers.
 	paceAfterWindows = 3
-	// minPaceBytesPerTick (320 KiB/s) keeps a shard usable beside a slow follower.
+	// minPaceBytesPerTick (320 KiB/s) is the lowest rate to which writes are slowed, so that a shard with a slow
+	// follower stays usable.
 	minPaceBytesPerTick = 16 << 10
 )
 
@@ -25,15 +26,15 @@ const (
 
 // For heartbeats.go.
 const (
-	// One of keptHeartbeatEvery heartbeats is sent in any case, because followers of earlier releases
-	// learn the replicated index from nothing else.
+	// One in every keptHeartbeatEvery heartbeats is sent even if it could be omitted. Followers of earlier releases
+	// learn only from heartbeats which index all members have reached.
 	keptHeartbeatEvery = 5
 )
 
 // For fitness.go.
 const (
-	// leaderlessTimeouts is how many election timeouts an unfit replica waits. It must exceed
-	// 2, the longest randomized timeout, so that the others campaign first.
+	// leaderlessTimeouts is how many election timeouts a replica that is unfit to lead waits before it campaigns. It
+	// must exceed 2, the longest randomized timeout, so that the other replicas campaign first.
 	leaderlessTimeouts = 3
 )
 
@@ -56,16 +57,17 @@ const (
 
 // For snapshot.go.
 const (
-	// reserveGraceTicks is how long the log stays reserved after a snapshot has arrived. It should cover
-	// the follower's response; too low a value only costs another snapshot.
+	// reserveGraceTicks is how long a leader keeps the log entries after a snapshot, once the follower has received
+	// that snapshot. It should be long enough for the follower's response. Too low a value only costs another
+	// snapshot.
 	reserveGraceTicks = 40
 )
 
 // For transfer.go.
 const (
-	// transferPauseTimeouts is the pause after a failed attempt, in election timeouts. Raft may still refuse writes
-	// during the first of them, because its own timeout for the transfer began only when the pending writes had
-	// finished.
+	// transferPauseTimeouts is the pause after a failed leadership transfer, in election timeouts. Raft may still
+	// refuse writes during the first timeout of the pause, because Raft's own timer for the transfer started late:
+	// only after the pending writes had finished.
 	transferPauseTimeouts = 4
 	// maxLag is how many entries a transfer target may lack. Writes are refused until it catches
 	// up, so this stays below maxInflight. Safety does not depend on the value.

@@ -27,18 +27,18 @@ func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error 
 	case m.Term == term && m.Commit > last:
 		return fmt.Errorf("the Raft log of shard %v ends at entry %d, but this store has acknowledged entry %d", r.shard, last, m.Commit)
 	}
-	// A leader that has compacted the entry, or runs release 0.5 or older, names no term.
+	// m.LogTerm is zero if the leader has compacted the entry, or runs release 0.5 or older.
 	if own, err := r.log.Term(m.Commit); err == nil && m.Term == term && m.LogTerm != 0 && own != m.LogTerm {
 		return fmt.Errorf("entry %d of the Raft log of shard %v is of term %d, but this store has acknowledged one of term %d", m.Commit, r.shard, own, m.LogTerm)
 	}
 	return nil
 }
 
-// CheckCommitted reports whether m comes from a leader whose log contradicts what the replica has
-// committed. Such a message must not be passed to Step, because Raft would answer that the logs match.
+// CheckCommitted reports whether m comes from a leader whose log contradicts what the replica has committed. Such a
+// message must not be passed to Step, because Raft would answer that the logs match.
 //
-// The error is set if the leader has committed its version too. It was then elected by a replica
-// that had lost acknowledged entries, and this replica may have their only copy (R39d).
+// The error is set if the leader has committed its conflicting entry too. That means that the leader was elected by a
+// replica which had lost acknowledged entries, and this replica may have their only copy (R39d).
 func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradicts bool, forked error) {
 	hard := r.log.HardState()
 	theirs := raftlog.Position{Index: m.Index, Term: m.LogTerm}

@@ -35,11 +35,11 @@ func (r *Replica) Joined() bool { return r.conf.Has(r.id) }
 // Configuration returns the membership that the replica has applied.
 func (r *Replica) Configuration() fsm.Configuration { return r.conf }
 
-// Join proposes to replace a store's former replica ID, which is dead by construction, with a
-// new one. Followers ignore it: the newcomer asks all members and retries.
+// Join proposes to replace a store's former replica ID with the new ID newcomer. The store never uses the former ID
+// again. On a follower Join does nothing: the joining store asks all members and retries.
 //
-// One joint change adds the new ID and removes the dead one. The surviving majority commits it
-// before the newcomer has any entry; a lagging voter is never worse than a dead one (R7).
+// One joint change adds the new ID and removes the dead ID. The surviving majority commits it before the new replica
+// has any entry. A lagging voter is never worse than a dead voter (R7).
 func (r *Replica) Join(newcomer ident.PeerID) {
 	if r.leaderTerm == 0 || r.conf.Joint() || r.changeHold > 0 || r.conf.Left(newcomer) {
 		return
@@ -49,8 +49,9 @@ func (r *Replica) Join(newcomer ident.PeerID) {
 	}
 }
 
-// replacement is the change that replaces the replica of newcomer's store. It is empty if the
-// store has no member or the ID is not newer: a removed ID never returns (R7a).
+// replacement returns the change that adds the replica ID newcomer and removes the member on the same store. The
+// change is empty if that store has no member. It is also empty unless newcomer is higher than that member's ID,
+// because a removed ID must never return (R7a).
 func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChangeSingle {
 	var changes []raftpb.ConfChangeSingle
 	kind := raftpb.ConfChangeAddLearnerNode
@@ -72,20 +73,20 @@ func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChang
 	return append([]raftpb.ConfChangeSingle{{Type: kind, NodeID: uint64(newcomer)}}, changes...)
 }
 
-// propose proposes a change and holds further ones for a while: etcd-raft
-// silently turns a change that comes too early into an empty entry (P-7), so
-// success shows only in the applied configuration.
+// propose proposes a membership change, and blocks further changes for a while. etcd-raft silently turns a change
+// that comes too early into an empty entry (P-7), so only the applied configuration shows whether a change has
+// succeeded.
 func (r *Replica) propose(change raftpb.ConfChangeV2) {
 	if r.Ended() {
 		return // the shard has ended in a split, so the change would have no effect (S12)
 	}
 	r.changeHold = r.changeHoldTicks
-	// A dropped proposal is requested again.
+	// The error is ignored, because the change is requested again if Raft drops the proposal.
 	_ = r.node.ProposeConfChange(change)
 }
 
-// maybeLeaveJoint leaves a stuck joint configuration. etcd-raft proposes that only when it
-// applies something, and drops it during a transfer (P-8).
+// maybeLeaveJoint proposes to leave a joint configuration in which the group is stuck. etcd-raft makes that proposal
+// itself only when it applies an entry, and drops it during a leadership transfer (P-8).
 func (r *Replica) maybeLeaveJoint() {
 	r.fenceHold = max(0, r.fenceHold-1)
 	if r.changeHold > 0 {

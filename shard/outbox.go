@@ -43,8 +43,8 @@ type Message struct {
 	raftpb.Message
 }
 
-// Reply holds the messages that wait until the log is persisted: at once in memory, after the
-// sync on disk (R31). Replies must be handed back in order.
+// Reply holds the messages that wait until the log is persisted. A log in memory counts as persisted at once, and a
+// log on disk after the sync (R31). Replies must be passed to Persisted in order.
 type Reply struct {
 	Replica  *Replica
 	node     *raft.RawNode // that produced the messages

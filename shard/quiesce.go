@@ -27,8 +27,8 @@ func (r *Replica) Wake() { r.idle = 0 }
 // IdleTicks counts the ticks since there was anything to do.
 func (r *Replica) IdleTicks() int { return r.idle }
 
-// wakeOn resets the idle timer for all messages but responses to a leader: a candidate must
-// hear from the leader, while a late response changes nothing.
+// wakeOn resets the idle timer for every message except a follower's response to a heartbeat or an append. A vote
+// request must wake the leader, so that the candidate hears from it. A late response needs no action.
 func (r *Replica) wakeOn(t raftpb.MessageType) {
 	if t != raftpb.MsgHeartbeatResp && t != raftpb.MsgAppResp {
 		r.Wake()

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Read requests a linearizable read. Its ownership passes like a Proposal's.
+// Read requests a linearizable read. Like an fsm.Proposal, it has one owner at a time.
 type Read struct {
 	// Done is called if the read fails. Otherwise the read appears in Outbox.Reads,
 	// once all writes acknowledged before it was posted are applied.
@@ -20,8 +20,8 @@ type Read struct {
 	// Term is that of the leader when the read appeared in Outbox.Reads (R12b).
 	Term uint64
 	View engine.View
-	// Lease, if not nil, must still hold after the value has been read. Otherwise the read is
-	// resubmitted as Lapsed and confirmed by a round.
+	// Lease, if not nil, must still hold after the value has been read. Otherwise the read is submitted again with
+	// Lapsed set, and a quorum confirms it in a read round.
 	Lease   *Lease
 	Lapsed  bool
 	Failure *kvpb.ErrorDetail
@@ -72,11 +72,11 @@ func (q *reads) tick() {
 	}
 }
 
-// startRound starts a round for all queued reads.
+// startRound starts a read round for all queued reads.
 //
-// etcd-raft 3.6 tells rounds apart by their context alone, so each one, a
-// retry too, has a context that no replica ever uses again: the peer id, and a
-// number that holds the boot in its upper bits (R12).
+// etcd-raft 3.6 tells rounds apart by their context alone. So every round, even a retry, gets a context that no
+// replica ever uses again. The context consists of the replica ID and a counter whose upper bits are the boot number
+// (R12).
 func (r *Replica) startRound() {
 	if !r.wantRound() {
 		return

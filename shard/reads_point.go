@@ -42,5 +42,5 @@ func (r *Replica) Supports(generation uint32, voter ident.PeerID, term uint64) b
 // Upholds reports whether the replica still leads in the term of its read point.
 func (r *Replica) Upholds(p *ReadPoint) bool { return r.leaderTerm == p.Term }
 
-// HasApplied reports whether every view includes the index of a read point.
+// HasApplied reports whether the replica has applied the read point's index, so that any read of the engine sees it.
 func (r *Replica) HasApplied(p *ReadPoint) bool { return r.applied >= p.Index }

@@ -17,8 +17,9 @@ import (
 // It saves 18 % of the cluster's CPU time for the GETs of one client (median of 7 pairs, which ranged from 1 %
 // to 30 %). With 64 clients the gain is within the noise.
 
-// QuickestStores remembers which of two stores has responded first in this tick. The replicas of a worker share
-// it: if they agree, their rounds leave in one message. The zero value is ready for use.
+// QuickestStores remembers, for each pair of stores, which has answered a read round first in this tick. The replicas
+// of a worker share it, because read rounds that go to the same store leave in one message. The zero value is ready
+// for use.
 type QuickestStores struct{ ofPair map[storePair]ident.StoreID }
 
 // storePair has the lower ID first.
@@ -45,12 +46,12 @@ type roundReceivers struct {
 	// silent marks the followers that have not responded since a round was last sent to them. A replica may be
 	// silent while its store is the quickest for other shards.
 	silent [2]bool
-	// racing is set until the first response to a round that went to both.
+	// racing is set while a read round that went to both followers awaits its first response.
 	racing bool
-	// spared is the follower that this round skips, until its heartbeat has been moved to held. It is zero
-	// otherwise.
+	// spared is the follower that this read round skips. It is reset to zero once that follower's heartbeat is stored
+	// in the field held.
 	spared ident.PeerID
-	held   raftpb.Message // its Type is MsgHeartbeat while there is one
+	held   raftpb.Message // the skipped follower's heartbeat; valid if its Type is MsgHeartbeat
 	due    bool
 }
 

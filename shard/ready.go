@@ -90,12 +90,12 @@ func (r *Replica) handleRaftOutput(out *Outbox) {
 	r.checkTerm()
 }
 
-// append adds entries and hard state to the log. Raft's responses wait until the frame and any
-// vote are persisted.
+// append adds entries and hard state to the log. Raft's responses wait until the frame and any vote are persisted.
 //
-// A commit index alone gets no frame, which saves the leader a write for each entry. A restart may
-// forget it, and resumes from the applied index at least. But every frame has the whole hard state:
-// a replica that persists a change of the members must not forget that the one before is committed.
+// No frame is written if only the commit index has changed, which saves the leader a write for each entry. A restart
+// may forget that commit index, and resumes from the applied index at least. But every frame has the whole hard
+// state: a replica that persists a membership change must not forget that the previous membership change is
+// committed.
 func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	r.noteChanges(m.Entries)
@@ -112,8 +112,8 @@ func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	r.respond(hard, m.Responses, out)
 }
 
-// respond queues the responses that depend on the frames in out, and requests a record of the
-// vote in hard if it is new.
+// respond queues the responses that must wait for the frames in the Outbox. If the hard state holds a new vote,
+// respond also asks the store to sync that vote to disk.
 func (r *Replica) respond(hard raftpb.HardState, responses []raftpb.Message, out *Outbox) {
 	if vote, ok := r.votes.cast(hard); ok {
 		out.Votes = append(out.Votes, Vote{Replica: r, HardState: vote})
@@ -131,8 +131,8 @@ func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	for _, m := range reply.messages {
 		switch {
 		case reply.node != r.node && m.To == uint64(r.id):
-			// Raft has restarted without these entries. If they were received again, those copies are not
-			// persisted yet.
+			// Drop the message: the RawNode has been restarted without the entries that it acknowledges. If the
+			// entries were received again, those copies are not persisted yet.
 		case r.votes.waiting():
 			r.votes.behind = append(r.votes.behind, m)
 		default:
@@ -163,7 +163,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 		return
 	}
 	if m.Type == raftpb.MsgTimeoutNow {
-		r.lease.end() // its receiver may be elected at once (R16)
+		r.lease.end() // the receiver of this message may be elected at once (R16)
 	}
 	if m.Type == raftpb.MsgHeartbeat {
 		message.Message.LogTerm, _ = r.log.Term(m.Commit) // Raft does not use the field; see CheckAcknowledged

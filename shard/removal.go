@@ -56,7 +56,8 @@ func (r *Replica) clampCommit(m *raftpb.Message) {
 	m.Commit = min(m.Commit, last)
 }
 
-// Retire silences a replica that its store no longer needs, or whose ID is dead.
+// Retire makes the replica ignore all input and send nothing. The store calls it if it no longer needs the replica,
+// or must not use the replica's ID again.
 func (r *Replica) Retire(why *kvpb.ErrorDetail) {
 	r.retired = true
 	r.leader = 0

@@ -49,20 +49,20 @@ type Replica struct {
 	// leaderTerm is the term in which this replica leads, 0 while it does not.
 	leaderTerm uint64
 	leader     ident.PeerID
-	// committedInTerm is the newest term in which it committed an entry as leader.
+	// committedInTerm is the newest term in which this replica has committed an entry as leader.
 	committedInTerm uint64
 	// firstEntryTerm is the newest term for which proposeFirstEntry has run.
 	firstEntryTerm uint64
 
 	// conf is the applied configuration.
 	conf fsm.Configuration
-	// changeHold counts the ticks until another change may be proposed,
-	// fenceHold those until another fence may.
+	// changeHold is the number of ticks until another membership change may be proposed. fenceHold is the same for
+	// fences.
 	changeHold, changeHoldTicks, fenceHold int
 	// confInLog is the index of the newest configuration change appended.
 	confInLog uint64
-	// removed: it has left its group. logTruncated: the removal truncated the log, and the next
-	// Ready must persist that. retired: it ignores all input.
+	// removed says that the replica has left its group. logTruncated says that the removal has truncated the log,
+	// which the next Ready must persist. retired says that the replica ignores all input (see Retire).
 	removed, logTruncated, retired bool
 	config                         Config
 
@@ -100,10 +100,10 @@ type Replica struct {
 	durable uint64
 }
 
-// NewReplica starts a replica over a log and an applied position. first is its first number
-// for proposals and read rounds, and must exceed every number used under this ID before.
+// NewReplica starts a replica over a log and an applied position. The parameter first is where the numbering of its
+// proposals and read rounds starts. It must exceed every number used under this replica ID before.
 //
-// A replica that resumes its ID grants no vote for an election timeout and a tick: it may have
+// A replica that keeps its ID over a restart grants no vote for an election timeout and a tick, because it may have
 // confirmed a lease before the restart (P-13).
 func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fsm.Configuration, first uint64, resumed bool, c Config) (*Replica, error) {
 	c = c.withDefaults()
@@ -223,10 +223,10 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	return true
 }
 
-// fromPeer reports whether a peer may send a message of the type. Proposals
-// would bypass the leader's ids (P-15); a read forwarded by a replica that
-// just stepped down would reuse its context (R12); a snapshot comes with its
-// state, through Restore.
+// fromPeer reports whether a peer may send a message of the given type. The reasons for the main exclusions:
+//   - A forwarded proposal would bypass the IDs that the leader assigns (P-15).
+//   - A read forwarded by a replica that has just stepped down would reuse its context (R12).
+//   - A snapshot must arrive with its data, through Restore.
 func fromPeer(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgReadIndexResp, raftpb.MsgTransferLeader, raftpb.MsgForgetLeader,
@@ -265,7 +265,7 @@ func (r *Replica) Read(q *Read) {
 	r.reads.queued = append(r.reads.queued, q)
 }
 
-// Applied reports that a run has been committed to the engine.
+// Applied tells the replica that the effects of a run of entries have been committed to the engine.
 func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 	r.applied = at.Index
 	r.writes.clock.learn(run.Time)

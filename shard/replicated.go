@@ -8,9 +8,9 @@ import "go.etcd.io/raft/v3/raftpb"
 // snapshot, and zero frees nothing.
 type replicated struct {
 	index uint64
-	// earlier holds the last distinct values that the index had when the state was synced, oldest first. A member
-	// that loses its log resumes from its own last sync, so it needs some entries that it once had. The values stop
-	// changing when a member stops.
+	// earlier holds the last distinct values that index had when this replica synced its state, oldest first. They
+	// matter because a member that loses its log resumes from its own last sync, and needs the entries since then
+	// again. While a member is down, the values do not advance.
 	earlier [4]uint64
 }
 
@@ -35,13 +35,13 @@ func (p *replicated) receive(m *raftpb.Message) {
 	}
 }
 
-// CompactMatched is Compact for the entries that all members have now.
+// CompactMatched is like Compact, but drops only entries that all members have now.
 func (r *Replica) CompactMatched(keep int) {
 	r.spill.compactTo(keep, min(r.replicated.index, r.expendable()))
 }
 
-// CompactReplicated is Compact for the entries that all members have had for several syncs.
-// Call it once after each sync of the state.
+// CompactReplicated is like Compact, but drops only entries that all members have had for several syncs. Call it once
+// after each sync of the state.
 func (r *Replica) CompactReplicated(keep int) {
 	p := &r.replicated
 	if newest := len(p.earlier) - 1; p.index > p.earlier[newest] {

@@ -5,15 +5,15 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// CanRestart reports whether Restart may be called. A pending vote must be synced first, because the successor
-// would assume that it is and might send it (R4).
+// CanRestart reports whether Restart may be called. A pending vote must be synced first, because the restarted
+// replica would treat the vote as synced and might send it (R4).
 func (r *Replica) CanRestart() bool {
 	return !r.votes.waiting() && r.receiving.staged == nil && !r.receiving.switching()
 }
 
-// Restart returns a successor of r with the same ID, log and vote, as a restart of the process would (R30).
-// Its state is durable at applied, which must not be below r's. The caller retires r, and persists
-// the successor's Image before any of its messages is sent.
+// Restart returns a new Replica with r's ID, log and vote, as a restart of the process would (R30). The state must be
+// durable at the given position, which must not be below r's applied position. The caller calls r.Retire, and
+// persists the new replica's Image before any of its messages is sent.
 func (r *Replica) Restart(applied raftlog.Position, conf fsm.Configuration) (*Replica, error) {
 	image := r.log.Image()
 	log, err := raftlog.Restore(raftlog.Persisted{

@@ -3,15 +3,15 @@ package shard
 // Durable reports that the applied state up to index survives a power failure.
 func (r *Replica) Durable(index uint64) { r.durable = max(r.durable, index) }
 
-// Compact drops the oldest entries until at most keep bytes remain. It retains entries that
-// are not durably applied (R28) or that a snapshot in transit has reserved (R26).
+// Compact drops the oldest entries until the log fits the byte limit given in keep. It retains entries that are not
+// durably applied (R28) or that a snapshot in transit has reserved (R26).
 func (r *Replica) Compact(keep int) { r.spill.compactTo(keep, r.expendable()) }
 
 // CompactUnreserved is like Compact, but also drops the entries that a snapshot in transit has reserved.
 func (r *Replica) CompactUnreserved(keep int) { r.spill.compactTo(keep, r.durable) }
 
-// Shed is like Compact, but drops no entry after index. It reports whether the log still exceeds keep and
-// syncing the state would free more.
+// Shed is like Compact, but drops no entry after the given index. It reports true if the log is still over the byte
+// limit, and syncing the state would let it drop more entries.
 func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
 	r.spill.compactTo(keep, min(index, r.expendable()))
 	return r.log.Bytes() > keep && r.expendable() == r.durable && r.durable < min(index, r.applied)

@@ -49,7 +49,7 @@ type outgoingSnapshots []outgoingSnapshot
 
 type outgoingSnapshot struct {
 	to    ident.PeerID
-	index uint64 // of the snapshot, when raft requested it
+	index uint64 // the snapshot's index at the time when Raft requested it
 	grace int    // ticks for which the log stays reserved, or inProgress
 }
 
@@ -73,8 +73,8 @@ func (t *outgoingSnapshots) inProgressTo(to ident.PeerID) bool {
 	return slices.ContainsFunc(*t, func(s outgoingSnapshot) bool { return s.to == to && s.grace == inProgress })
 }
 
-// end unpins the log: after a grace period on success, and at once on failure, because the
-// next snapshot will be newer.
+// end releases the log entries that were reserved for a follower's snapshot. After a success it waits for a grace
+// period. After a failure it releases them at once, because the next snapshot will be taken at a later index.
 func (t *outgoingSnapshots) end(to ident.PeerID, arrived bool) {
 	for i := range *t {
 		if (*t)[i].to == to {
@@ -131,8 +131,9 @@ func (r *Replica) SnapshotSent(to ident.PeerID, arrived bool) {
 
 // incomingSnapshot is the snapshot that this replica is receiving.
 type incomingSnapshot struct {
-	staged     *Staged         // waits for raft's decision
-	held       *raftpb.Message // accepted by raft: what to append after the install
+	staged *Staged // waits for raft's decision
+	// held is the append that Raft has issued for the accepted snapshot. It waits until the install is done.
+	held       *raftpb.Message
 	installing *Staged
 }
 
@@ -163,8 +164,8 @@ func (r *Replica) Restore(s *Staged) bool {
 	return true
 }
 
-// decide steps the staged snapshot. The result must be handled in the same Ready: raft now has
-// the snapshot's configuration and must not see a change to the old one.
+// decide passes the staged snapshot to Raft, which accepts or ignores it. The result must be handled in the same
+// Ready: once Raft has the snapshot's configuration, it must not see a change of the previous configuration.
 func (r *Replica) decide() {
 	if s := r.receiving.staged; s != nil {
 		_ = r.node.Step(s.Message)

@@ -17,8 +17,8 @@ type Spill interface {
 	Read(to ident.PeerID, after uint64)
 }
 
-// Spilling decides what a replica's Spill holds. Followers spill too, because they may lead by the
-// time that the member returns.
+// Spilling decides what a replica's Spill holds. Followers spill too, because one of them may be the leader by the
+// time a lagging member comes back.
 type Spilling struct {
 	replica *Replica
 	files   Spill // nil if the store has none
@@ -52,9 +52,9 @@ func (s *Spilling) compactTo(keep int, floor uint64) {
 
 // memberNeeds reports whether a member may still ask for the entry at index.
 //
-// That includes entries which all members have acknowledged lately, because one that has lost power
-// resumes from its last sync. A healthy group must not spill those, so they count only if the
-// slowest member lacks most of the log from there on.
+// That can include an entry which all members have acknowledged lately, because a member that has lost power resumes
+// from its last sync. A healthy group must not spill such an entry. It therefore counts as needed only if the slowest
+// member lacks most of the log after it.
 func (s *Spilling) memberNeeds(index uint64) bool {
 	r := s.replica
 	matched := min(r.replicated.index, r.sending.reserved(), r.log.Last().Index)

@@ -10,21 +10,22 @@ import (
 
 // splitting is a leader's state while it proposes the entries of a split (docs/internals/split.md).
 type splitting struct {
-	// proposed is set from a proposal until it is applied or dropped, or the leader steps down.
-	// Meanwhile commit indexes are sent at once, because followers begin the children (S15).
+	// proposed is set while an entry of a split is in flight: until it is applied or dropped, or the leader steps
+	// down. Meanwhile the leader sends commit indexes at once, because followers wait for the commit to start the
+	// split's children (S15).
 	proposed bool
 }
 
-// dropped lets the next instruction propose again after Raft has dropped a step of the split, as it
-// does until it gives up a transfer of the leadership.
+// dropped is called when Raft has dropped a proposal, as Raft does during a leadership transfer. If the proposal was
+// a step of a split, the placement driver's next instruction may propose that step again.
 func (s *splitting) dropped(p *fsm.Proposal) {
 	if p.Command.Boundary() {
 		s.proposed = false
 	}
 }
 
-// ProposeSplit proposes a Mark or an EndShard, if this replica leads and the plan is still valid.
-// Split describes the attempt to the stores. The error is for diagnosis only.
+// ProposeSplit proposes a Mark or an EndShard, if this replica leads and the plan is still valid. The parameter split
+// becomes the command's value, and describes the split to the stores. The error is for diagnosis only.
 func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) error {
 	c := command.Command{Kind: kind, Fence: plan.Fence, Number: int64(plan.ConfIndex), Value: split}
 	switch {
@@ -41,7 +42,8 @@ func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) e
 		return err
 	}
 	if kind == command.EndShard {
-		// The followers may begin the children before this replica has applied the entry (S13).
+		// End the lease now: followers may start the split's children before this replica has applied the entry
+		// (S13).
 		r.lease.end()
 	}
 	r.splitting.proposed = true
@@ -52,9 +54,9 @@ func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) e
 // Ended reports whether the replica has applied the end of its shard (S12).
 func (r *Replica) Ended() bool { return r.conf.End != nil }
 
-// ElectEarly makes the child of a split elect its first leader without waiting for a timeout (S15).
-// Its voters start at almost the same moment, so they take turns as after a leader's crash (R41).
-// Leases need no delay here: a new replica ID has confirmed none.
+// ElectEarly makes the child of a split elect its first leader without waiting for a timeout (S15). Its voters start
+// at almost the same moment, so they campaign one after another, as after a leader's crash (R41). They need not wait
+// for a lease to expire, because a new replica has never confirmed a lease.
 func (r *Replica) ElectEarly() {
 	r.suspicion = suspicion{term: r.Term(), leftTicks: r.config.ElectionTicks}
 	r.suspicion.waitTicks = staggerTicks * r.rank(r.id)

@@ -28,7 +28,7 @@ type Status struct {
 	// ConfInLog is the index of the newest change that the log holds or held.
 	// Stores report it only for placement drivers of the releases 0.1 and 0.2.
 	ConfInLog uint64
-	// Removed: it has left the group. Retired: it does not even vote any more.
+	// Removed says that the replica has left the group. Retired says that it ignores all input, and no longer votes.
 	Removed, Retired bool
 	// Followers are the other members, as this leader knows them.
 	Followers []Follower
@@ -41,9 +41,9 @@ type Follower struct {
 	Peer ident.PeerID
 	// Match is the last index that it is known to have in its log.
 	Match uint64
-	// Active: it was heard from lately.
+	// Active says that the leader has heard from the follower lately.
 	Active bool
-	// SlowsWrites says that writers are slowed so that it can catch up.
+	// SlowsWrites says that the leader slows writers so that this follower can catch up.
 	SlowsWrites bool
 }
 
@@ -113,7 +113,8 @@ func (r *Replica) Status() Status {
 			s.Followers = append(s.Followers, Follower{
 				Peer: ident.PeerID(id), Match: p.Match, Active: p.RecentActive, SlowsWrites: catchesUp && c.pace.slows(),
 			})
-			// Each check of the quorum clears RecentActive, so a follower that is catching up counts even without it.
+			// Raft clears RecentActive at each quorum check. A follower that is catching up is therefore listed even
+			// if the flag is false.
 			if catchesUp || p.RecentActive && p.Next <= r.log.Base().Index {
 				s.NeedsSnapshot = append(s.NeedsSnapshot, ident.PeerID(id))
 			}

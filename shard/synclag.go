@@ -23,11 +23,12 @@ type SyncLag struct {
 	synced map[uint64]uint64
 }
 
-// answeredWrites are the entries up to an index, of which the first was answered at a time of Config.Elapsed.
+// answeredWrites is a group of answered entries that ends at index. firstMs is when the first of them was answered,
+// on the clock Config.Elapsed.
 type answeredWrites struct{ index, firstMs uint64 }
 
 const (
-	// answeredStepMs is the precision of the lag. It errs towards a longer one.
+	// answeredStepMs is the precision of the measured lag. The lag may be overestimated by this much.
 	answeredStepMs = 100
 	// maxAnswered bounds the list of answered writes, and covers over six seconds. Once the list is full, further
 	// writes count as being as old as its last item.

@@ -21,7 +21,7 @@ import (
 type departure struct {
 	begun      bool
 	target     ident.PeerID // 0: any voter
-	ticks      int          // left for a transfer
+	ticks      int          // ticks until the requested transfer is given up
 	pauseTicks int          // left until the next transfer may be requested
 	transferee ident.PeerID // the voter last asked to lead
 }
@@ -76,14 +76,15 @@ func (r *Replica) caughtUp(follower ident.PeerID) bool {
 	return err == nil && near
 }
 
-// Departing reports whether a departing replica still leads and has a transferee.
+// Departing reports whether the replica's store is stopping, while the replica still leads and has a voter to which
+// it can transfer the leadership.
 func (r *Replica) Departing() bool {
 	return r.departure.begun && r.leaderTerm != 0 && r.chooseTransferee() != 0
 }
 
-// maybeTransfer asks a transferee to lead, and another one if raft aborts the transfer after
-// an election timeout. It waits out a joint configuration, which raft would not leave during a
-// transfer (P-8).
+// maybeTransfer asks a voter to take over the leadership. If Raft aborts that transfer after an election timeout, it
+// asks another voter. It does nothing while the configuration is joint, because Raft would not leave a joint
+// configuration during a transfer (P-8).
 func (r *Replica) maybeTransfer() {
 	if !r.departure.transferring() || r.leaderTerm == 0 || r.conf.Joint() || r.writes.open() {
 		return
@@ -117,8 +118,8 @@ func (r *Replica) chooseTransferee() ident.PeerID {
 	return r.bestVoterTo(fitness.LeadUrgently)
 }
 
-// bestVoterTo picks the target, or else the voter with the longest log. It avoids the
-// previous transferee if it can.
+// bestVoterTo picks a voter that is fit for the purpose: the requested target of the transfer, or else the voter with
+// the longest log. It avoids the previous transferee if it can.
 func (r *Replica) bestVoterTo(purpose fitness.Purpose) ident.PeerID {
 	best, most := ident.PeerID(0), uint64(0)
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {

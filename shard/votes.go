@@ -9,17 +9,17 @@ type votes struct {
 	pending  raftpb.HardState // being recorded
 	// behind holds the messages that wait until the vote is synced, in order.
 	behind []raftpb.Message
-	// held counts the ticks without any vote after a restart: the previous process may have
-	// confirmed a lease (P-13).
+	// held is the number of ticks for which a restarted replica still refuses all votes, because the previous process
+	// may have confirmed a lease (P-13).
 	held int
 	// promised counts the remaining ticks in which only the target of a transfer gets a vote. Each append or
 	// heartbeat from the leader resets it to the value of silence.
 	promised, silence int
-	// leased is the part of promised for which the leader has announced a lease (R81).
+	// leased is how many of the ticks in the field promised protect a lease that the leader has announced (R81).
 	leased int
 }
 
-// cast reports whether hard carries a vote that must be recorded first.
+// cast reports whether the hard state holds a new vote, which must be synced to disk before it is sent.
 func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
 	newest := v.recorded
 	if v.waiting() {
@@ -32,14 +32,14 @@ func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
 	return hard, true
 }
 
-// waiting reports whether a vote is being synced. Raft wants the replies of its appends in order, so all later
-// ones queue behind it.
+// waiting reports whether a vote is being synced. Raft needs the responses to its log writes in order, so all later
+// responses wait for that sync too.
 func (v *votes) waiting() bool { return v.pending.Term != 0 }
 
-// release returns the messages that waited for the record.
+// release is called when a vote has been synced to disk. It returns the messages that waited for the sync.
 func (v *votes) release(recorded raftpb.HardState) []raftpb.Message {
 	if recorded.Term != v.pending.Term || recorded.Vote != v.pending.Vote {
-		return nil // a later vote is under way; its record covers this one
+		return nil // a later vote is being synced, and its sync will release the messages
 	}
 	free := v.behind
 	v.recorded = recorded
@@ -57,10 +57,11 @@ func (v *votes) tick() {
 // withheld reports whether a lease may still rely on this replica.
 func (v *votes) withheld() bool { return v.held > 0 || v.promised > 0 }
 
-// heard renews the promise not to vote, and ends a suspicion, if m is from the current leader.
+// heard handles a message from the current leader. The replica renews its promise not to vote, and stops suspecting
+// that the leader has crashed.
 //
-// Raft refuses votes only while it knows a leader. Any message of a later term, even a late
-// response to an old vote request, clears the leader, and raft would then vote at once.
+// The promise is needed because Raft refuses votes only while it knows a leader. Any message of a later term, even a
+// late response to an old vote request, makes Raft forget the leader. Raft would then vote at once.
 func (r *Replica) heard(m *raftpb.Message) {
 	if m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return
@@ -82,7 +83,7 @@ func (r *Replica) refusesVote(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgVote && m.Type != raftpb.MsgPreVote {
 		return false
 	}
-	// A request of an earlier term passes: raft only rejects it with the current term.
+	// A vote request of an earlier term may go on to Raft, which only rejects it and reports the current term.
 	broken := v.promised > 0 && string(m.Context) != takingOver && m.Term >= r.node.BasicStatus().Term
 	return v.held > 0 || broken
 }

@@ -24,8 +24,8 @@ type writes struct {
 	clock leaderClock
 }
 
-// inLog are the proposals of one entry, identified by the first ID in its header. Its index is
-// not certain until it is committed.
+// inLog holds the proposals of one log entry. The entry is identified by the first proposal ID in its header, because
+// its index is not certain until it is committed.
 type inLog struct {
 	first     uint64
 	proposals []*fsm.Proposal
@@ -35,8 +35,8 @@ func newWrites(first uint64, maxRounds int, clock leaderClock) writes {
 	return writes{next: first, maxRounds: maxRounds, clock: clock}
 }
 
-// wantEntry reports whether queued writes may go out. While they wait for earlier entries to commit, further
-// writes join them in the next entry.
+// wantEntry reports whether the queued writes may be proposed now. While too many earlier entries are uncommitted,
+// writes collect in the queue and later share one entry.
 func (w *writes) wantEntry(leading uint64) bool {
 	return leading != 0 && len(w.queued) > 0 && len(w.pending) < w.maxRounds && !w.paused
 }
@@ -113,7 +113,8 @@ func (r *Replica) proposeEntry() {
 	}
 }
 
-// bind splits committed entries into runs.
+// bind splits committed entries into runs, the units in which they are applied, and attaches this replica's proposals
+// to them.
 func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	for rest := m.Entries; len(rest) > 0; {
 		n := r.lengthOfRun(rest)
@@ -124,8 +125,8 @@ func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	return runs
 }
 
-// lengthOfRun counts the entries of the next run: at least one. A boundary entry is
-// a run of its own (L5).
+// lengthOfRun returns how many of the entries form the next run to apply: at least one. An entry for which
+// fsm.IsBoundary holds is alone in its run (L5).
 func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
 	bytes := len(entries[0].Data)
 	for n := 1; n < len(entries); n++ {

@@ -98,7 +98,8 @@ func (t counting) countNode(engineKey []byte) (cost int, next []byte, err error)
 	return cost, keyAfter(engineKey), t.addToSum(sum, size)
 }
 
-// readNodeBytes returns what a record adds to its NodeSum, and the cost of the read as a countFunc does.
+// readNodeBytes returns the bytes that a node adds to its collection's NodeSum. It also returns how much of the
+// Count's budget the read has used (see countFunc).
 func (t counting) readNodeBytes(node keys.TreeKey) (size uint64, cost int, err error) {
 	data, found, err := t.m.readTree(node, false)
 	if err != nil || !found {
@@ -110,9 +111,11 @@ func (t counting) readNodeBytes(node keys.TreeKey) (size uint64, cost int, err e
 	return size, max(len(data), minCountedBytes), err
 }
 
-// measure returns the bytes of the NodeSum for a collection that is renamed to a counted key. It reads
-// the nodes below the cursor. There are none until all keys are counted, and after that only a rename from
-// the root into a namespace comes here, which no client of a cluster with namespaces can ask for.
+// measure returns the bytes of the NodeSum for a collection that is renamed to a counted key. It reads all of the
+// collection's nodes that lie below the cursor.
+//
+// That read is rare. No node is below the cursor until all keys are counted. After that, measure is called only for a
+// rename from the root into a namespace, which no client of a cluster with namespaces can ask for.
 func (t counting) measure(sum keys.TreeKey) (total uint64, err error) {
 	upper := []byte(min(t.m.counters.cursor, keys.Cursor(endOfNodes(sum))))
 	if bytes.Compare(upper, sum[:]) <= 0 {

@@ -52,8 +52,8 @@ func (t counting) add(to keys.Counter, hash partition.Hash, a keys.Amount) error
 	return t.m.counters.add(t.m.view, to, hash, a)
 }
 
-// omitted subtracts the length of a deleted string from its counter. A range deletion needs it, because it
-// leaves the value out of the record that write sees.
+// omitted subtracts the length of a deleted string from its key's counter. A range deletion must call it, because the
+// record that the deletion passes to counting.write lacks the value.
 func (t counting) omitted(key []byte, bytes int) error {
 	counter, counted := t.m.counters.cursor.CounterOf(key)
 	if !counted {
@@ -86,8 +86,8 @@ func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partit
 	return t.addToSum(keys.NodeSumKey(hash, id), grown)
 }
 
-// growth returns by how much a node adds to its NodeSum if it replaces the stored one. A node that is
-// deleted has no data.
+// growth returns by how many bytes a collection's NodeSum grows if the given node replaces the stored node. A
+// deletion is passed as a node without data.
 func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64, error) {
 	key := keys.NodeKey(hash, id, next.Number)
 	if tree.IsValue(next.Number) || !t.m.counters.cursor.HasPassed(key) {

@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// deleteRange removes the first keys of a range. It merges the engine with the overlay, so the
-// result does not depend on where a replica ends its batches.
+// deleteRange removes the first keys of a range. It reads both the engine and the uncommitted writes in the overlay,
+// so the result does not depend on where a replica ends its batches.
 //
-// Expired records are removed but not counted. The step ends before a locked key, even an absent
-// one, which its transaction may have created already for all other shards (X6).
+// Expired records are removed but not counted. The deletion stops before a locked key, even if the key is absent
+// here: on all other shards, the transaction that creates the key may be visible already (X6).
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit := int(c.Number)
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)
@@ -53,7 +53,7 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 type foundRecord struct {
 	key    []byte
 	record keys.Record
-	// omittedBytes is the length of a string whose value the record lacks.
+	// omittedBytes is the length of the string's value, if that value was left out of the record.
 	omittedBytes int
 }
 

@@ -19,7 +19,7 @@ type CachedKey struct {
 	Record keys.Record
 	// Bytes is what the key adds to the counters of its namespace.
 	Bytes uint64
-	// Locked says that a transaction would make its eviction fail.
+	// Locked says that a transaction has locked the key, so that an eviction would fail.
 	Locked bool
 }
 

@@ -22,8 +22,8 @@ import (
 
 // expiries is the in-memory summary of the index.
 type expiries struct {
-	// indexed is the number of its entries, the current batch included. While it
-	// is 0, a Put need not look for one to remove.
+	// indexed is the number of entries in the expiry index, the current batch included. While it is 0, a Put need not
+	// look for an old index entry to remove.
 	indexed uint64
 	stored  uint64 // the count that was last written to the engine
 	// due is a lower bound on the first expiry in the index. It is only a hint, on which no replicated state
@@ -105,7 +105,8 @@ func (m *Machine) NextDue() uint64 {
 	return m.expiry.due
 }
 
-// Reap returns the command that removes an expired record of a version, or expired fields. It copies the key.
+// Reap returns the command that removes an expired record with the given version, or the expired fields of a hash. It
+// copies the key.
 func Reap(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Reap, Key: bytes.Clone(key), Condition: command.Condition{Guard: command.IfVersion, Version: version}}
 }

@@ -25,13 +25,13 @@ import (
 //     tail can still change, and it is not trimmed.
 type feed struct {
 	History
-	tail historyRecord // number Next-1; empty if there is none
+	tail historyRecord // the newest record, with the number Next-1; empty if there is none
 
 	// What the next Flush writes and deletes.
 	closed        []byte // the records before the tail, encoded one after another
-	closedEnds    []int  // in closed
+	closedEnds    []int  // the offset in f.closed at which each record ends
 	tailChanged   bool
-	trimmed       uint64 // how many records before First
+	trimmed       uint64 // the number of records just before First that are to be deleted
 	boundsChanged bool
 
 	unpublished bool // see TakeHistory
@@ -45,7 +45,7 @@ type History struct {
 	// Floor is the version after which no change is missing, and Version is the shard's version. Both are current
 	// only while the shard records changes.
 	Floor, Version uint64
-	// HeldUntilMs is the shard's time before which it goes on recording for a backup (B8).
+	// HeldUntilMs is the time, on the shard's clock, until which the shard must record changes for a backup (B8).
 	HeldUntilMs uint64
 	// The total sizes of the changes that were ever recorded, and of those that were trimmed.
 	recordedBytes, trimmedBytes uint64
@@ -70,8 +70,8 @@ func (h *History) TrimLimit() uint64 {
 	return h.Next
 }
 
-// record adds the writes of the entry that was just applied. Those that were rolled back are no
-// longer among them.
+// record adds the writes of the entry that was just applied to the history. The slice holds no writes that were
+// rolled back.
 func (m *Machine) record(writes []write) {
 	f := &m.feed
 	version := m.state.Version() - uint64(len(writes))
@@ -89,7 +89,7 @@ func (m *Machine) record(writes []write) {
 		change := writes[i].change()
 		f.add(&change, version, m.state.Time)
 		if leads {
-			change.Edit, change.EditAge = nil, 0 // watches need none
+			change.Edit, change.EditAge = nil, 0 // watches do not need the edit
 			f.recent.add(&change, version)
 		}
 	}
@@ -200,8 +200,8 @@ func (f *feed) closedRecord(i int) []byte {
 	return f.closed[f.closedEnds[i-1]:f.closedEnds[i]]
 }
 
-// flushFeed writes what the batch has changed in the history. The deletions come last, because
-// they may include its own records.
+// flushFeed writes what the batch has changed in the history. The deletions come last, because they may delete
+// records that the same batch writes.
 func (m *Machine) flushFeed(b engine.Batch) {
 	f, space := &m.feed, m.view.Space()
 	for i := range f.closedEnds {
@@ -227,8 +227,8 @@ func (m *Machine) flushFeed(b engine.Batch) {
 	f.unpublished = true
 }
 
-// loadFeed reads the bounds and the tail. The bounds do not name the tail, or every batch would
-// have to write them.
+// loadFeed reads the history's bounds and its newest record, the tail. The stored bounds omit the tail's number,
+// because otherwise every batch would have to rewrite them.
 func (m *Machine) loadFeed() error {
 	f := &m.feed
 	var err error
@@ -284,8 +284,9 @@ type Trim struct {
 	OldestMs uint64
 }
 
-// PlanTrim finds the records that were closed before a time, or exceed a size. If the shard no longer records
-// changes, it trims all records. It must not be called while a batch is open.
+// PlanTrim finds the history records to trim: those closed before the time beforeMs, and the oldest ones while the
+// history is larger than keepBytes. If the shard no longer records changes, it selects all records. It must not be
+// called while a batch is open.
 func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
 	if err := m.Load(); err != nil {
 		return Trim{}, err

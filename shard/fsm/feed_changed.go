@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ErrNoRoom says that not even one record of a page had room.
+// ErrNoRoom says that the caller of ReadChanged did not grant the bytes for even the first record of a page.
 var ErrNoRoom = errors.New("there is no room for the page")
 
 // getter reads single values of a shard's space. The caller owns what it returns.
@@ -34,7 +34,7 @@ func (s seeker) Get(key []byte) ([]byte, bool, error) {
 type Pinned struct {
 	Snapshot engine.Snapshot
 	History  History
-	// TimeMs is the shard's time, by which its records have expired.
+	// TimeMs is the shard's time at the snapshot. It decides which records count as expired.
 	TimeMs uint64
 }
 
@@ -108,9 +108,9 @@ func parseChanges(encoded []byte) (changes []versionedChange, last map[string]ui
 	return changes, last, nil
 }
 
-// recordAfter returns what a change has left of its key, or nil if a later change has replaced that. A
-// record that has expired counts as deleted, or a restore would bring back the value before it. So does a
-// collection that is half loaded.
+// recordAfter returns the record of a key as the change c left it, or nil if a later change has replaced that record.
+// An expired record is returned as a deletion, because otherwise a restore would bring back the key's previous value.
+// A half-loaded collection is returned as a deletion too.
 func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, error) {
 	deletion := &kvpb.Record{Key: bytes.Clone(c.Key), Deleted: true}
 	value, ok, err := from.Get(keys.AppendData(nil, c.Key))
@@ -136,8 +136,8 @@ func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, erro
 	return record, nil
 }
 
-// composeEdits combines the edits in the changes into one for each collection. After a change without an edit,
-// it starts over.
+// composeEdits combines the edits in the changes into one edit for each collection. If a collection has a change
+// without an edit, the combining starts over at its next edit.
 func composeEdits(changes []versionedChange) ([]*kvpb.CollectionEdit, error) {
 	type composed struct {
 		message *kvpb.CollectionEdit

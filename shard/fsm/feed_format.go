@@ -23,8 +23,8 @@ const (
 // historyRecord holds changes with consecutive versions.
 type historyRecord struct {
 	first, last   uint64 // versions
-	time          uint64 // of the shard, at the last change
-	recordedBytes uint64 // of the history, up to the last change
+	time          uint64 // the shard's time at the last change
+	recordedBytes uint64 // the total size of all changes recorded up to the last change
 	changes       []byte
 }
 

@@ -21,7 +21,7 @@ type PageQuery struct {
 	Generation uint32 // of the replica
 }
 
-// QueryOf translates a request with a position for a replica of the generation.
+// QueryOf translates a request into a query for a replica of the given generation. r.After must be set.
 func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	q := PageQuery{After: r.After.Version, Hashes: partition.Whole, MaxBytes: maxPageBytes, Hint: r.Hint, Generation: generation}
 	if r.Range != nil {
@@ -41,7 +41,8 @@ func ReadPage(view engine.View, h History, q PageQuery) (*kvpb.FeedPageResponse,
 		if !errors.Is(err, errTrimmed) {
 			return page, err
 		}
-		// A record was trimmed meanwhile. Only the floor says whether the page needed it (F6).
+		// A record was trimmed during the read. Read the bounds again: only the new Floor says whether the page
+		// needed that record (F6).
 		now, unreadable := readBounds(view)
 		if unreadable != nil || now.First == h.First {
 			return nil, errors.Join(unreadable, err)

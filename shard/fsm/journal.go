@@ -28,7 +28,8 @@ type Excerpt struct {
 	// After and Time are the position and time of the state that the entries continue.
 	After raftlog.Position
 	Time  uint64
-	// Voters are those with which the generation began. They are set if the entries are its first.
+	// Voters are the voters with which the generation began. They are set only if Entries starts with the
+	// generation's first entry.
 	Voters  []uint64
 	Entries []raftpb.Entry
 }

@@ -52,8 +52,8 @@ func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Positio
 	return goal, nil
 }
 
-// extend appends the new entries of next up to an index, as far as roomBytes allows. It reports
-// whether more may follow.
+// extend appends the entries that the excerpt next has and x lacks. It stops after the index given as last, or when
+// roomBytes is used up. It reports whether more entries may follow.
 func (x *Excerpt) extend(next Excerpt, last uint64, roomBytes *int) bool {
 	next.skipTo(x.end().Index)
 	if next.After != x.end() || len(next.Entries) == 0 {

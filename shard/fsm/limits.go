@@ -6,14 +6,16 @@ import "github.com/miruvor/miruvor/shard/command"
 const (
 	// cachedOverhead is the memory of a record beside its key and value.
 	cachedOverhead = 160
-	// A value above 1/maxShare of the limit is not kept, because it would displace too many.
+	// A value larger than 1/maxShare of the cache's limit is not cached, because it would displace too many other
+	// values.
 	maxShare = 8
 )
 
 // For collection_reclaim.go.
 const (
-	// fewValues is the most large values that a write deletes at once instead of listing them. A queue whose jobs
-	// are taken as they come then needs no Reclaim. Changing it needs a new feature level.
+	// fewValues is the maximum number of large values that a write deletes immediately, instead of listing them as
+	// garbage for a later Reclaim. A queue whose consumers keep up therefore needs no Reclaim. Changing fewValues
+	// needs a new feature level.
 	fewValues = 8
 )
 
@@ -26,9 +28,9 @@ const (
 
 // For cost.go.
 const (
-	// copyDiscount is about how much faster a byte is copied than an op reads and decodes it.
+	// copyDiscount is the approximate factor by which copying a byte is faster than reading and decoding it in an op.
 	copyDiscount = 16
-	// minNodeBytes is the least that reading a node counts, because even a short node takes a read.
+	// minNodeBytes is the minimum cost of reading a node, because even a short node takes a read.
 	minNodeBytes = 1 << 10
 )
 
@@ -73,10 +75,10 @@ const (
 const (
 	// SessionRetention is how long the outcome of a write is stored at most, in ms.
 	SessionRetention = 10 * 60 * 1000
-	// MaxOutcomeBytes bounds one outcome. Of a larger one only the sequence is stored.
+	// MaxOutcomeBytes bounds one stored outcome. If an outcome is larger, only the write's sequence number is stored.
 	MaxOutcomeBytes = command.MaxOutcome
-	// maxSlotBytes bounds the outcomes of one entry in the same way: its record has to
-	// fit a message, like any other pair of a snapshot.
+	// maxSlotBytes bounds the stored outcomes of one log entry. Beyond it, only sequence numbers are stored. The
+	// outcomes share one record, and each record of a snapshot must fit into a message.
 	maxSlotBytes = 4 << 20
 )
 
@@ -88,17 +90,17 @@ const (
 
 // For feed.go.
 const (
-	// Changing either size needs a new feature level. fullTailBytes is the size from which the next entry begins a
-	// new record. A leader writes the tail for almost every entry, so a larger one would cost it more than
-	// followers save.
+	// fullTailBytes is the size at which the history's newest record, the tail, is full: the next entry begins a new
+	// record. A leader rewrites the tail for almost every entry, so a larger tail would cost the leader more than it
+	// saves the followers. Changing fullTailBytes or maxRecordBytes needs a new feature level.
 	fullTailBytes = 256
-	// maxRecordBytes is the size at which a record ends within an entry.
+	// maxRecordBytes is the size at which a history record is closed even in the middle of an entry.
 	maxRecordBytes = 64 << 10
 )
 
 // For feed_changed.go.
 const (
-	// changedHistoryBytes of changes are read for a page of changed records: some 10,000 changes.
+	// changedHistoryBytes is how much of the history is read for one page of changed records: some 10,000 changes.
 	changedHistoryBytes = 256 << 10
 	// changedRecordBytes is the size at which a page of changed records ends.
 	changedRecordBytes = 2 << 20

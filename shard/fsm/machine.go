@@ -53,28 +53,31 @@ type Machine struct {
 	committedConf  Configuration
 	stopped        error
 
-	state         State
-	conf          Configuration
-	overlay       overlay
-	trees         trees
-	pauses        pauses
-	cached        cacheUser
-	expiry        expiries
-	counters      counters
-	sessions      sessions
-	feed          feed
-	txns          txns
-	journal       journal
-	evaluator     effect.Evaluator // on records; it counts the work of the current entry
+	state    State
+	conf     Configuration
+	overlay  overlay
+	trees    trees
+	pauses   pauses
+	cached   cacheUser
+	expiry   expiries
+	counters counters
+	sessions sessions
+	feed     feed
+	txns     txns
+	journal  journal
+	// evaluator runs commands on the machine's records, and counts the work of the current entry.
+	evaluator     effect.Evaluator
 	savepoint     savepoint
-	bytesReturned int     // of previous values in the current entry's outcomes
-	loaded        bool    // Load has run
-	changed       bool    // conf has changed since the last Flush
-	outcomeUnused bool    // the current command has no proposal
-	lastCommand   bool    // it ends its entry, so no later one depends on the entry's budget
-	nodes         nodesOf // scratch
-	key           []byte  // scratch
-	value         []byte  // scratch
+	bytesReturned int  // the size of the previous values in the current entry's outcomes
+	loaded        bool // Load has run
+	changed       bool // conf has changed since the last Flush
+	outcomeUnused bool // the current command has no proposal
+	// lastCommand says that the current command is the last of its entry, so no later command depends on the entry's
+	// budget.
+	lastCommand bool
+	nodes       nodesOf // scratch
+	key         []byte  // scratch
+	value       []byte  // scratch
 }
 
 // NewMachine returns the machine of a replica whose space holds state s and
@@ -234,7 +237,7 @@ func (m *Machine) reconfigure(e *raftpb.Entry, run *Run) error {
 	return nil
 }
 
-// raiseFence applies a fence. Changes with a lower one are rejected from then on.
+// raiseFence applies a fence. From then on, membership changes that carry a lower fence are rejected.
 func (m *Machine) raiseFence(f command.Fence, run *Run) {
 	if m.conf.Fence.Less(f) {
 		m.conf.Fence, m.changed = f, true

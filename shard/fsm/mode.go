@@ -5,9 +5,9 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// refusalByMode says why the shard's mode forbids a command, or returns zero (B12, B13). It is decided when
-// the command is applied, so it holds for every router and for a request of any age. The caller has looked
-// into the session before, and so the retry of a write that had its effect still gets its outcome.
+// refusalByMode says why the shard's mode forbids a command, or returns zero (B12, B13). The check runs when the
+// command is applied, so it holds for every router and for a request of any age. The caller checks the session table
+// first, so the retry of an applied write still gets its stored outcome.
 func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 	switch mode := &m.state.Mode; {
 	case c.StandbyEpoch != 0 && (mode.Kind != command.Standby || mode.Epoch != c.StandbyEpoch):

@@ -16,7 +16,7 @@ type overlay struct {
 	mark    int            // where the writes of the current command begin
 	index   map[string]int // key -> its last position in written
 	indexed int            // how much of written the index covers
-	bytes   int            // of the values
+	bytes   int            // the total size of the values
 }
 
 // write is one change to one key. Each consumes a version.
@@ -25,7 +25,7 @@ type write struct {
 	record  keys.Record
 	deleted bool
 	cause   cause
-	// droppedBytes is the length of the value, once it is replaced.
+	// droppedBytes is the length that the value had before a later write replaced it.
 	droppedBytes uint32
 	// former is the expiry of the overwritten record, 0 if none.
 	former uint64
@@ -42,7 +42,8 @@ type cause struct {
 	edit        *headEdit
 }
 
-// headEdit says which elements of a large collection a write has changed, since the version from.
+// headEdit says which elements of a large collection a write has changed. Its field from is the version to which the
+// edit is relative.
 type headEdit struct {
 	from uint64
 	runs []byte

@@ -11,7 +11,7 @@ import (
 // an atomic command can roll them back.
 type records struct{ m *Machine }
 
-// savepoint is what the writes of a command change in the machine.
+// savepoint holds the state to which the machine returns if a command's writes are rolled back.
 type savepoint struct {
 	written, treeChanges int
 	counterChanges       int
@@ -32,9 +32,10 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, r.Expired(s.Now()), nil
 }
 
-// AllowsBlindWrites holds while no record has an entry in the expiry index, which a write would
-// have to remove, and no head can have nodes, which it would leak (C9). A key that is counted
-// always needs its old record (R54).
+// AllowsBlindWrites reports whether a key may be written without reading its old record. That requires:
+//   - The expiry index is empty. Otherwise the write might have to remove an index entry.
+//   - No collection can have nodes. Otherwise the write might leak them (C9).
+//   - The key is not included in a namespace's counters (R54).
 func (s records) AllowsBlindWrites(key []byte) bool {
 	_, counted := s.m.counters.cursor.CounterOf(key)
 	return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes && !counted

@@ -12,10 +12,11 @@ import (
 type Run struct {
 	Entries []raftpb.Entry
 	Bound   []Bound
-	Flusher Flusher     // may be nil
-	Cache   *Cache      // may be nil; a machine keeps the first that it gets
-	Newest  level.Level // the highest that the replica supports; zero: that of this build
-	// Pauser, unless nil, is called whenever the run's ops have read further PauseBytes of nodes.
+	Flusher Flusher // may be nil
+	Cache   *Cache  // may be nil; a machine keeps the first that it gets
+	// Newest is the highest feature level that the replica supports. Zero means the level of this build.
+	Newest level.Level
+	// Pauser, unless nil, is called each time the run's ops have read another PauseBytes bytes of collection nodes.
 	Pauser     Pauser
 	PauseBytes int
 
@@ -29,9 +30,9 @@ type Run struct {
 	Time   uint64 // the shard's time after the run
 	// Full tells a caller without a Flusher to commit before the next run.
 	Full bool
-	// Marked is the value of a Mark that was not rejected. Such an entry is a run of its own.
+	// Marked is the value of the run's Mark command, unless that was rejected. A Mark is always alone in its run.
 	Marked []byte
-	// Verify is the value of a Verify, which is a run of its own too.
+	// Verify is the value of the run's Verify command. A Verify is always alone in its run.
 	Verify []byte
 }
 

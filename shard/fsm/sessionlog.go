@@ -35,7 +35,7 @@ var errShort = errors.New("truncated session record")
 // sessionEntry is one write of a record.
 type sessionEntry struct {
 	client, sequence, firstSent, acknowledged, last uint64
-	from, to                                        int // of the outcome in the data
+	from, to                                        int // the outcome's byte range in the record's data
 }
 
 // maxEntryHeadBytes bounds what precedes the outcome of an entry.
@@ -146,9 +146,9 @@ func timeField(kind command.Kind, o *effect.Outcome) *uint64 {
 	return &o.Expiry
 }
 
-// parseOutcome decodes a stored outcome for a retry. An empty one was too large to store and
-// yields SessionExpired. A client may have reused the sequence, so retry can differ from the
-// command that had the outcome.
+// parseOutcome decodes a stored outcome for a retried command. Empty data means that the outcome was too large to
+// store, and yields SessionExpired. The retried command can differ from the original, because a client may have
+// reused the sequence number.
 func parseOutcome(b []byte, retry *command.Command) effect.Outcome {
 	if len(b) == 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}

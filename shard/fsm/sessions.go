@@ -29,19 +29,21 @@ import (
 // replicas would diverge.
 type sessions struct {
 	limits  sessionLimits
-	level   level.Level // the shard's
+	level   level.Level // the shard's feature level
 	floor   uint64
 	clients map[uint64]*sessionClient
 	// slots are the records, oldest first. Those before head or without refs are deleted.
 	slots []*slot
 	head  int
-	// bare: the records before this position have been stripped of their outcomes.
+	// bare is a position in slots. The outcomes of all records before it have been emptied to save bytes.
 	bare int
 	// outcomes and bytes count the live outcomes.
 	outcomes, bytes int
 
-	current      *slot // of the entry that is being applied; nil before its first session
-	writes       int   // in the current entry
+	// current is the record of the entry that is being applied. It is nil until that entry has a write with a
+	// session.
+	current      *slot
+	writes       int // in the current entry
 	scratch      []byte
 	fresh        []*slot  // to write at the next flush
 	dead         []uint64 // indexes of records to delete at the next flush
@@ -52,8 +54,8 @@ type sessions struct {
 // to the format of an entry like the limits of commands.
 type sessionLimits struct {
 	outcomes, bytes, clients int
-	// retention is the age at which a record is evicted, in ms of the shard's time. A write first
-	// sent more than half of it ago is not applied.
+	// retention is the age at which a record is evicted, in ms of the shard's time. A write that was first sent more
+	// than retention/2 ago is not applied.
 	retention uint64
 }
 
@@ -61,8 +63,8 @@ var defaultSessionLimits = sessionLimits{outcomes: 32 << 10, bytes: 8 << 20, cli
 
 // sessionClient is the latest state of a client.
 type sessionClient struct {
-	acknowledged uint64 // it will not retry lower sequences
-	last         uint64 // the greatest first_sent that it used
+	acknowledged uint64 // the client will not retry lower sequence numbers
+	last         uint64 // the highest first_sent that the client has used
 	latest       *slot  // the record that holds acknowledged and last
 	outcomes     storedOutcomes
 }
@@ -70,7 +72,7 @@ type sessionClient struct {
 // slot is the record of one entry.
 type slot struct {
 	index uint64
-	time  uint64 // the shard's
+	time  uint64 // the shard's time at the entry
 	data  []byte // the record
 	// refs counts its live outcomes and the clients whose latest slot it is.
 	refs      int
@@ -129,7 +131,7 @@ func (s *sessions) encode(c *command.Command, out *effect.Outcome) []byte {
 	if c.Kind == command.TxnDecide {
 		s.scratch = appendAttempt(s.scratch, c, out)
 	}
-	if len(s.scratch) > MaxOutcomeBytes { // each replica would keep so large a buffer
+	if len(s.scratch) > MaxOutcomeBytes { // otherwise each replica would keep this large buffer
 		s.scratch = nil
 	}
 	return s.scratch
@@ -282,7 +284,7 @@ func (s *sessions) stripOne(at *slot) {
 	}
 }
 
-// evict removes a record that is still referenced, and the clients that have no newer one.
+// evict removes a record that is still referenced. It also forgets each client whose latest record this is.
 func (s *sessions) evict(at *slot) {
 	for _, m := range at.writes {
 		c := s.clients[m.client]

@@ -25,9 +25,9 @@ func (c Cut) childOfHash(hash partition.Hash) int {
 	return 0
 }
 
-// recipientsOf returns which children get an engine key from the copy and the track. A hashed
-// record goes to one. A record of the history goes to both, unchanged, so that a watch's position in
-// the parent is also one in each child (S21).
+// recipientsOf returns which children of a split get an engine key, both during the copy and when later writes are
+// replayed. A record with a hash goes to one child. A record of the history goes to both, unchanged, so that a
+// watch's position in the parent is valid in each child (S21).
 func (c Cut) recipientsOf(key []byte) (recipients [Children]bool) {
 	if keys.History.Has(key) {
 		return [Children]bool{true, true}
@@ -49,7 +49,7 @@ type CopySummary struct {
 type Copy struct {
 	Export engine.Iterator
 	Cut    Cut
-	// To is nil for a child that is not wanted.
+	// To holds the importer of each child. A child whose importer is nil is skipped.
 	To [Children]engine.Importer
 
 	Summaries [Children]CopySummary
@@ -62,7 +62,8 @@ type Copy struct {
 	excess  excessNamespaces
 }
 
-// Step reads about limit bytes, and reports how many and whether the export is exhausted.
+// Step copies records until it has read about as many bytes as the limit. It returns the bytes read, and whether the
+// export is exhausted.
 func (c *Copy) Step(limit int) (bytes int, done bool, err error) {
 	it := c.Export
 	if !c.begun {

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// The counters of a spread namespace belong to no hash, so a split cannot copy them (R56). Instead the copy
-// adds up the records that each child gets, the track carries each later change with its hash, and the
-// children inherit the parent's last cursor.
+// A split cannot copy the counters of a spread namespace, because they belong to no hash (R56). Instead the copy adds
+// up the records that each child gets. Each later change of a counter is stored with its hash in the track, the list
+// of writes that are replayed to the children. The children inherit the parent's last cursor.
 
 // tally holds additions to the counters of one child, by the engine key of each namespace.
 type tally map[string]*keys.Counters
@@ -79,7 +79,8 @@ func (c *counterChange) appendTo(b []byte) []byte {
 	return keys.AppendCounters(binary.LittleEndian.AppendUint32(b, uint32(c.hash)), &added)
 }
 
-// replayCount adds a change from the track to the tally of its child. It reports whether that was well formed.
+// replayCount adds a counter change that was recorded during a split to the tally of the child that owns its hash. It
+// reports whether the value was well formed.
 func replayCount(key, value []byte, cut Cut, tallies *[Children]tally) bool {
 	if len(value) < 4 {
 		return false

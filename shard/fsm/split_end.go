@@ -28,12 +28,13 @@ const (
 	endHeadBytes = 1 + 2*8
 )
 
-// applySplit applies a Mark or an EndShard. Both are rejected like a change of the members (R23).
+// applySplit applies a Mark or an EndShard, which begin and end a split. Like a membership change, either has no
+// effect if its fence or configuration index is outdated, or if the configuration is joint (R23).
 func (m *Machine) applySplit(c *command.Command, e *raftpb.Entry, run *Run) {
 	if c.Fence.Less(m.conf.Fence) || uint64(c.Number) != m.conf.Index || m.conf.Joint() {
 		return
 	}
-	if c.Kind == command.EndShard && m.hasParts() { // a part and its locks are never divided (X11)
+	if c.Kind == command.EndShard && m.hasParts() { // A split never divides a prepared transaction and its locks (X11).
 		return
 	}
 	m.raiseFence(c.Fence, run)
@@ -46,7 +47,7 @@ func (m *Machine) applySplit(c *command.Command, e *raftpb.Entry, run *Run) {
 	run.Changes = append(run.Changes, Reconfiguration{Conf: m.conf})
 }
 
-// refuseAfterEnd sets the outcomes of an entry that follows the end.
+// refuseAfterEnd refuses the proposals of an entry that is applied after a split has ended the shard.
 func refuseAfterEnd(proposals []*Proposal) {
 	for _, p := range proposals {
 		p.Outcome = effect.Outcome{Refusal: effect.ShardEnded}

@@ -6,19 +6,20 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// excessNamespaces handles the namespaces beyond maxTalliedNamespaces, whose counters a Copy does not hold in
-// memory (R56).
+// excessNamespaces handles the namespaces beyond maxTalliedNamespaces, whose counters a Copy does not hold in memory
+// (R56).
 //
-// The keys of a namespace are adjacent, and namespaces have the same order as their counters. So when the
-// copy reaches the place of the counters, it reads the keys of these namespaces again, and imports the
-// counters of one after the other.
+// When the copy reaches the engine keys of the counters, it makes a second pass over the user keys of these
+// namespaces. It counts one namespace at a time, and imports the counters before it goes on. This works because the
+// keys of a namespace are adjacent, and namespaces sort in the same order as their counters.
 type excessNamespaces struct {
 	// met counts the namespaces of the first pass, and first is the prefix of the first one beyond the limit.
 	met   int
 	first []byte
 	// counting is set during the second pass.
 	counting bool
-	// current is the prefix of the namespace whose keys are being read. The second pass has its counters.
+	// current is the prefix of the namespace whose keys are being read. During the second pass, counters holds that
+	// namespace's totals for each child.
 	current  []byte
 	counters [Children]keys.Counters
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Inherit writes into a child's space all that it gets from this machine's shard besides the copied
-// records (S14), and returns the child's first state and configuration. The child begins at the
-// shard's end, or at the applied position in a forced recovery of a shard that has not ended here.
-// No batch may be open. A second call writes the same again.
+// Inherit writes everything that a split's child gets from its parent, except the copied records, into the child's
+// space (S14). It returns the child's first state and configuration.
+//
+// The child begins at the entry that ended the parent. In a forced recovery the parent may not have ended on this
+// store, and the child then begins at the applied position. No batch may be open. Inherit is idempotent.
 func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.PeerID) (State, Configuration, error) {
 	if err := m.Load(); err != nil {
 		return State{}, Configuration{}, err
@@ -23,7 +24,7 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	state := State{
 		Generation: m.state.Generation + 1, Applied: m.state.Applied,
 		Sequence: m.state.Sequence, Time: m.state.Time, Level: m.state.Level,
-		// Versions continue without a jump, also those of a shard that has no base (S5).
+		// The child continues the parent's versions without a jump, even if the parent's VersionBase is zero (S5).
 		VersionBase: m.state.Version() - m.state.Sequence,
 		Mode:        m.state.Mode,
 	}
@@ -45,7 +46,8 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	return state, conf, Bootstrap(b, child, state, conf)
 }
 
-// inheritHistory makes the child go on with the history whose records it got with the copy (S21).
+// inheritHistory gives the child the bounds of the parent's history of changes, so that the child continues that
+// history. The history's records have been copied already (S21).
 func (m *Machine) inheritHistory(b engine.Batch, child engine.Space) {
 	if m.feed.hasRecorded() {
 		b.Put(child, keys.HistoryBounds, m.feed.encodeBounds())
@@ -87,7 +89,8 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	if retry.Step != nil {
 		return parseStepRetry(stored)
 	}
-	if len(stored) > 0 && stored[0]&outcomeAttempt != 0 { // it has only the results of the home
+	// The outcome of a transaction over several shards has only the results of the shard that decided it.
+	if len(stored) > 0 && stored[0]&outcomeAttempt != 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}
 	if l < level.Split || !divisible(retry) || len(stored) == 0 {
@@ -97,7 +100,7 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	switch {
 	case len(writes) <= len(retry.Writes):
 		return parseOutcome(stored, retry)
-	case stored[0]&outcomeHashes == 0: // it was stored at a lower level
+	case stored[0]&outcomeHashes == 0: // it was stored at a feature level without splits
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}
 	retried := make([]partition.Hash, len(retry.Writes))

@@ -9,20 +9,20 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Track is a durable queue of a parent's writes since the mark of a split (S7, S10).
+// Track is a durable queue of a parent shard's writes since the mark, the log entry that begins a split (S7, S10).
 //
-// The children are copied from the state at the mark while the parent goes on. The track takes the
-// parent's writes of hashed records and of its history in the batch that makes them, and later
-// replays them into the children in a batch that also removes them. After any crash, copy plus track
-// is therefore exactly the parent. Its records are numbered and read one by one, because an iterator
-// would sort the memtable and step over the tombstones of all earlier records.
+// The children are copied from the state at the mark while the parent keeps serving. Each batch that writes the
+// parent's hashed records or history also appends those writes to the track. A later batch replays the writes into
+// the children, and removes them from the track. After any crash, copy plus track is therefore exactly the parent.
 //
-// It has a space of its own, which is no part of the replicated state:
+// The track's records are numbered and read one by one, because an iterator would sort the memtable and step over the
+// tombstones of all earlier records. They have a space of their own, which is not part of the replicated state:
 //
 //	'p'            the position: u64 first and next number, u64 bytes between them
 //	'w' + number   writes, each as u8 kind, sized key and, for a put or a change of counters, sized value
 //
-// A Track belongs to the parent's applier. Each method changes it as if its batch were committed.
+// A Track belongs to the parent's applier. Each method updates the Track at once, without waiting for the batch to be
+// committed.
 type Track struct {
 	space       engine.Space
 	first, next uint64
@@ -132,9 +132,9 @@ func (t *Track) putPosition(b engine.Batch) {
 	b.Put(t.space, trackPositionKey, position)
 }
 
-// Replay adds the oldest writes to the batch, at least limit bytes if there are so many. Own is the
-// view of the track; that of a child is nil if the child is no longer wanted. All earlier batches
-// must be committed.
+// Replay applies the track's oldest writes to the children, in batch b. It stops when their bytes reach the limit, or
+// the track is empty. The parameter own is a view of the track's space. A child whose view is nil is skipped. All
+// earlier batches must be committed.
 func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Children]engine.View, limit int) error {
 	var expiries [Children]int64 // the change of each child's count
 	var tallies [Children]tally
@@ -174,8 +174,9 @@ func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Child
 	return nil
 }
 
-// replayRecord reports whether the record was well formed. Counting the writes to the index of
-// expiries is exact, because a machine puts only absent entries and deletes only present ones.
+// replayRecord applies the writes in one record of the track to the children, and reports whether the record was well
+// formed. It counts each child's expiries from the puts and deletes in the expiry index. That count is exact, because
+// a machine puts only absent index entries and deletes only present ones.
 func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]engine.View, expiries *[Children]int64, tallies *[Children]tally) bool {
 	r := parser{rest: record}
 	for len(r.rest) > 0 {

@@ -16,11 +16,11 @@ import (
 
 // The stored formats. A newer format is refused with an error that says so.
 const (
-	// StateFormat is that of the applied state: u8 format, u32 generation, u64
-	// index, term, sequence, time, last leader's term and ID, version base, u16
-	// level, the mode. Format 3, which a shard writes until it gets a mode, ends
-	// before that. Format 2, of the first level, ends before the version base, and
-	// format 1 before the last leader.
+	// StateFormat is the newest format of the applied state: u8 format, u32 generation, u64 index, term, sequence,
+	// time, last leader's term and ID, version base, u16 level, the mode. Older formats are shorter:
+	//   - Format 3 ends before the mode. A shard writes it until it gets a mode.
+	//   - Format 2, used at the first feature level, ends before the version base.
+	//   - Format 1 ends before the last leader.
 	StateFormat = 4
 	confFormat  = 1 // u8 format, uvarints: index, fence, count and IDs of departed; raftpb.ConfState
 	stateBytes  = stateBytes2 + 8 + 2
@@ -34,9 +34,9 @@ type State struct {
 	Generation uint32
 	Applied    raftlog.Position
 	Sequence   uint64     // of the newest version
-	Time       uint64     // the greatest envelope time applied, in ms
+	Time       uint64     // the highest time in the header of any applied entry, in ms
 	LastLeader LastLeader // of this generation
-	// Level decides what applying a command does; the binary never does (L3).
+	// Level is the shard's feature level. A command's effect depends on it, never on the binary's version (L3).
 	Level level.Level
 	// VersionBase is zero in a shard that was created at the first level.
 	VersionBase uint64
@@ -44,9 +44,9 @@ type State struct {
 	Mode command.Mode
 }
 
-// LastLeader is the newest term whose leader the state knows. Recovery without some store needs
-// to know whether that store led last (R22). Only leaders propose, so the proposer in an entry's
-// header led in the entry's term (R4).
+// LastLeader is the newest term whose leader is known from the applied entries, and that leader. A recovery that goes
+// ahead without one of the stores must know whether that store was the last leader (R22). Only leaders propose, so
+// the proposer in an entry's header was the leader in the entry's term (R4).
 type LastLeader struct {
 	Term   uint64
 	Leader ident.PeerID
@@ -146,8 +146,8 @@ func parseConfiguration(b []byte) (Configuration, error) {
 	return c, nil
 }
 
-// Bootstrap initializes a generation in a space with its first applied position and members.
-// Existing data stays. A shard that has never had a write has nothing to count (R55).
+// Bootstrap initializes a generation in a space with its first applied position and members. Existing data stays. If
+// the shard has never had a write, its namespace counters start out as complete (R55).
 func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) error {
 	conf, err := c.encode()
 	if err != nil {
@@ -183,7 +183,7 @@ func Load(view engine.View) (State, Configuration, error) {
 	return s, c, err
 }
 
-// LoadAt is Load from an iterator over the whole space, without the shard's end.
+// LoadAt is like Load, but reads from an iterator over the whole space. It does not load Configuration.End.
 func LoadAt(it engine.Iterator) (State, Configuration, error) {
 	value := func(key []byte) ([]byte, error) {
 		if it.SeekGE(key) && bytes.Equal(it.Key(), key) {

@@ -46,7 +46,7 @@ func decodePart(data []byte, buffers *command.Buffers) (h command.Header, c comm
 	return h, c, err
 }
 
-// parsePart returns the part that is stored as data, which it keeps.
+// parsePart decodes a stored part of a transaction. The result keeps a reference to data.
 func (m *Machine) parsePart(data []byte) (*Part, error) {
 	h, c, err := decodePart(data, nil)
 	if err != nil {
@@ -55,7 +55,7 @@ func (m *Machine) parsePart(data []byte) (*Part, error) {
 	return m.newPart(&c, data, h.Time, h.Level)
 }
 
-// newPart returns the part of a TxnPrepare that is stored as data. It keeps nothing of the command.
+// newPart creates the Part for the TxnPrepare c, whose stored form is data. The result keeps no reference to c.
 func (m *Machine) newPart(c *command.Command, data []byte, preparedMs uint64, l level.Level) (*Part, error) {
 	p := &Part{Attempt: c.Step.Attempt, PreparedMs: preparedMs, Hash: partition.Of(c.Writes[0].Key), data: data, level: l}
 	return p, m.findLocks(p, c)
@@ -189,8 +189,9 @@ func (m *Machine) readTxns() (parts [][]byte, err error) {
 	return parts, it.Err()
 }
 
-// appendAttempt completes the stored outcome of a TxnDecide with the attempt's ID and the results of
-// the other parts. Without those a retry could not be answered, so only the sequence is stored.
+// appendAttempt completes the stored outcome of a TxnDecide with the attempt's ID and the results from the
+// transaction's other shards. If those results are missing, a retry cannot be answered, and so only the sequence
+// number is stored.
 func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []byte {
 	others := c.Step.OthersOf(out.Else).Results
 	switch {
@@ -203,8 +204,9 @@ func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []by
 	return append(append(outcome, c.Step.ID[:]...), others...)
 }
 
-// parseStepRetry decodes a stored outcome for a step. It may be that of a Txn or a Batch from before
-// a split, with operations that the step does not name (X10).
+// parseStepRetry decodes a stored outcome for a retried step of a transaction over several shards. The first try may
+// have run in one shard before a split, as a Txn or a Batch. Its outcome then covers operations that the step does
+// not name (X10).
 func parseStepRetry(stored []byte) effect.Outcome {
 	if len(stored) == 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}

@@ -12,8 +12,8 @@ import (
 // lock.
 func (m *Machine) hasParts() bool { return len(m.txns.table.prepared) > 0 }
 
-// conflict returns a lock that keeps a command from running, or nil. The keys of both branches
-// count, so that a command runs either wholly or not at all (X6).
+// conflict returns a lock that blocks a command, or nil. It checks the keys of both the then and the else branch, so
+// that a command runs either wholly or not at all (X6).
 func (m *Machine) conflict(c *command.Command) *lock {
 	if !m.hasParts() {
 		return nil
@@ -79,13 +79,13 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 			return err
 		}
 		if r != nil && !r.Expired(p.PreparedMs) {
-			l.expiry = r.Due() // a reader would have to reap the fields
+			l.expiry = r.Due() // Expiring hash fields count too, because a reader would have to remove them.
 		}
 	}
 	return nil
 }
 
-// exclusiveFirst orders accesses by key, and those of one key by strength.
+// exclusiveFirst orders accesses by key. For the same key, exclusive accesses come before shared ones.
 func exclusiveFirst(a, b access) int {
 	switch order := bytes.Compare(a.key, b.key); {
 	case order != 0 || a.exclusive == b.exclusive:

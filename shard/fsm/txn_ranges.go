@@ -72,8 +72,8 @@ func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
 	return sum, it.Err()
 }
 
-// firstLockInRanges returns a lock in a range that a command compares, or nil. Its key may be absent here, and yet
-// exist for all other shards (X6).
+// firstLockInRanges returns a lock in a range that a command compares, or nil. A lock on an absent key counts too:
+// the transaction that creates the key may already be visible on all other shards (X6).
 func (m *Machine) firstLockInRanges(c *command.Command) *lock {
 	for i := range c.Writes {
 		if part := &c.Writes[i]; part.Kind == command.CompareRange {

@@ -28,7 +28,7 @@ import (
 type txns struct {
 	table  *Txns
 	limits txnLimits
-	// aborts are the decisions to abort, by ascending limit.
+	// aborts are the decisions to abort, ordered by the attempts' deadlines (Attempt.Limit), earliest first.
 	aborts []*Decision
 	// firstSkipped is the lowest expiry that Due has left out because of a lock; zero for none.
 	firstSkipped uint64
@@ -51,7 +51,8 @@ var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, commits: 6553
 // Txns returns the table of open transactions, which stays the same for the life of the machine.
 func (m *Machine) Txns() *Txns { return m.txns.table }
 
-// applyStep is applyOnce for the steps of a transaction. Each uses its session in its own way (X10).
+// applyStep applies one step of a transaction over several shards, in place of applyOnce. Each kind of step uses the
+// session table in its own way to recognize retries (X10).
 func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcome, err error) {
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
@@ -81,8 +82,8 @@ func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcom
 	return out, err
 }
 
-// prepare applies a TxnPrepare (X3). Its session holds no results: while the part exists, they can
-// be computed again.
+// prepare applies a TxnPrepare (X3). The results are not stored in the session table, because a retry can compute
+// them again as long as the part is prepared.
 func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, error) {
 	t := &m.txns
 	if p := t.table.prepared[c.Step.ID]; p != nil {
@@ -115,9 +116,9 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	return m.try(c)
 }
 
-// try makes a dry run of a new part. That changes nothing but the entry's budget, so a replica that answers no
-// router skips it unless a later command depends on that budget. A dry run of plain writes is not charged,
-// because their size bounds its work.
+// try makes a dry run of a newly prepared part. A dry run changes nothing but the work budget of the log entry. A
+// replica that need not return the results therefore skips it, unless a later command depends on that budget. Plain
+// writes are not charged to the budget, because their size bounds their work.
 func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 	counts := c.PartMayAmplify()
 	if m.outcomeUnused && (m.lastCommand || !counts) {
@@ -168,7 +169,8 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	return m.abortUnlessCommitted(c, decided), nil
 }
 
-// runAtHome chooses the branch of the whole transaction, and runs the home's part of it.
+// runAtHome runs in the shard that decides a transaction, its home. It chooses the branch for the whole transaction,
+// and runs this shard's operations of that branch.
 func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 	if done, err := m.reapFieldsOf(c); !done {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
@@ -283,8 +285,8 @@ func (m *Machine) forget(attempts []command.Attempt) effect.Outcome {
 	return effect.Outcome{Applied: true}
 }
 
-// dropLapsedAborts deletes the decisions to abort whose limit has passed. The shard's time now
-// refuses those attempts (X8).
+// dropLapsedAborts deletes the decisions to abort whose deadline (Attempt.Limit) has passed. They are no longer
+// needed, because the shard refuses to commit an attempt after its deadline (X8).
 func (m *Machine) dropLapsedAborts() {
 	t := &m.txns
 	for len(t.aborts) > 0 && t.aborts[0].Limit <= m.state.Time {

@@ -37,10 +37,10 @@ type Txns struct {
 	lastWrite atomic.Uint64
 
 	mu        sync.RWMutex
-	parts     []*Part                 // not released, oldest first
-	locks     map[string]*lock        // of those parts: the oldest on each key
-	prepared  map[command.TxnID]*Part // not finished
-	partBytes int                     // of prepared
+	parts     []*Part                 // the parts whose locks are not released yet, oldest first
+	locks     map[string]*lock        // the oldest lock on each key
+	prepared  map[command.TxnID]*Part // the parts that have had no TxnFinish yet
+	partBytes int                     // the total size of the prepared parts
 	commits   map[command.TxnID]*Decision
 	aborts    map[command.TxnID]*Decision
 }
@@ -59,16 +59,17 @@ type Part struct {
 
 	// Owned by the applier.
 	persisted, finished bool
-	level               level.Level // the shard's at the prepare
+	level               level.Level // the shard's feature level when the part was prepared
 }
 
 // lock is a part's hold on one key.
 type lock struct {
 	key       string
 	part      *Part
-	next      *lock // the next younger one on the key; guarded like Txns.locks
+	next      *lock // next is the next younger lock on the same key. It is guarded like Txns.locks.
 	exclusive bool
-	// expiry is that of the record under a shared lock; zero if it does not expire after the prepare.
+	// expiry is when the record under a shared lock expires. It is zero if the record never expires, or had expired
+	// before the part was prepared.
 	expiry uint64
 }
 
@@ -101,12 +102,13 @@ func (p *Part) locksFrom(start string) []lock {
 	return p.locks[at:]
 }
 
-// Decision is the home's record of whether an attempt has committed. It does not change.
+// Decision records whether an attempt at a transaction has committed. The deciding shard stores it, and it never
+// changes.
 type Decision struct {
 	command.Attempt
 	DecidedMs       uint64
 	Committed, Else bool
-	// Participants has one hash of each other part of a commit.
+	// Participants identifies the other shards of a committed transaction, by one key hash for each.
 	Participants []partition.Hash
 }
 
@@ -283,7 +285,7 @@ func (t *Txns) addPart(p *Part) {
 	t.locked.Store(true)
 }
 
-// finishPart ends a part for the machine. Readers wait until release.
+// finishPart makes a part stop blocking the machine's own commands. It blocks readers until release is called.
 func (t *Txns) finishPart(p *Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// digestRecordBytes is what a record adds to its part besides its key and value, so that parts of small and of
-// large records take a similar time. Changing it, or the hash, needs a new feature level.
+// digestRecordBytes is added to each record's size when a DigestPart is filled, so that parts with small records and
+// parts with large records take a similar time. Changing it, or the hash, needs a new feature level.
 const digestRecordBytes = 64
 
 // Digest describes a range of a space (R49). Where its parts end depends on the compared records alone,

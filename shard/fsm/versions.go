@@ -11,13 +11,13 @@ const (
 	// first 22 generations of level 1, and keeps them below 2^53 until the year
 	// 2112, so that they are exact as JSON numbers.
 	versionOrigin = 1 << 52
-	// minGenerationGap is the least by which a recovery raises the base. It reuses
-	// no version unless it loses more writes than this.
+	// minGenerationGap is the minimum by which a recovery raises VersionBase. No version is reused unless the
+	// recovery loses more than this many writes.
 	minGenerationGap = 1 << 26
 )
 
-// NewState is the state of a shard that starts empty at a level, at a time in ms
-// since 1970.
+// NewState returns the state of an empty shard that is created at feature level l. atMs is the time of its creation,
+// in ms since 1970.
 func NewState(generation uint32, l level.Level, atMs uint64) State {
 	s := State{Generation: generation, Level: l}
 	if l >= level.Replicated {

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// maxFetchedBytes bounds the nodes that a FetchNodes returns besides the one that it names.
+// maxFetchedBytes bounds the extra nodes that a FetchNodes returns along with the requested node.
 const maxFetchedBytes = 4 << 20
 
 // fetchNodes serves a FetchNodes. If the key is locked, it fails instead of waiting.
@@ -32,7 +32,7 @@ func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Respon
 	if record := s.record(r.Key); got.Head.Found && record.IsHead() {
 		room := min(int(cmp.Or(r.MaxBytes, maxFetchedBytes)), maxFetchedBytes)
 		nodes := &collectedNodes{shard: s, hash: partition.Of(r.Key), id: record.Collection, room: room, named: r.Number}
-		_, _ = nodes.Node(r.Number) // this version may lack it
+		_, _ = nodes.Node(r.Number) // this version of the collection may lack the node
 		if op, invalid := collection.ParseOp(r.Op); invalid == nil {
 			_, err := collection.Run(&op, collection.Stored{Exists: true, Type: record.Type, Body: record.Value, Nodes: nodes, Now: got.Head.NowMs})
 			invariant.NoError(err, "run an op")
@@ -47,7 +47,7 @@ type collectedNodes struct {
 	shard *Shard
 	hash  partition.Hash
 	id    uint64
-	named uint64 // it is read first, and always fits
+	named uint64 // the requested node's number; that node is read first, and always fits
 	room  int
 	read  []*kvpb.CollectionNode
 }

@@ -50,7 +50,7 @@ type collections struct {
 	heads    []storedHead
 	garbage  []storedGarbage
 	nodes    map[keys.TreeKey]*storedNode
-	order    []keys.TreeKey // of the nodes, so that an error is the same in each run
+	order    []keys.TreeKey // order lists the keys of the nodes, so that a check reports the same error in each run.
 	sums     []keys.TreeKey // see CheckCounters
 	owners   map[owner]bool // of the heads that were checked
 	hadNodes bool

@@ -16,9 +16,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// CheckCounters tests that the counters of a replica equal a scan of its space (R54), as far as its cursor
-// has come. It measures a collection as a router's scan does, with the op Size, and adds what a trim has cut off
-// and Reclaim has yet to delete.
+// CheckCounters tests that a replica's namespace counters match a scan of its space (R54), up to the key that the
+// replica has counted so far. It measures a collection with the op Size, as a router's scan does. It then adds the
+// nodes that a trim has cut off and that Reclaim has not yet deleted.
 func CheckCounters(space engine.Snapshot) error {
 	s, err := scanCounters(space)
 	if err != nil {
@@ -49,7 +49,7 @@ type counterScan struct {
 	*collections
 	cursor        keys.Cursor
 	stored, found map[string]keys.Counters
-	hasSum        map[keys.TreeKey]bool // by the counted heads
+	hasSum        map[keys.TreeKey]bool // hasSum holds the keys of the NodeSums that the counted collections must have.
 }
 
 func scanCounters(space engine.Snapshot) (*counterScan, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// feedPage answers at once, whatever the request's wait. The lock is held.
+// feedPage returns a page of changes at once, even if the request asks to wait. The caller holds s.mu.
 func (s *Store) feedPage(r *kvpb.FeedPageRequest, generation uint32) *kvpb.Response {
 	if !s.currentHistory().Recording {
 		s.shard.Apply(command.Command{Kind: command.FeedSet, Number: 1}, s.nowMs())
@@ -34,8 +34,8 @@ func (s *Store) currentHistory() fsm.History {
 	return s.history
 }
 
-// ForgetHistory stops the recording of changes until the next request for a page, so that all
-// positions before the next write are gone.
+// ForgetHistory stops the recording of changes until the next request for a page. A watch can then no longer resume
+// from any position before the next write.
 func (s *Store) ForgetHistory() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -50,9 +50,9 @@ func newShard(id ident.ShardID, state fsm.State) *Shard {
 	return &Shard{id: id, engine: e, view: view, machine: machine, changes: map[string]int{}}
 }
 
-// Do executes any request but the pages of scans and watches, at a time in ms since 1970. It
-// ignores the request's target. A write with a session takes effect once. A request at a lock is
-// refused at once.
+// Do executes any request except those for pages of scans and watches. nowMs is the time in ms since 1970. Do ignores
+// the request's target. A write with a session takes effect once. A request for a locked key is refused without
+// waiting.
 func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if fetch := r.GetFetch(); fetch != nil {
 		return s.fetch(fetch, nowMs)

@@ -12,14 +12,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// pin is a copy of the store for a cut.
+// pin is a copy of the store, kept for a consistent snapshot of the cluster (a cut).
 type pin struct {
 	store      *Store
 	generation uint32
 }
 
-// Cut answers the steps of cuts and the reads of their pins, as the given store. It returns nil for any other
-// request. It pauses no write, so a cut is of one moment only while nothing is written.
+// Cut serves the requests that manage or read a consistent snapshot (a cut), and answers with the given store ID. It
+// returns nil for any other request. It does not pause writes, so the snapshot is consistent only if the test writes
+// nothing meanwhile.
 func (s *Store) Cut(as ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if step := r.GetCutStep(); step != nil {
 		response := s.takeStep(step, r.GetTarget().GetEpoch().GetGeneration())

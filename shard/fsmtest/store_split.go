@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Child returns what a split makes of the store for one range: its records and decisions with those
-// hashes, and all its sessions. Versions and the time continue. The store itself does not change,
-// and must have no prepared part (X11).
+// Child returns the store that a split would create for a range of hashes. The child has the records and transaction
+// decisions in that range, and all sessions. It continues the parent's versions and time. The parent s does not
+// change, and must have no prepared transaction (X11).
 func (s *Store) Child(id ident.ShardID, hashes partition.Range) *Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,10 +58,11 @@ func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
 	return child
 }
 
-// do executes a request that is no scan. The lock is held.
+// do executes any request but a scan. The caller holds s.mu.
 //
-// A child answers the retry of a parent's non-atomic batch with the results of its own keys. Its
-// machine has the whole outcome, so do asks it with the whole batch and leaves out the others.
+// After a split, a child may get the retry of a non-atomic batch that its parent applied. It must answer with the
+// results of its own keys. Its machine has the outcome of the whole batch, so do sends the whole batch and drops the
+// results of the other keys.
 func (s *Store) do(r *kvpb.Request) *kvpb.Response {
 	batch := r.GetBatchWrite()
 	if batch == nil || batch.Atomic || r.Session.GetClient() == 0 {

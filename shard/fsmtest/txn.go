@@ -71,8 +71,8 @@ func (s *Shard) record(key []byte) *keys.Record {
 	return &record
 }
 
-// check refuses what a leader refuses before it proposes a command: a transaction outside the shard's range
-// (T5), a limit that is not near its clock (X1), and a page with a locked key (X6).
+// check refuses what a leader refuses before it proposes a command: a transaction outside the shard's range (T5), a
+// transaction's deadline that is far from the shard's clock (X1), and a page with a locked key (X6).
 func (s *Store) check(r *kvpb.Request) *kvpb.ErrorDetail {
 	now := s.nowMs()
 	if page := r.GetScanPage(); page != nil {

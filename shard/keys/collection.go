@@ -29,7 +29,8 @@ func NodeKey(hash partition.Hash, id, number uint64) (k TreeKey) {
 	return k
 }
 
-// GarbageKey returns the key of what the write with a version has made unreachable in a collection.
+// GarbageKey returns the key of the record that lists the nodes which one write has made unreachable in a collection.
+// The version identifies the write.
 func GarbageKey(version uint64, hash partition.Hash, id uint64) (k TreeKey) {
 	k[0] = byte(Garbage)
 	binary.BigEndian.PutUint64(k[1:], version)
@@ -83,7 +84,7 @@ func ParseNode(value []byte) (version uint64, data []byte, err error) {
 	return binary.LittleEndian.Uint64(value[1:]), value[treeHeadBytes:], nil
 }
 
-// GarbageList names subtrees that no head leads to any more (C8).
+// GarbageList lists subtrees that are no longer reachable from any collection's head record (C8).
 type GarbageList struct {
 	// SinceMs is the shard's time at which they became unreachable.
 	SinceMs uint64

@@ -41,7 +41,8 @@ func CounterOf(key []byte) (c Counter, ok bool) {
 	return Counter{Namespace: prefix, Database: db}, true
 }
 
-// Amount describes some keys, expired or not. It also serves as a difference, modulo 2^64.
+// Amount holds the totals for a set of keys, including expired keys. It can also hold the difference of two totals,
+// modulo 2^64.
 type Amount struct {
 	Keys uint64
 	// Bytes is the size of the keys, measured as for a storage quota.
@@ -76,8 +77,8 @@ func (a Amount) Minus(b Amount) Amount {
 	return Amount{a.Keys - b.Keys, a.Bytes - b.Bytes, a.Expiring - b.Expiring, a.ExpirySum - b.ExpirySum}
 }
 
-// AverageTTL is the time in ms that the expiring keys have left. The sum may have wrapped around, which
-// the subtraction undoes.
+// AverageTTL returns the mean time in ms that the expiring keys have left. The result is right even if ExpirySum has
+// overflowed, because the subtraction is modulo 2^64 too.
 func (a Amount) AverageTTL(nowMs uint64) uint64 {
 	return uint64(max(0, int64(a.ExpirySum-a.Expiring*nowMs))) / max(1, a.Expiring)
 }
@@ -161,7 +162,7 @@ func AppendNodeSum(b []byte, s NodeSum) []byte {
 	return append(b, s.Namespace...)
 }
 
-// ParseNodeSum decodes the data of a node 0. The result points into it.
+// ParseNodeSum decodes a NodeSum, which is stored as node 0 of its collection. The result points into data.
 func ParseNodeSum(data []byte) (NodeSum, error) {
 	if err := CheckFormat(data, countersFormat); err != nil {
 		return NodeSum{}, fmt.Errorf("the size of a collection: %w", err)

@@ -27,9 +27,9 @@ type Change struct {
 	// Cause is the command.Kind of the write.
 	Cause       uint8
 	Deleted     bool
-	ExpiryGiven bool // by the command
-	// Type is that of the new record, or of the collection that an op has deleted. A collection has no
-	// value here. Op is the code of the op that made the change, if one did (C21).
+	ExpiryGiven bool // the command specified an expiry
+	// Type is the type of the new record, or of the collection that an op has deleted. The change of a collection has
+	// no Value. Op is the code of the op that made the change, if any (C21).
 	Type collection.Type
 	Op   collection.Code
 	// Edit says which elements of a large collection have changed (B10). It describes the difference from an
@@ -39,7 +39,7 @@ type Change struct {
 	EditAge uint64
 }
 
-// LacksValue reports whether the change has put a string that it does not hold.
+// LacksValue reports whether the change wrote a string whose value was left out of the Change.
 func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
 
 // A change is encoded as follows. Integers are unsigned varints. Its version follows from its place.
@@ -152,7 +152,7 @@ func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 	return b[c.Length:], nil
 }
 
-// cutBytes takes bytes that follow their length.
+// cutBytes reads a length-prefixed byte string from the start of b.
 func cutBytes(b []byte) (taken, rest []byte, ok bool) {
 	length, b, ok := cutUvarint(b)
 	if !ok || length > uint64(len(b)) {
@@ -166,8 +166,8 @@ func cutUvarint(b []byte) (v uint64, rest []byte, ok bool) {
 	return v, b[max(n, 0):], n > 0
 }
 
-// Page is a sequence of changes on its way from a store to a router. Each encoded change follows
-// the difference between its version and that of the one before, as an unsigned varint.
+// Page is a sequence of changes on its way from a store to a router. Each encoded change is preceded by an unsigned
+// varint: its version minus the version of the previous change.
 type Page struct {
 	Bytes []byte
 	// Version is that of the change last added, or last removed by Next.

@@ -60,7 +60,8 @@ var (
 	HadNodes = []byte{byte(Meta), 'n'}
 )
 
-// CountCursor holds the Cursor. It is absent until the shard begins to count, and must not be modified.
+// CountCursor is the engine key of the Cursor. The record is absent until the shard begins to count. The slice must
+// not be modified.
 var CountCursor = []byte{byte(Counts)}
 
 // AppendData appends the engine key of a user key to b.

@@ -10,12 +10,13 @@ import (
 
 // Record is the value of a key at one version: a string, or the head of a collection (C1).
 type Record struct {
-	// Value is the string, or the body of the head, which belongs to package collection.
+	// Value is the string. For a collection it is the body of the head record, in a format that package collection
+	// defines.
 	Value   []byte
 	Version uint64
 	// Expiry in ms since 1970 of the shard's time, 0 for never.
 	Expiry uint64
-	// Collection is the ID in the keys of a head's nodes.
+	// Collection is the collection's ID, which is part of the engine keys of its nodes.
 	Collection uint64
 	Type       collection.Type
 }

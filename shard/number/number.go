@@ -54,7 +54,7 @@ const (
 	floatBits        = 64
 	floatDigits      = 17    // after the decimal point
 	maxFloatExponent = 16384 // a finite float is below 2 to this power
-	maxFloatPower    = 5000  // of ten, in a text
+	maxFloatPower    = 5000  // the largest decimal exponent that a text may have
 	// maxFloatText bounds the text of a float. It exceeds the longest result of formatFloat, so every stored sum
 	// can be parsed again.
 	maxFloatText = 5 << 10
@@ -96,8 +96,8 @@ func IsInfinity(text []byte) bool {
 	return strings.EqualFold(word, "inf") || strings.EqualFold(word, "infinity")
 }
 
-// parseFloat parses like strtold, but rejects hexadecimal, infinite and out-of-range numbers.
-// Parsing as a fraction first rounds only once.
+// parseFloat parses like strtold, but rejects hexadecimal, infinite and out-of-range numbers. It first parses the
+// text as an exact fraction, so that the value is rounded only once.
 func parseFloat(text string) (*big.Float, bool) {
 	if len(text) > maxFloatText || !isDecimal(text) {
 		return nil, false

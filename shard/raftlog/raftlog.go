@@ -35,8 +35,8 @@ type Log struct {
 	conf    raftpb.ConfState // as of applied
 }
 
-// New returns an empty log that starts at applied, with configuration conf and a term of at
-// least floor.
+// New returns an empty log that starts at the applied position, with configuration conf. The parameter floor is a
+// lower bound on its term.
 func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Position, conf raftpb.ConfState, floor uint64) *Log {
 	return &Log{
 		shard: shard, generation: generation, peer: peer,
@@ -88,8 +88,8 @@ func (l *Log) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
 	return l.hard, cloneConf(l.conf), nil
 }
 
-// Entries implements raft.Storage: entries in [lo, hi), at least one, and of
-// the others as many as fit in maxSize bytes together with it.
+// Entries implements raft.Storage. It returns as many entries from [lo, hi) as fit in maxSize bytes, but at least
+// one.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	if lo <= l.base.Index {
 		return nil, raft.ErrCompacted
@@ -135,8 +135,8 @@ func (l *Log) Snapshot() (raftpb.Snapshot, error) {
 	}}, nil
 }
 
-// Install resets the log to a snapshot at p with configuration conf, and returns the Reset
-// frame. A non-empty hard replaces the hard state.
+// Install resets the log to a snapshot at p with configuration conf, and returns the Reset frame. It also replaces
+// the hard state, unless the given hard state is empty.
 func (l *Log) Install(p Position, conf raftpb.ConfState, hard raftpb.HardState) Frame {
 	invariant.True(p.Index > l.applied.Index, "raftlog: %v installs %d over the applied %d", l.peer, p.Index, l.applied.Index)
 	if !raft.IsEmptyHardState(hard) {
@@ -222,7 +222,8 @@ func (l *Log) Compact(index uint64) {
 	}
 }
 
-// CompactTo drops the oldest entries until at most keep bytes remain, but none after floor.
+// CompactTo drops the oldest entries until the log fits the byte limit given in keep. It drops no entry whose index
+// is above floor.
 func (l *Log) CompactTo(keep int, floor uint64) {
 	index, left := l.base.Index, l.bytes
 	for i := range l.entries {
@@ -235,9 +236,9 @@ func (l *Log) CompactTo(keep int, floor uint64) {
 	l.Compact(index)
 }
 
-// CutOwn truncates the log after index if the replica campaigned in its newest term and so may
-// have appended those entries as leader. It reports whether it dropped any. The next Image
-// persists the truncation.
+// CutOwn drops the entries after the given index, if the replica may have appended them as leader. That is the case
+// if it voted for itself in its current term, and the last entry is of that term. CutOwn reports whether it dropped
+// any entries. The next Image persists the truncation.
 func (l *Log) CutOwn(index uint64) bool {
 	if l.hard.Vote != uint64(l.peer) || l.Last().Term != l.hard.Term || index >= l.Last().Index {
 		return false
@@ -260,7 +261,7 @@ func (l *Log) Image() Frame {
 	}
 }
 
-// Tail returns the hard state and the entries after applied, which must not be below the base.
+// Tail returns the hard state and the entries after the given applied position, which must not be below l.Base.
 func (l *Log) Tail(applied Position) (raftpb.HardState, []raftpb.Entry) {
 	invariant.True(applied.Index >= l.base.Index && applied.Index <= l.Last().Index,
 		"raftlog: %v has (%d, %d], and its state stands at %d", l.peer, l.base.Index, l.Last().Index, applied.Index)

@@ -32,7 +32,7 @@ func (s Slice) From(index uint64) Slice {
 	return Slice{After: before.Last(), Entries: s.Entries[len(before.Entries):]}
 }
 
-// Limit returns the first entry, and as many of the next ones as fit in bytes together with it.
+// Limit returns the longest prefix of s that fits in the given number of bytes, but at least one entry.
 func (s Slice) Limit(bytes int) Slice {
 	for i := range s.Entries {
 		bytes -= size(&s.Entries[i])

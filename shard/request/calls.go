@@ -1,19 +1,19 @@
 package request
 
-// Access is what a call does for a client, as charts of traffic count it.
+// Access classifies a call for charts of traffic: as a client's read, a client's write or internal work.
 type Access uint8
 
 const (
 	// ClientRead and ClientWrite answer a client.
 	ClientRead Access = iota + 1
 	ClientWrite
-	// Internal calls are steps or waits. Their number says nothing of what clients ask for.
+	// Internal calls are steps of a larger operation, or waits. Their count does not measure the clients' traffic.
 	Internal
 )
 
-// Call describes the requests of one Name to people.
+// Call says how to present the requests with one Name to users.
 type Call struct {
-	// Shown is the name for users, who know commands and API calls but not their steps.
+	// Shown is the name that users see. It names a command or API call, because users do not know the internal steps.
 	Shown  string
 	Access Access
 }

@@ -20,7 +20,8 @@ func GrowingWrites(r *kvpb.Request) iter.Seq[*write.Write] {
 	}
 }
 
-// AddedByDeliveries bounds the bytes that the deliveries in a request have added to their streams.
+// AddedByDeliveries returns an upper bound on the bytes that a request has added to streams by delivering entries to
+// consumers.
 func AddedByDeliveries(r *kvpb.Request, got *kvpb.Response) (bytes int) {
 	answers := answersOf(got)
 	for i, call := range callsOf(r, write.Branch(TxnOf(r), txnResponseOf(got))) {

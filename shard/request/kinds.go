@@ -41,11 +41,12 @@ const (
 	LargeTxn
 	// TxnPrepare locks and stores one shard's part of a transaction (X3).
 	TxnPrepare
-	// TxnDecide commits a transaction at its home (X4).
+	// TxnDecide commits a transaction in the shard that decides it, called its home (X4).
 	TxnDecide
 	// TxnFinish executes or drops a prepared part (X5).
 	TxnFinish
-	// TxnAbort asks the home for its decision, and aborts if there is none (X7).
+	// TxnAbort asks a transaction's deciding shard for its decision, and aborts the transaction if there is none
+	// (X7).
 	TxnAbort
 	// TxnForget deletes decisions whose parts are all finished (X8).
 	TxnForget
@@ -53,12 +54,12 @@ const (
 	Fetch
 	// OpenTxns lists the prepared parts and the commits of one shard.
 	OpenTxns
-	// CutStep is one shard's step in making, keeping or releasing a cut.
+	// CutStep is one shard's step in making, keeping or releasing a cut: a consistent snapshot of the cluster.
 	CutStep
 	// PinPage is like ScanPage, but reads the shard as it was at a cut, which is a consistent snapshot of the
 	// cluster.
 	PinPage
-	// PinGet is Get from a shard as it was at a cut.
+	// PinGet is like Get, but reads from a consistent snapshot of the cluster.
 	PinGet
 	// FetchNodes reads nodes of a collection, for a router that runs an op (C14).
 	FetchNodes
@@ -191,8 +192,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 // Every row sets every function, so a new kind inherits no behaviour by omission.
 type row struct {
 	name string
-	// public kinds may come from clients. The others pass only between routers and stores: a
-	// client that sent one would bypass the checks of the call that it is a step of.
+	// public says that clients may send this kind. The other kinds are steps of larger calls, and pass only between
+	// routers and stores. A client that sent such a step would bypass the checks of the larger call.
 	public bool
 	isRead bool
 	// See txn_columns.go.
@@ -280,7 +281,7 @@ var kinds = [NumKinds]row{
 		check: checkLargeTxn, key: largeTxnKey, writes: txnWrites, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: largeTxnMatches, valueBytes: txnValueBytes, omitValues: omitTxnValues,
 	},
-	TxnPrepare: { // without its values the router aborts
+	TxnPrepare: { // if the response's values are dropped, the router aborts
 		name: "txn_prepare", needsSync: true,
 		check: noCheck, key: noKey, writes: always, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: alwaysMatches, valueBytes: prepareValueBytes, omitValues: failRead,
@@ -310,7 +311,7 @@ var kinds = [NumKinds]row{
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
-	Evict: { // it holds no command: the leader proposes its own
+	Evict: { // the request holds no log command: the leader builds the commands itself
 		name: "evict", isRead: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,

@@ -40,7 +40,8 @@ func Check(r *kvpb.Request) *kvpb.ErrorDetail {
 	return CheckOwn(r)
 }
 
-// CheckOwn is Check for a request that the router has built. It may have ops and ask for heads.
+// CheckOwn is like Check, for a request that the router has built itself. Such a request may contain ops, and may ask
+// for the head records of collections.
 func CheckOwn(r *kvpb.Request) *kvpb.ErrorDetail {
 	kind := &kinds[KindOf(r)]
 	switch {
@@ -91,8 +92,8 @@ func Matches(r *kvpb.Request, got *kvpb.Response) bool {
 // ValueBytes is the size of the stored data in a response, by which it is charged to a budget.
 func ValueBytes(r *kvpb.Response) int { return kinds[kindOfResponse(r)].valueBytes(r) }
 
-// OmitValues drops the stored data from a response for which there is no memory. Reads fail with
-// the error that why returns. Writes have taken effect, so they lose only their previous values.
+// OmitValues drops the stored data from a response for which there is no memory. A read then fails with the error
+// from the callback. A write has taken effect, so its response loses only the previous values.
 func OmitValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 	kinds[kindOfResponse(r)].omitValues(r, why)
 }

@@ -24,7 +24,7 @@ func Hash(r *kvpb.Request) (hash partition.Hash, ok bool) {
 }
 
 // Resolves reports whether a request completes an open transaction. Such a request is exempt from the limits on
-// requests in flight, which the requests that wait for that transaction may have used up (X8).
+// requests in flight, because requests that wait for the transaction may have used up those limits (X8).
 func Resolves(r *kvpb.Request) bool { return kinds[KindOf(r)].resolves }
 
 // NeedsSync reports whether a store answers a request only once its entry is durable (X22).

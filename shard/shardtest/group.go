@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Every group is this shard in this generation; its terms begin at 1.
+// Every test group uses this shard ID and this generation. Its terms begin at 1.
 const (
 	theShard   = ident.ShardID(7)
 	generation = 1
@@ -44,7 +44,7 @@ type hold struct {
 	link
 }
 
-// NewGroup returns a group of n voters that elects by itself or on demand.
+// NewGroup returns a group of n voters. The group elects a leader after a timeout, or when the test asks for one.
 func NewGroup(n int, c shard.Config) (*Group, error) {
 	g := &Group{cut: map[link]bool{}, held: map[hold]bool{}, config: c, clock: 1_000_000}
 	g.config.Clock = func() uint64 { return g.clock }
@@ -74,7 +74,7 @@ type member struct {
 
 	// What outlives a crash.
 	engine *mem.Engine
-	kept   raftlog.Persisted // what the frames add up to
+	kept   raftlog.Persisted // the log that results from all persisted frames
 
 	// Gone in a crash.
 	replica *shard.Replica

@@ -83,7 +83,7 @@ func parseFence(word string) (f command.Fence, err error) {
 	return f, err
 }
 
-// tellOrders prints a member's fence and departed IDs.
+// tellOrders prints a member's fence, and the replica IDs that have left its group.
 func (g *Group) tellOrders(m *member) error {
 	if err := g.run(); err != nil {
 		return err

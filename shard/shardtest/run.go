@@ -149,7 +149,8 @@ func (g *Group) tick(members []*member) error {
 	return g.run()
 }
 
-// elect makes a member campaign at once, as in a transfer. A candidate starts over.
+// elect makes a member campaign at once, as in a leadership transfer. A member that is already a candidate starts a
+// new campaign.
 func (g *Group) elect(m *member) error {
 	term := m.replica.Status().Term
 	m.replica.Step(generation, raftpb.Message{Type: raftpb.MsgTimeoutNow, To: uint64(m.kept.Peer)})

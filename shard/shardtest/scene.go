@@ -213,7 +213,8 @@ func (g *Group) partition(words []string) error {
 	return nil
 }
 
-// holdOrRelease stops or frees: messages 1->2 ..., turns|applies|votes 1 ...
+// holdOrRelease runs the verbs hold and release, which pause and resume part of the group. The words are "messages
+// 1->2 ..." or "turns|applies|votes 1 ...".
 func (g *Group) holdOrRelease(held bool, words []string) error {
 	if len(words) < 2 {
 		return fmt.Errorf("hold or release what of whom?")

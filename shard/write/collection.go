@@ -64,7 +64,7 @@ func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	return d
 }
 
-// ResultNotKept refuses a write to a collection whose result is too large for a session (C12).
+// ResultNotKept refuses a write to a collection whose result is too large to store for a retry (C12).
 func ResultNotKept() *kvpb.ErrorDetail {
 	d := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
 		"the result of a write to a collection is too large to keep for a retry; nothing was written: ask for fewer elements at once")
@@ -89,7 +89,7 @@ func checkOp(encoded []byte) *kvpb.ErrorDetail {
 	if !refused {
 		return Refusal(err)
 	}
-	text := strings.TrimPrefix(why.Text, "ERR ") // a Redis listener adds its own
+	text := strings.TrimPrefix(why.Text, "ERR ") // the Redis listener adds this prefix itself
 	if why.Reason == collection.TooLarge {
 		return Refusal(command.TooLargeError(text))
 	}
@@ -138,8 +138,8 @@ func getAnswer(c *command.Command, got *kvpb.GetResponse) *kvpb.TxnAnswer {
 	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got}}
 }
 
-// shapeGet reduces the response to a read to what its command may see of a collection. It reports false if the
-// read must fail instead.
+// shapeGet removes from a read's response the parts of a collection that the command may not see. It reports false if
+// the read must fail instead.
 func shapeGet(c *command.Command, got *kvpb.GetResponse) bool {
 	got.IsReply = c.Kind == command.CollectionRead
 	if got.IsReply || got.Type == kvpb.ValueType_VALUE_TYPE_STRING || c.Heads == command.ReturnHeads {
@@ -158,7 +158,8 @@ func PieceMessage(p *collection.Piece) *kvpb.Piece {
 	return m
 }
 
-// PieceOf is the inverse of PieceMessage. An unknown type becomes that of strings, which no piece has.
+// PieceOf is the inverse of PieceMessage. An unknown type is mapped to collection.String, which is never valid for a
+// piece.
 func PieceOf(m *kvpb.Piece) collection.Piece {
 	p := collection.Piece{Offset: m.GetOffset(), Last: m.GetLast(), Elements: make([]collection.Element, len(m.GetElements()))}
 	if _, known := kvpb.ValueType_name[int32(m.GetType())]; known {

@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Growth is the most that a write can add to the stored data. It decides which quota refuses it (C24).
+// Growth classifies a write by the most that it can add to the stored data. The class decides which quotas can refuse
+// the write (C24).
 type Growth uint8
 
 const (
@@ -21,7 +22,7 @@ const (
 	AddsKeys
 )
 
-// numberBytes is more than the text of a sum usually has.
+// numberBytes is a generous estimate of the length of an increment's result, as text.
 const numberBytes = 32
 
 // Growth classifies the write. An operation that is not named here may create its key.

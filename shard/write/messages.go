@@ -6,8 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// This file is frozen. It maps the seven message pairs of level 1 and the generic
-// pair, each alone and in a batch. A new operation adds no case here.
+// This file converts writes and results to and from their protobuf messages, alone or in a batch. It covers the seven
+// request and response pairs of feature level 1, and the generic pair. A new operation uses the generic pair, and
+// adds no case here.
 
 // Call is a *kvpb.Request or a *kvpb.Write.
 type Call interface {
@@ -137,7 +138,8 @@ type Answer interface {
 	GetGeneric() *kvpb.GenericResult
 }
 
-// ResultOf returns the result in a. Its Op is zero if there is none that this build knows.
+// ResultOf extracts the result of a write from an answer. The result's Op is zero if the answer holds no result that
+// this build knows.
 func ResultOf(a Answer) Result {
 	if m := a.GetPut(); m != nil {
 		return Result{source: m, Op: command.Put, Applied: m.Applied, Version: m.Version, ExpiryMs: m.ExpiryMs, Previous: m.Previous}
@@ -199,7 +201,7 @@ func (r *Result) message() any {
 // Response encodes the result as a response of its own.
 func (r *Result) Response() *kvpb.Response { return response(r.message()) }
 
-// FromBatch wraps a result from a batch as a response, without an Answer if a has no result.
+// FromBatch wraps one result from a batch as a response. If the argument holds no result, the response has no Answer.
 func FromBatch(a *kvpb.WriteAnswer) *kvpb.Response { return response(ResultOf(a).source) }
 
 func response(message any) *kvpb.Response {

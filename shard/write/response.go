@@ -61,8 +61,8 @@ func txnResponse(c *command.Command, out *effect.Outcome, shard ident.ShardID) *
 	return &kvpb.TxnResponse{Succeeded: !out.Else, Applied: out.Applied, FailedOp: out.FailedOp, Answers: answers}
 }
 
-// ReadResponse reports the outcome of a Read, with a TTL that counts from nowMs. A record that
-// was found has at least 1 ms left. It shows a head as a value; AnswerGet is for clients.
+// ReadResponse reports the outcome of a Read, with a TTL that counts from nowMs. A record that was found has at least
+// 1 ms left. The response exposes a collection's internal head record as its value, so use AnswerGet for clients.
 func ReadResponse(out *effect.Outcome, nowMs uint64) *kvpb.GetResponse {
 	got := &kvpb.GetResponse{Found: out.Existed, Type: kvpb.ValueType(out.Type), Version: out.Version, ExpiryMs: out.Expiry, Length: uint64(out.Length)}
 	if out.Previous != nil {

@@ -6,12 +6,13 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// leastResultBytes is the least that the result of one write of a batch or a Txn takes in a session, beside its reply.
+// leastResultBytes is the minimum size that one write of a batch or a Txn adds to the outcome stored for retries, not
+// counting an op's reply.
 const leastResultBytes = 6
 
-// ResultCannotBeKept reports whether the arguments of a request show that its result is too large for a
-// session, whatever the keys hold. Every replica would execute such a request and then roll it back (C12).
-// It assumes that the comparisons of a Txn hold, and that no op fails with an error.
+// ResultCannotBeKept reports whether a request's arguments alone show that its result is too large to store for
+// retries. Without this check, every replica would execute such a request and then roll it back (C12). It assumes
+// that the comparisons of a Txn hold, and that no op fails with an error.
 func ResultCannotBeKept(r *kvpb.Request) bool {
 	if op := opOf(r.GetGeneric()); op != nil {
 		return collection.LeastReplyBytes(op) > command.MaxOutcome

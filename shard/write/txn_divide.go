@@ -34,8 +34,8 @@ type Part struct {
 	Hash    partition.Hash
 	Message *kvpb.TxnPart
 
-	// The caller sets these responses of every part but the home. Decide needs Prepared.
-	// Finished is optional, and adds the versions of writes to Response.
+	// The caller sets these responses for every part except that of the deciding shard. Prepared must be set before
+	// Decide is called. Finished is optional, and lets Division.Response include the versions of the writes.
 	Prepared *kvpb.TxnPrepareResponse
 	Finished *kvpb.TxnFinishResponse
 
@@ -59,7 +59,8 @@ func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Divisi
 			byShard[shard] = p
 			d.Parts = append(d.Parts, p)
 		}
-		// The home's hash depends on the request alone, so every retry finds the session there.
+		// The choice of the deciding shard (home) depends on the request alone, so every retry goes to the shard that
+		// stores its outcome.
 		if home == nil || written && !d.writes || written == d.writes && hash < homeHash {
 			home, homeHash, d.writes = p, hash, written
 		}
@@ -137,7 +138,7 @@ func (d *Division) Decide(a *kvpb.TxnAttempt) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnDecide{TxnDecide: m}}
 }
 
-// othersFormat begins TxnOthers.results, which is thus never empty.
+// othersFormat is the first byte of TxnOthers.results, so that the field is never empty.
 const othersFormat = 1
 
 func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
@@ -165,8 +166,8 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 
 func isOp(op *kvpb.TxnOp) bool { return Of(op.GetWrite()).Op == command.Collection }
 
-// others joins what a branch does in all parts but the home's. Its indexes are those of the whole
-// branch.
+// others merges the results of one branch from all shards except the deciding shard. The indexes in the result refer
+// to the branch of the whole transaction.
 func (d *Division) others(succeeded bool) *kvpb.TxnBranch {
 	all := &kvpb.TxnBranch{Applied: true, FailedOp: effect.FailedElsewhere}
 	for _, p := range d.Parts[1:] {
@@ -194,7 +195,7 @@ func (d *Division) others(succeeded bool) *kvpb.TxnBranch {
 	return all
 }
 
-// reported returns those positions whose operations have results.
+// reported filters the given indexes of operations, and keeps those for which the response has a result.
 func (d *Division) reported(positions []uint32, succeeded bool) []uint32 {
 	if !d.whole.Quiet {
 		return positions
@@ -203,8 +204,8 @@ func (d *Division) reported(positions []uint32, succeeded bool) []uint32 {
 	return slices.DeleteFunc(slices.Clone(positions), func(at uint32) bool { return ops[at].GetGet() == nil })
 }
 
-// Finish returns the TxnFinish that carries out a decision in the part with a hash. Without a
-// decision it drops the part, which is safe only if no TxnDecide was sent (X10).
+// Finish returns the TxnFinish that carries out a decision in the shard that owns the hash. If the decision is nil,
+// the request drops the prepared part. That is safe only if no TxnDecide was sent (X10).
 func Finish(a *kvpb.TxnAttempt, hash partition.Hash, got *kvpb.TxnDecision) *kvpb.Request {
 	m := &kvpb.TxnFinishRequest{Attempt: a, Hash: uint32(hash), Commit: got.GetCommitted(), ElseBranch: got.GetElseBranch()}
 	return &kvpb.Request{Call: &kvpb.Request_TxnFinish{TxnFinish: m}}

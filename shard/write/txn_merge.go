@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Response returns the response to the divided request. It is nil if the attempt was aborted without
-// a result, so that another one may follow.
+// Response returns the response to the whole transaction. It is nil if the attempt was aborted without a result, and
+// the caller may then make another attempt.
 //
-// The outcome may be that of an earlier attempt, which was perhaps divided differently or not at
-// all (X10). Its results are then the stored ones alone.
+// The decision may hold the outcome of an earlier attempt, which was perhaps divided differently or not at all (X10).
+// In that case Response uses only the results that are stored in the outcome.
 func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 	outcome := got.GetOutcome()
 	switch {
@@ -41,7 +41,8 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 
 func isGet(op *kvpb.TxnOp) bool { return op.GetGet() != nil }
 
-// merge reports false if the outcome is not one of this transaction.
+// merge combines the results of all shards into one response. It reports false if the outcome does not belong to this
+// transaction.
 func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 	ops := branchOf(d.whole.Txn, outcome.Succeeded)
 	others, ok := d.othersOf(outcome)
@@ -55,7 +56,7 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 		}
 		results[r.Position] = r
 	}
-	var atHome []uint32 // the positions that are left
+	var atHome []uint32 // the indexes of the operations that no other shard has answered
 	for i, op := range ops {
 		if results[i] == nil && (!d.whole.Quiet || isGet(op)) {
 			atHome = append(atHome, uint32(i))
@@ -85,7 +86,7 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 	return txn, true
 }
 
-// othersOf returns the results of the parts other than the home, in the attempt that had the outcome.
+// othersOf returns the results from all shards except the deciding shard, for the attempt that produced the outcome.
 func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, ok bool) {
 	others = &kvpb.TxnBranch{}
 	switch {
@@ -99,14 +100,15 @@ func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, o
 	return others, ok && others.UnmarshalVT(encoded) == nil
 }
 
-// failedAtHome returns the position of the home's write that caused a rollback, if there is one.
+// failedAtHome returns the index of the write in the deciding shard that caused a rollback, if there is one.
 func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint32 {
 	failed := outcome.Home.GetFailedOp()
 	if len(outcome.Id) == 0 || failed == effect.FailedElsewhere {
 		return failed
 	}
 	if d.whole.Quiet {
-		// The positions of writes are not stored. Those of this attempt are the same, unless the home has split since.
+		// The outcome does not store the indexes of its writes. Use the indexes of the current attempt, which are the
+		// same unless the deciding shard has split since.
 		atHome = d.Parts[0].positions(outcome.Succeeded)
 	}
 	if int(failed) >= len(atHome) {
@@ -150,7 +152,7 @@ func (d *Division) answer(op *kvpb.TxnOp, r *kvpb.TxnResult) *kvpb.TxnAnswer {
 	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Write{Write: result.BatchItem()}}
 }
 
-// wrap gives the response the kind of the request.
+// wrap converts a transaction's response into the type of response that the original request expects.
 func (d *Division) wrap(txn *kvpb.TxnResponse, failedHash uint32) *kvpb.Response {
 	switch {
 	case d.request.GetLargeTxn() != nil:

@@ -27,7 +27,7 @@ func AttemptMessage(a command.Attempt) *kvpb.TxnAttempt {
 	return &kvpb.TxnAttempt{Id: a.ID[:], Home: uint32(a.Home), LimitMs: a.Limit}
 }
 
-// stepCommand is CommandOf for a LargeTxn and the steps.
+// stepCommand does the work of CommandOf for a LargeTxn, and for the steps of a transaction over several shards.
 func stepCommand(r *kvpb.Request) (c command.Command, ok bool) {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_LargeTxn:
@@ -79,7 +79,7 @@ func decideStep(m *kvpb.TxnDecideRequest) *command.Step {
 	return step
 }
 
-// stepResponse is Response for a step that was not refused.
+// stepResponse builds the response to a transaction's step that was not refused.
 func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 	r := &kvpb.Response{}
 	switch c.Kind {
@@ -100,9 +100,9 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 // maxPreparedBytes bounds the results of both branches of a part, so that they fit a message.
 const maxPreparedBytes = 15 << 20
 
-// prepareMessage builds the response to a TxnPrepare. It reports a branch as too large if its results do not
-// fit, and the home then refuses the transaction if it takes that branch. The then branch gets its room first,
-// because this part's comparisons held.
+// prepareMessage builds the response to a TxnPrepare. It marks a branch as too large if its results do not fit. The
+// deciding shard refuses the transaction if it chooses such a branch. The "then" branch gets its share of the bytes
+// first: it has results only if this shard's comparisons held.
 func prepareMessage(out *effect.Outcome) *kvpb.TxnPrepareResponse {
 	then := limitBranch(branchMessage(out.Step.Then), maxPreparedBytes)
 	otherwise := limitBranch(branchMessage(out.Step.Otherwise), maxPreparedBytes-then.SizeVT())
@@ -148,7 +148,8 @@ func resultMessage(out *effect.Outcome, nowMs uint64) *kvpb.TxnResult {
 	return m
 }
 
-// limitPrevious leaves out the values beyond effect.MaxPreviousBytes. Only a batch can have so many.
+// limitPrevious omits the previous values that exceed a total of effect.MaxPreviousBytes. Only a batch can reach that
+// limit.
 func limitPrevious(results []*kvpb.TxnResult) {
 	room := effect.MaxPreviousBytes
 	for _, r := range results {

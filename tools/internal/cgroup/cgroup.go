@@ -99,5 +99,5 @@ func (g Group) write(settings ...setting) error {
 // Add moves a running process into the group, with all its threads.
 func (g Group) Add(pid int) error { return g.write(setting{"cgroup.procs", fmt.Sprint(pid)}) }
 
-// Remove fails while the group has a process.
+// Remove deletes the group. It fails while the group has a process.
 func (g Group) Remove() error { return os.Remove(string(g)) }

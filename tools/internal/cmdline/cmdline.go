@@ -22,11 +22,11 @@ const (
 	codeInterrupted = 130 // SIGINT or SIGTERM
 )
 
-// Run runs one command line and returns the exit code. An error of type Negative is the result
-// of a check, which a script may want to branch on. The end of ctx counts as an interrupt.
+// Run runs one command line and returns the exit code. An error of type Negative means that a check failed, and has
+// its own exit code for scripts. The end of ctx counts as an interrupt.
 //
-// newRoot builds the command tree. It must set began once the flags and arguments of a command
-// are accepted: an earlier error is one of usage.
+// newRoot builds the command tree. A command must set *began once it has accepted its flags and arguments. An error
+// before that counts as a usage error.
 func Run[Negative error](ctx context.Context, newRoot func(began *bool) *cobra.Command, args []string, out, errOut io.Writer) int {
 	var began bool
 	root := newRoot(&began)

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// Tracer is the program that delays syncs. A preloaded library would miss those that Go makes itself.
+// Tracer is the program that delays syncs. An LD_PRELOAD library would miss the syncs that Go makes by direct system
+// calls.
 const Tracer = "strace"
 
 // CheckTracer returns why syncs cannot be delayed here: Tracer is missing, or a container forbids tracing.
@@ -22,8 +23,9 @@ func CheckTracer(ctx context.Context) error {
 	return nil
 }
 
-// SyncCommand returns the words to put before a command, so that each of its syncs takes longer by extra
-// and is recorded in a log. The command keeps the pid, and the tracer ends with it.
+// SyncCommand returns the words to put before a command, so that each of its syncs is delayed by the given duration
+// and recorded in the log file. The started process has the pid of the command itself, and the tracer ends with the
+// command.
 func SyncCommand(extra time.Duration, log string) []string {
 	return []string{
 		Tracer, "--daemonize", "--follow-forks", "--seccomp-bpf", "--syscall-times", "--signal=none", "--output=" + log,

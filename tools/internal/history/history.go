@@ -89,7 +89,8 @@ type Finding struct {
 // maxShown bounds the calls reported for a bad history.
 const maxShown = 100
 
-// Judge checks each key for at most limit, and returns the failures in key order.
+// Judge checks each key's history for linearizability, with the given time limit for each key. It returns the
+// failures in key order.
 func (h *History) Judge(limit time.Duration) []Finding {
 	h.mu.Lock()
 	defer h.mu.Unlock()

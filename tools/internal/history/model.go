@@ -6,8 +6,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Call is a kind of operation. Registers are put, read, conditionally changed and deleted;
-// counters are incremented, read and taken.
+// Call is a kind of operation. Registers are put, read, conditionally changed and deleted. Counters are incremented,
+// read, and deleted with Take.
 type Call int
 
 const (
@@ -50,8 +50,8 @@ type Output struct {
 type state struct {
 	found bool
 	value int64
-	// If exact is set, version is the version of the current value. Otherwise no response has shown that version
-	// yet, and it is only known to be greater than this one.
+	// If exact is set, version is the version of the current value. Otherwise no response has shown the current
+	// version yet, and the field is only an exclusive lower bound on it.
 	version uint64
 	exact   bool
 }

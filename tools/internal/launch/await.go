@@ -28,7 +28,8 @@ func Await(ctx context.Context, timeout time.Duration, check func(context.Contex
 		if err == nil || errors.As(err, new(fatal)) {
 			return err
 		}
-		// A check that the deadline has interrupted would only report the deadline.
+		// Near the deadline, keep the previous reason: a check that the deadline has interrupted reports only the
+		// timeout.
 		if reason == nil || time.Until(deadline) > PollInterval {
 			reason = err
 		}

@@ -30,7 +30,7 @@ type Driver struct {
 	RaftLog, WALSync      string
 }
 
-// Args returns the driver's flags, followed by more.
+// Args returns the driver's flags, followed by the given arguments.
 func (d Driver) Args(more ...string) []string {
 	var f flags
 	f.add("data-dir", d.DataDir)
@@ -57,7 +57,7 @@ type Store struct {
 	RouterConfig string
 }
 
-// Args returns the store's flags, followed by more.
+// Args returns the store's flags, followed by the given arguments.
 func (s Store) Args(more ...string) []string {
 	var f flags
 	f.add("data-dir", s.DataDir)
@@ -81,7 +81,7 @@ type Router struct {
 	PD string
 }
 
-// Args returns the router's flags, followed by more.
+// Args returns the router's flags, followed by the given arguments.
 func (r Router) Args(more ...string) []string {
 	var f flags
 	f.add("addr", r.Addr)

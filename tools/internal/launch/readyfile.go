@@ -32,7 +32,8 @@ type ReadyStore struct {
 	Command string `json:"command"`
 }
 
-// ReadyRouter is a router. In a combined cluster, router n has the PID and Command of store n.
+// ReadyRouter describes a router. If the routers run inside the stores' processes, router n has the PID and Command
+// of store n.
 type ReadyRouter struct {
 	GRPC  string `json:"grpc"`
 	Redis string `json:"redis,omitempty"`

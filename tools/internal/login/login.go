@@ -69,8 +69,8 @@ func (l Login) Current() access.Credentials {
 	return access.Credentials{User: l.User, Secret: token}
 }
 
-// Find returns the first credentials of flags, environment and profile, or none. It skips a
-// source that names another user, and prompts if a user has no secret.
+// Find looks for credentials in the flags, the environment and the profile, in that order. It may find none. Once a
+// source has named a user, sources that name another user are skipped. Find prompts if the user has no secret.
 func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, err error) {
 	env := environment()
 	for _, path := range []*string{&env.PasswordFile, &env.TokenFile} {
@@ -111,7 +111,7 @@ func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, e
 	return c, err
 }
 
-// mayBelongToAnother reports whether s has a secret, and nothing says that it is the user's.
+// mayBelongToAnother reports whether s holds a secret that is not known to belong to the given user.
 func (s Source) mayBelongToAnother(user string) bool {
 	return s.User == "" && user != "" && (s.TokenFile != "" || s.PasswordFile != "" && user != access.FirstAdministrator)
 }
@@ -123,7 +123,7 @@ func read(path, value, variable string) (string, error) {
 	return access.ReadSecret(strings.NewReader(value), variable)
 }
 
-// ErrNoTerminal is the error of Prompt.Ask in a script.
+// ErrNoTerminal is returned by Prompt.Ask if standard input is not a terminal, as in a script.
 var ErrNoTerminal = errors.New("cannot ask for a password, because standard input is not a terminal")
 
 // Prompt asks for secrets.

@@ -104,7 +104,7 @@ func (c Campaign) Run(ctx context.Context, run func(Case) (Outcome, error)) erro
 	return err
 }
 
-// Sample returns a value for Campaign.Only in which every kind occurs.
+// Sample returns a value for Campaign.Only that selects a few pairs, which together include every kind of fault.
 func Sample() string {
 	var names []string
 	all := kinds()

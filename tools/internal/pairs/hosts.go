@@ -60,7 +60,7 @@ func (t *trial) addStore() error {
 // hosts lists the placement driver, and then its stores.
 func (t *trial) hosts() []*host { return append([]*host{t.driver}, t.stores...) }
 
-// supervise starts the process whenever it has ended, as systemd or Kubernetes does.
+// supervise restarts the host's process if it has ended, as systemd or Kubernetes does.
 func (h *host) supervise() error {
 	if h.gone || h.parked || h.down > 0 || h.Running() || time.Since(h.started) < restartInterval {
 		return nil
@@ -121,7 +121,8 @@ func (t *trial) wipe(h *host) error {
 	return t.ledger.destroy(func() error { return errors.Join(os.RemoveAll(h.dir), os.Mkdir(h.dir, 0o700)) })
 }
 
-// mount reboots a machine with another volume, or an empty one for "". The present one stays intact.
+// mount reboots a machine with another volume, or with an empty volume if the name is "". The volume that was mounted
+// before stays intact.
 func (t *trial) mount(h *host, volume string) error {
 	if err := t.reboot(h); err != nil {
 		return err

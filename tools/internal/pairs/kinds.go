@@ -21,7 +21,7 @@ type kind struct {
 	underWay func(*pdpb.ShardStatus) bool
 	// onFiles says that the result depends on RocksDB's files, which the simulator lacks.
 	onFiles bool
-	// simulatedOnly says that it needs a Simulated machine.
+	// simulatedOnly says that the fault can be injected only into a Simulated machine.
 	simulatedOnly bool
 }
 
@@ -132,7 +132,7 @@ func startClone(t *trial, _ *host) error {
 	return nil
 }
 
-// restart is a planned reboot, for which the administrator has not asked ok-to-stop.
+// restart is a planned reboot. The administrator has not checked with miructl's ok-to-stop whether it is safe.
 func restart(t *trial, h *host) error {
 	const gracePeriod = 10 * time.Second
 	h.down++
@@ -160,7 +160,8 @@ func split(t *trial, _ *host) error {
 
 func rebuild(t *trial, h *host) error {
 	err := damageCopies(t, h)
-	t.background.Go(func() { _ = t.miructl("cluster", "verify") }) // it finds the damage, and says so
+	// the error is ignored, because verify fails when it finds the damage
+	t.background.Go(func() { _ = t.miructl("cluster", "verify") })
 	return err
 }
 

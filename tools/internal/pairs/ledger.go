@@ -19,8 +19,9 @@ type ledger struct {
 	volumes      []string
 	// unsyncedMayVanish says that the guarantees allow a power failure to lose writes.
 	unsyncedMayVanish bool
-	// These keys may be missing from all disks. A fault has removed the destroyed keys, which are checked again if
-	// they reappear, for example from a Raft log. The administrator has given up the discarded keys for good.
+	// These keys may be missing from all disks. destroyed lists the keys that a fault has removed. They are checked
+	// again if they reappear, for example from a Raft log. discarded lists the keys that the administrator has given
+	// up for good.
 	destroyed, discarded []string
 }
 

@@ -13,14 +13,14 @@ const (
 	// snapshotAge is how long the cluster runs after its volumes were copied. In that time other processes record
 	// each store's progress, by which they later recognize the copy as outdated (R1).
 	snapshotAge = 8 * time.Second
-	// A temporary fault ends one of these times after the second fault of the pair has begun. longFault exceeds
-	// the 30 s for which a recovery waits for a store.
+	// A temporary fault ends either shortFault or longFault after the second fault of the pair has begun. longFault
+	// exceeds the 30 s for which a recovery waits for a store.
 	shortFault, longFault = 4 * time.Second, 40 * time.Second
 
 	// downAfter is the setting store.down-after.
 	downAfter = 90 * time.Second
-	// patience is how long the administrator leaves the cluster alone. It includes the minute in
-	// which a store that has restarted often gets no replicas.
+	// patience is how long the simulated administrator waits before following any advice. It covers the minute for
+	// which a store gets no new replicas after frequent restarts.
 	patience = 80 * time.Second
 	// remedyTakes is the time between two remedies.
 	remedyTakes = 20 * time.Second

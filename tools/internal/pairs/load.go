@@ -24,8 +24,8 @@ import (
 const (
 	keyPrefix = "pair/"
 	keyDigits = 6
-	// valueBytes is so much random data that RocksDB does not compress its blocks. The ledger can therefore find
-	// the key that each value contains by searching the raw files.
+	// valueBytes is the size of a value. With this much random data, RocksDB does not compress its blocks. Each value
+	// contains its key, so the ledger can find a write by searching the raw files.
 	valueBytes = 1 << 10
 )
 

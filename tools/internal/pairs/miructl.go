@@ -10,7 +10,8 @@ import (
 
 var prompt = regexp.MustCompile(`Type "([^"]+)" to go on`)
 
-// miructl runs a command. If that asks for a confirmation, it runs again and gets one.
+// miructl runs a miructl command. If the command asks for a confirmation, it is run again with the confirmation as
+// input.
 func (t *trial) miructl(args ...string) error {
 	out, err := t.miructlWith("", args)
 	if words := prompt.FindStringSubmatch(out); err != nil && words != nil {

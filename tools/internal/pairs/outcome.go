@@ -12,7 +12,8 @@ type Outcome struct {
 	Remedies []string
 	// Lost counts the acknowledged writes that the cluster no longer serves.
 	Lost int
-	// Refused says that the second kind is an operation which the cluster did not accept.
+	// Refused says that the second half of the pair was an operation, such as a split, and that the cluster did not
+	// accept it.
 	Refused bool
 }
 
@@ -64,8 +65,8 @@ const (
 	silentLoss
 )
 
-// expectation is the worst outcome that is allowed when a fault of the list one meets a fault of the list
-// other, in either order. An empty list stands for every fault.
+// expectation is the worst outcome that is allowed for a pair with one fault from each of its two lists, in either
+// order. An empty list stands for every fault.
 type expectation struct {
 	one, other []string
 	remedies   []string

@@ -62,7 +62,8 @@ var (
 
 var errMounted = errors.New("a store that the command misses has got its volume back instead")
 
-// followHealth follows the first remedy that works, for all issues that name it.
+// followHealth follows the advice of cluster health. It finds the first remedy that works, and applies it to all
+// issues that recommend it.
 func (t *trial) followHealth() (followed bool) {
 	status, err := t.status()
 	if err != nil {
@@ -96,7 +97,8 @@ func command(t *trial, line string) error { return t.miructl(strings.Fields(line
 // may have formed a new cluster with the empty placement driver. Then both first get empty volumes again, as
 // the command's preview advises.
 func recoverRecords(t *trial, line string) error {
-	preview, _ := t.miructlWith("", strings.Fields(line)) // it fails if it names an obstacle
+	// A preview that reports an obstacle fails, but only its text matters here.
+	preview, _ := t.miructlWith("", strings.Fields(line))
 	match := newCluster.FindStringSubmatch(preview)
 	if match == nil {
 		return commit(t, line)
@@ -125,7 +127,8 @@ func recoverRecords(t *trial, line string) error {
 
 // commit runs a recovery with the flags that its preview asks for.
 func commit(t *trial, line string) error {
-	preview, _ := t.miructlWith("", strings.Fields(line)) // it fails if it names an obstacle
+	// A preview that reports an obstacle fails, but only its text matters here.
+	preview, _ := t.miructlWith("", strings.Fields(line))
 	var dead []string
 	for _, match := range deadStores.FindAllStringSubmatch(preview, -1) {
 		dead = append(dead, number.FindAllString(match[1], -1)...)
@@ -136,7 +139,7 @@ func commit(t *trial, line string) error {
 			return errMounted
 		}
 		line += " --dead " + ids
-		preview, _ = t.miructlWith("", strings.Fields(line)) // the commit fails likewise
+		preview, _ = t.miructlWith("", strings.Fields(line)) // if the preview fails, so does the real command
 	}
 	if strings.Contains(preview, "--allow-open") {
 		line += " --allow-open"
@@ -201,7 +204,8 @@ func saveAndDiscard(t *trial, text string) (err error) {
 	if save[len(save)-1], err = os.MkdirTemp(t.dir, "backup-"); err != nil {
 		return err
 	}
-	if err := t.miructl(save...); err != nil && !strings.Contains(err.Error(), "damaged") { // then there is no more to save
+	// Damaged data cannot be saved, so go on to discard it.
+	if err := t.miructl(save...); err != nil && !strings.Contains(err.Error(), "damaged") {
 		return err
 	}
 	return command(t, line)

@@ -41,7 +41,8 @@ func (t *trial) settle() error {
 	return t.ctx.Err()
 }
 
-// whole requires a healthy cluster whose replicas are equal and undamaged, and counts the writes that it lacks.
+// whole fails unless the cluster is healthy, and its replicas are equal and undamaged. It also counts the
+// acknowledged writes that the cluster has lost.
 func (t *trial) whole() error {
 	verify := func() error { return t.miructl("cluster", "verify") }
 	for _, check := range []func() error{t.serves, verify, t.serves} {

@@ -19,10 +19,11 @@ import (
 
 // trial runs one case on a new cluster.
 //
-//  1. The cluster gets data, and all volumes get a snapshot, which further writes make old.
-//  2. The first kind strikes. The second follows while the first is in effect or under repair.
-//  3. The faults that pass by themselves end.
-//  4. The cluster must settle, if necessary with the remedies that health names (settle.go).
+// First the cluster gets data, and all volumes are copied. Further writes make these copies outdated. Then the first
+// fault is injected. The second fault follows while the first is in effect or under repair.
+//
+// After the temporary faults have ended, the cluster must recover, if necessary with the remedies that cluster health
+// recommends (settle.go).
 type trial struct {
 	ctx    context.Context
 	site   Site
@@ -47,7 +48,8 @@ type trial struct {
 	outcome Outcome
 }
 
-// Violation is the failure of a check, and not of the test's own steps.
+// Violation is an error which says that the cluster has failed a check. Other errors mean that the test itself could
+// not run.
 type Violation string
 
 func (v Violation) Error() string { return string(v) }

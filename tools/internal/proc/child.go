@@ -111,11 +111,11 @@ func (c *Child) Running() Running {
 	return Running{Name: c.Spec.Name, Pid: c.Pid(), signal: c.cmd.Process.Signal, done: c.done}
 }
 
-// Stop asks all processes to end, and kills what has not ended after grace or
-// when ctx is over. It returns the names of those it had to kill.
+// Stop sends SIGTERM to all processes. It kills those that still run after the grace period, or when ctx ends. It
+// returns the names of the killed processes.
 func Stop(ctx context.Context, grace time.Duration, processes ...Running) []string {
 	for _, p := range processes {
-		_ = p.signal(syscall.SIGTERM) // one that has ended already is what we want
+		_ = p.signal(syscall.SIGTERM) // fails if the process has ended already, which is fine
 	}
 	ctx, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()

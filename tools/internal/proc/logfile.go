@@ -9,11 +9,10 @@ import (
 	"time"
 )
 
-// Rotation bounds the logs of children. A child writes into its file by
-// itself and must go on when the parent is gone, so the file cannot pass
-// through a pipe to a rotating writer: it is copied to file.1 and truncated in
-// place. What the child writes between the copy and the cut is lost, a few
-// lines at most.
+// Rotation bounds the log files of child processes. It copies a log to file.1 and truncates the original in place.
+// Lines written between the copy and the truncation are lost, a few at most.
+//
+// A pipe to a rotating writer would not work, because a child must keep logging after its parent has exited.
 type Rotation struct {
 	MaxBytes int64         // default 32 MiB
 	Keep     int           // old files kept for each log, default 3
@@ -33,8 +32,8 @@ func (r Rotation) withDefaults() Rotation {
 	return r
 }
 
-// Run rotates the files until ctx ends. It returns the first error: a log that
-// cannot be rotated is a disk that is full or gone.
+// Run rotates the files until ctx ends. It stops at the first error, because a failed rotation means that the disk is
+// full or gone.
 func (r Rotation) Run(ctx context.Context, files []string) error {
 	r = r.withDefaults()
 	look := time.NewTicker(r.Every)

@@ -22,9 +22,8 @@ type Running struct {
 
 func (r Running) String() string { return fmt.Sprintf("%s (pid %d)", r.Name, r.Pid) }
 
-// Find looks through the process table for the processes of the specs: those
-// whose binary has the same name and whose arguments hold the mark. A pid file
-// could be stale or missing; the table is neither.
+// Find searches the process table for the processes of the specs. A process matches if its binary has the same name
+// and its arguments include Spec.Mark. Find uses no pid files, which could be stale or missing.
 func Find(specs []Spec) []Running {
 	var found []Running
 	for _, pid := range pids() {
@@ -33,7 +32,8 @@ func Find(specs []Spec) []Running {
 			if !s.matches(args) {
 				continue
 			}
-			// FindProcess pins the process. Check again in case the pid was reused before that.
+			// FindProcess returns a handle that is safe against pid reuse. Check the arguments again, in case the pid
+			// was reused before the call.
 			p, err := os.FindProcess(pid)
 			if err == nil && s.matches(arguments(pid)) {
 				found = append(found, Running{Name: s.Name, Pid: pid, signal: p.Signal})

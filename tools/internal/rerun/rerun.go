@@ -8,11 +8,11 @@ import "testing"
 // Attribute is the key of the test attribute that Fatalf sets.
 const Attribute = "rerun"
 
-// Fatalf ends a test whose processes did not start, or did not become ready in time. Do not use it
-// for a wait on data: a value that never arrives is a wrong result.
+// Fatalf ends a test whose processes did not start, or did not become ready in time. Do not use it for a wait on
+// data: a value that never arrives is a wrong result.
 //
-// The output of go test does not tell an error from a log message, so every later message of the
-// test makes its failure final. Cleanups write their diagnostics to t.Output instead.
+// Any message that the test logs afterwards prevents the rerun, because the output of go test does not tell an error
+// from a log message. Cleanups write their diagnostics to t.Output instead.
 func Fatalf(t testing.TB, format string, args ...any) {
 	t.Helper()
 	t.Logf(format, args...)

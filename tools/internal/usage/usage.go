@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Process is one of those to be measured.
+// Process identifies a process to be measured.
 type Process struct {
 	Kind string // what the figures are summed over, such as "kvnode"
 	PID  int
@@ -100,8 +100,8 @@ func take(p Process) (Sample, error) {
 	return s, nil
 }
 
-// ticksPerSecond is USER_HZ: what the kernel shows to programs, 100 on every
-// architecture that Go runs Linux on, whatever the kernel itself ticks with.
+// ticksPerSecond is USER_HZ, the unit of the times in /proc. It is 100 on every Linux architecture that Go supports,
+// regardless of the kernel's own tick rate.
 const ticksPerSecond = 100
 
 // Fields of /proc/PID/stat, counted from the state, which is the first after

@@ -32,8 +32,8 @@ func (uniform) Next(r *rand.Rand, n uint64) uint64 { return r.Uint64N(n) }
 
 func (u uniform) Clone() Distribution { return u }
 
-// zipfianTheta is YCSB's constant. With it the most popular of a million keys
-// takes 6.5 % of all requests. The generator of math/rand needs more than 1.
+// zipfianTheta is YCSB's exponent. With it the most popular of a million keys takes 6.5 % of all requests. rand.Zipf
+// cannot be used, because it needs an exponent above 1.
 const zipfianTheta = 0.99
 
 // zipfian asks for key i in proportion to 1/(i+1)^theta, after Gray et al.,

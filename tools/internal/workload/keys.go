@@ -19,7 +19,7 @@ type Keys struct {
 	ordered      bool
 }
 
-// NewKeys makes keys of size bytes that are distinct for count indexes.
+// NewKeys returns Keys of the given size in bytes. All indexes below count get distinct keys.
 func NewKeys(size int, count uint64) (Keys, error) {
 	if size < 1 || size > 4096 {
 		return Keys{}, fmt.Errorf("key size %d: choose 1 to 4096 bytes", size)

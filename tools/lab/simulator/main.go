@@ -34,7 +34,8 @@ func main() {
 		c.From = rand.Uint64N(1 << 48)
 		fmt.Fprintf(c.Out, "seeds from %d\n", c.From)
 	}
-	// A run holds a few MiB and allocates hundreds; by default collecting takes a fifth of its time.
+	// A run keeps a few MiB live but allocates hundreds. At the default setting, garbage collection takes a fifth of
+	// its time.
 	debug.SetGCPercent(1000)
 	if err := c.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "simulator:", err)

@@ -20,10 +20,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// Histories miss two kinds of loss: a write that a later one to the same key
-// covers up, and a write that only a follower lacks. So the faults of storage run
-// beside a writer of keys that are written once, and every replica is searched
-// for all that were acknowledged.
+// The check of the clients' histories misses two kinds of loss: a write that is overwritten later, and a write that
+// only a follower lacks. During storage faults, an extra writer therefore writes new keys, once each. Every replica
+// is then searched for all of these keys that were acknowledged.
 
 const (
 	auditPrefix  = "once/"

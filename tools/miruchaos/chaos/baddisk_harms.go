@@ -16,7 +16,7 @@ import (
 type harm struct {
 	name string
 	when timing
-	// prepare, if set, runs before the store is stopped.
+	// prepare, if set, runs before the trial stops the store and injects the fault.
 	prepare   func(context.Context, *diskTrial) error
 	do        func(*diskTrial) error
 	needsFUSE bool
@@ -24,7 +24,7 @@ type harm struct {
 	lasts bool
 }
 
-// timing says in which state of the store a fault is injected. Zero means both.
+// timing says whether a fault is injected while the store runs or while it is stopped. Zero means both.
 type timing int
 
 const (
@@ -57,7 +57,8 @@ func diskHarms() []harm {
 	}
 }
 
-// dropPageCache makes the next reads reach the disk. Opening a file of FUSE does that.
+// dropPageCache makes the next reads reach the disk. It opens each file, because FUSE drops a file's cached pages
+// when the file is opened.
 func (p *process) dropPageCache() error {
 	paths, err := p.files()
 	for _, path := range paths {

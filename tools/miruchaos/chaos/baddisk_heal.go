@@ -54,7 +54,8 @@ func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	return err
 }
 
-// awaitRepair waits for a condition. If it does not come, the error says whether health asks for an administrator.
+// awaitRepair waits for a condition. After a timeout, the error says whether cluster health asks for an
+// administrator's action.
 func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context) error) error {
 	before := t.supervisor.restarts.Load()
 	err := launch.Await(ctx, healTakes, func(ctx context.Context) error {
@@ -82,7 +83,8 @@ func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context)
 	return Found{"the cluster neither heals nor asks for an administrator: " + err.Error()}
 }
 
-// victimServes succeeds when the victim answers for its replica, without a read of cold data.
+// victimServes succeeds when the harmed store answers a request for its replica. The request reads none of the old
+// data in table files.
 func (t *diskTrial) victimServes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -147,7 +149,7 @@ var (
 
 // noteEffect records the first sign that the store has noticed the fault. It searches the store's log from logOffset on.
 func (t *diskTrial) noteEffect(logOffset int64) {
-	text, _ := os.ReadFile(t.victim.spec.Log) // without it, the fault counts as one without effect
+	text, _ := os.ReadFile(t.victim.spec.Log) // if the log is unreadable, the fault counts as unnoticed
 	for _, match := range complaint.FindAllSubmatch(text[min(int(logOffset), len(text)):], -1) {
 		if !usualComplaint.Match(match[1]) {
 			t.effect = "it logged " + string(match[1])

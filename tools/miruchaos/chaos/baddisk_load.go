@@ -25,9 +25,9 @@ const (
 	coldKeys       = 256 // about 32 blocks in each shard
 )
 
-// diskLoad is the light workload beside a bad disk. Each key is written once, with a value that
-// follows from its name, so every answer and every replica can be judged at once. A counter shows
-// a state that has gone back.
+// diskLoad is the light workload that runs while a disk is bad. Each key is written once, with a value that follows
+// from its name, so every answer and every replica can be checked at once. The load also increments a counter, which
+// reveals a return to an older state.
 type diskLoad struct {
 	kv *client.Client
 	// cold keys are in table files, and are not read before the fault.
@@ -111,7 +111,8 @@ func (l *diskLoad) keys() []string {
 	return slices.Concat(l.cold, l.acknowledged)
 }
 
-// advanced returns a condition for cluster.expect: that many more writes have been acknowledged.
+// advanced returns a condition for cluster.expect, which holds once the given number of further writes has been
+// acknowledged.
 func (l *diskLoad) advanced(writes int) func(context.Context) error {
 	target := len(l.keys()) + writes
 	return func(context.Context) error {

@@ -20,8 +20,8 @@ type diskResult struct {
 	effect string // empty if the store did not meet the fault
 	err    error
 
-	// healing is the time until each shard had three good replicas. A trial waits for that twice, and the longer
-	// wait counts.
+	// healing is the time until each shard had three good replicas again. A trial measures it after the fault and
+	// after a restart, and keeps the longer time.
 	healing                    time.Duration
 	outage                     time.Duration // the longest time for which a probe failed
 	restarts                   int           // by the supervisor

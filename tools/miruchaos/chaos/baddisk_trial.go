@@ -81,7 +81,7 @@ func (t *diskTrial) run(ctx context.Context) (err error) {
 	}
 	defer t.pd.Close()
 	if err := t.prepare(ctx); err != nil {
-		return errors.New("start a cluster: " + err.Error()) // not Found: nothing was harmed yet
+		return errors.New("start a cluster: " + err.Error()) // not a violation (type Found): nothing was harmed yet
 	}
 	if c.promise, err = startPromise(ctx, c); err != nil {
 		return err
@@ -179,8 +179,8 @@ func (t *diskTrial) harmAndHeal(ctx context.Context) error {
 			return err
 		}
 	}
-	// Some trials also stop a store that ok-to-stop allows. They do so only after the victim has restarted,
-	// because ok-to-stop cannot know of damage that only a start finds.
+	// Some trials also stop a store, if ok-to-stop allows that. They wait until the harmed store has restarted,
+	// because ok-to-stop cannot know of damage that is found only at startup.
 	withStop := t.random.IntN(stopOdds) == 0
 	if err := t.heal(ctx, withStop && t.stopped); err != nil {
 		return err
@@ -229,8 +229,8 @@ func (t *diskTrial) endure(ctx context.Context) error {
 		return err
 	}
 	time.Sleep(noticeTakes) // ok-to-stop need not know of the fault before this time
-	// Give cluster health time to report the fault. It need not do so if the cluster serves all the same, which
-	// the probes and the stop below check.
+	// Give cluster health time to report the fault. A missing report is acceptable if the cluster still serves. The
+	// probes, and stopping a store below, check that it does.
 	_ = launch.Await(ctx, c.config.HealthWithin, func(ctx context.Context) error {
 		status, err := t.pd.ClusterStatus(ctx)
 		if err == nil && isHealthy(status) {

@@ -144,7 +144,8 @@ func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 	return nil
 }
 
-// expectNoLocks waits until the routers have ended every transaction, also those that no request waits for.
+// expectNoLocks waits until the routers have finished every transaction, including abandoned transactions that block
+// no request.
 func (c *cluster) expectNoLocks(ctx context.Context) error {
 	pd, err := c.placement()
 	if err != nil {
@@ -170,7 +171,8 @@ func (c *cluster) expectNoLocks(ctx context.Context) error {
 // routerCounts are counters of the routers, which begin at zero in a new process.
 type routerCounts struct {
 	pids []int
-	// abortedByOthers counts the transactions that a request or a store took for abandoned.
+	// abortedByOthers counts the transactions that were aborted because a request or a store considered them
+	// abandoned.
 	transactions, abortedByOthers float64
 }
 

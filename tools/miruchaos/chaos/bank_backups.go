@@ -14,8 +14,8 @@ import (
 // backupEvery is the pause between backups. It leaves time for transactions, which each backup holds up.
 const backupEvery = 300 * time.Millisecond
 
-// A backup would read so few accounts at nearly one moment, and so look consistent even if it were no
-// snapshot. A padding key after each account and a low rate limit spread its reads over time.
+// The bank has few accounts. A backup would read them all at nearly the same moment, and so would look consistent
+// even without a snapshot. A padding key after each account and a low rate limit spread its reads over time.
 const (
 	paddingBytes = 64 << 10
 	backupRate   = "--rate=2MiB"
@@ -37,7 +37,7 @@ type backups interface {
 	succeeded() func(context.Context) error
 	// stop kills a running backup, which the cluster must survive. It may be called again.
 	stop()
-	// restores lists what is to be checked after stop.
+	// restores lists the backups to restore and check. Call stop first.
 	restores(ctx context.Context) ([]restore, error)
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// followEvery makes one round in so many run a continuous backup instead of single ones.
+	// followEvery says that one in this many rounds runs a continuous backup instead of single backups.
 	followEvery = 3
 	// firstFollowerTime is when a round's first `backup follow` process is killed, which is about when the fault begins.
 	firstFollowerTime = 600 * time.Millisecond

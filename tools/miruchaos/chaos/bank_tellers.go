@@ -180,7 +180,7 @@ func (g *tellerGroup) finish(context.Context) error {
 	return nil
 }
 
-// checkLedgers compares each teller's counter with its outcomes, after stop.
+// checkLedgers checks that each teller's counter matches the outcomes of its transfers. Call g.stop first.
 func (g *tellerGroup) checkLedgers(ctx context.Context, mayLose bool) error {
 	for _, t := range g.tellers {
 		if t.Transfer == nil {

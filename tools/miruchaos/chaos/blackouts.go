@@ -49,7 +49,8 @@ type blackouts struct {
 	words []string
 }
 
-// RunBlackouts returns Found if a write is lost, a recovery does not finish, or it needs a snapshot.
+// RunBlackouts repeatedly cuts the power of all machines. It returns a Found error if a write is lost, or if a
+// recovery does not finish or needs a snapshot.
 func RunBlackouts(ctx context.Context, c BlackoutsConfig) error {
 	text, err := os.ReadFile(c.Words)
 	if err != nil {
@@ -159,7 +160,7 @@ func (b blackouts) fillDisks() error {
 	return nil
 }
 
-// cutAllPower returns when all processes have been started again.
+// cutAllPower cuts the power of all machines, and returns when all processes have been started again.
 func (b blackouts) cutAllPower() error {
 	c := b.cluster
 	err := signalAll(syscall.SIGKILL, c.all())

@@ -20,9 +20,8 @@ const (
 	callTimeout = 3 * time.Second
 )
 
-// callerGroup runs the workload of one round. Callers of all protocols share registers and
-// counters. Each hammer increments its own key without a pause, so that a fault always hits
-// writes in flight.
+// callerGroup runs the workload of one round. Callers of all protocols share registers and counters. Further callers,
+// the hammers, each increment a key of their own without a pause, so that a fault always hits writes in flight.
 type callerGroup struct {
 	cluster *cluster
 	round   int
@@ -61,7 +60,7 @@ func startCallers(ctx context.Context, c *cluster, names []string, round int, r 
 	return g, nil
 }
 
-// open returns a client that stop closes.
+// open returns a new client. g.stop closes it.
 func (g *callerGroup) open(ctx context.Context, name string, at *process) (protocols.Client, error) {
 	d, err := protocols.Open(ctx, name, at.entry)
 	if err != nil {

@@ -14,8 +14,8 @@ const (
 	counters  = 3
 )
 
-// The frequency of each call. Register values are unique, so a swap by version equals a swap
-// by value. Counters are occasionally taken, which resets them.
+// These lists set the frequency of each call. Register values are unique, so a swap by version equals a swap by
+// value. A Take occasionally deletes a counter, which resets it.
 var (
 	registerCalls = []history.Call{
 		history.Read, history.Read, history.Read, history.Put, history.Put, history.Create, history.Create, history.Replace,

@@ -19,9 +19,11 @@ import (
 // chainRun is the workload for a continuous backup and its standby.
 //
 // One backup lasts through all rounds. Writers move money, and create and remove keys and elements
-// (chain_writers.go). The processes of the backup and of the standby are killed in each round. Afterwards every
-// delta of the round is restored. It must have the capital and exactly the items of its moment, and the last one
-// and the standby must equal the cluster. The chain must end if a recovery may have lost writes, and only then.
+// (chain_writers.go). The processes of the backup and of the standby are killed in each round.
+//
+// Afterwards every delta of the round is restored. Its balances must have the right sum, and it must hold exactly the
+// keys and elements that existed at its time. The last delta and the standby must equal the cluster. The chain of
+// deltas must end if, and only if, a recovery may have lost writes.
 type chainRun struct {
 	cluster *cluster
 	// vault is a second cluster, into which the backups are restored.

@@ -35,7 +35,7 @@ func (c *cluster) startService(ctx context.Context, args ...string) *service {
 	return s
 }
 
-// kill sends SIGKILL to the present run.
+// kill sends SIGKILL to the service's current process.
 func (s *service) kill() {
 	if kill := s.running.Load(); kill != nil {
 		(*kill)()
@@ -49,7 +49,7 @@ func (s *service) lastFailure() error {
 	return nil
 }
 
-// stop may be called again.
+// stop ends the service and waits for it. It is safe to call more than once.
 func (s *service) stop() {
 	s.cancel()
 	<-s.done

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// standby is a cluster with another number of shards that follows a continuous backup.
+// standby is a cluster that applies the primary's continuous backup. It has a different number of shards than the
+// primary.
 type standby struct {
 	config   Config // of the primary
 	location string
@@ -17,7 +18,7 @@ type standby struct {
 	service *service
 }
 
-// replace starts a new cluster, and waits until it has its first state.
+// replace starts a new standby cluster, and waits until it has restored a first state from the backup.
 func (s *standby) replace(ctx context.Context) error {
 	s.stop()
 	c, err := start(ctx, Config{BinDir: s.config.BinDir, Stores: 1, Shards: 3, RaftLog: "disk", WALSync: "interval", Out: s.config.Out})
@@ -38,7 +39,7 @@ func (s *standby) replace(ctx context.Context) error {
 	})
 }
 
-// expect waits until the standby has a state.
+// expect waits until the standby's keys and values equal the given state.
 func (s *standby) expect(ctx context.Context, want state) error {
 	return s.cluster.expect(ctx, "the standby differs", func(ctx context.Context) error {
 		got, err := s.cluster.state(ctx)
@@ -58,7 +59,7 @@ func (s *standby) expectStop(ctx context.Context) error {
 	})
 }
 
-// promote expects a state afterwards, and a write to succeed.
+// promote promotes the standby. It then checks that the standby has the given state, and accepts a write.
 func (s *standby) promote(ctx context.Context, want state, flags ...string) error {
 	c := s.cluster
 	if _, err := c.miructl(ctx, c.router, append([]string{"standby", "promote", s.location}, flags...)...); err != nil {

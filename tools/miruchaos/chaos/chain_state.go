@@ -40,7 +40,8 @@ func (c *cluster) state(ctx context.Context) (state, error) {
 	return s, nil
 }
 
-// restoreState replaces all keys by those of the last delta that is not after a time, and returns its time.
+// restoreState replaces all keys by the backup's state at its last delta up to the given time. It returns that state
+// and the delta's time.
 func (c *cluster) restoreState(ctx context.Context, dir string, at time.Time) (state, time.Time, error) {
 	var restored struct{ At time.Time }
 	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {

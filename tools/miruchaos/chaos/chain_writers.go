@@ -26,7 +26,8 @@ const (
 // a round runs.
 type itemWriter struct {
 	key string
-	// create and remove return commands. Without remove, a range deletion takes the oldest items.
+	// create and remove return the Redis command that creates or removes item n. If remove is nil, a range deletion
+	// removes the oldest items.
 	create, remove func(key string, n int) []any
 	isCollection   bool
 

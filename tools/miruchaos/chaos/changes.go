@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// changeCycle is a sequence of settings that starts and ends at the default durability. It changes wal.sync in
-// both directions under each value of raft.log, and the other way round.
+// changeCycle is a sequence of settings that starts and ends at the default durability. It changes wal.sync in both
+// directions under each value of raft.log, and raft.log in both directions under each value of wal.sync.
 var changeCycle = []struct{ name, value string }{
 	{"wal.sync", "interval"},
 	{"raft.log", "disk"},
@@ -149,7 +149,8 @@ func (d *durabilityChange) forgetLostKeys(ctx context.Context) (lost int, err er
 	return acknowledged - len(d.writtenOnce), err
 }
 
-// finish restarts one store after another while health asks for it, and expects the change to end.
+// finish restarts one store after another as long as cluster health asks for restarts. It then expects the change of
+// the setting to complete.
 func (d *durabilityChange) finish(ctx context.Context) error {
 	for next := 0; ; next++ {
 		ended := false

@@ -22,7 +22,7 @@ type cluster struct {
 	dir    string // of all data and logs
 	pd     *process
 	stores []*process // in the order of their IDs, from 1
-	// router is the first of the routers. The default workload has no second.
+	// router is routers[0]. The default workload uses only one router.
 	router  *process
 	routers []*process
 
@@ -59,8 +59,8 @@ func (c *cluster) placement() (*pdclient.Client, error) {
 	return pdclient.Open([]string{c.pd.addr}, pdclient.Options{})
 }
 
-// expect waits until holds succeeds. After a timeout, or if a process exits, it returns a violation that
-// begins with the text broken.
+// expect waits until a check succeeds. After a timeout, or if a process exits, it returns a violation that begins
+// with the given text.
 func (c *cluster) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		if err := c.running(); err != nil {

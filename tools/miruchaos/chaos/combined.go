@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/scrape"
 )
 
-// In a combined cluster, each store also runs a router, and leases are on. The separate routers stay: both
-// kinds must work together, and the checks need one that outlives a store.
+// In a combined cluster, each store also runs a router, and leases are on. The separate routers run too: both kinds
+// must work together, and the checks need a router that survives a store's crash.
 
 // planRouterIn gives a store its router, and returns the path of that router's configuration.
 func (c *cluster) planRouterIn(store *process) (string, error) {
@@ -61,7 +61,8 @@ func (g *callerGroup) startReaders(ctx context.Context, names []string) error {
 	return nil
 }
 
-// countingLocalReads reads the stores' counters before and after a fault, which may reset them.
+// countingLocalReads wraps a fault so that the stores' counters of local reads are recorded before and after it. A
+// fault may restart a store, which resets its counter.
 func countingLocalReads(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		c.countLocalReads(ctx)

@@ -35,7 +35,7 @@ type Config struct {
 	Seed           uint64
 	Out            io.Writer // a line for each round
 
-	// storeFlags, if set, take the place of the small log and the random number of workers.
+	// storeFlags, if set, replace the stores' default flags, which set a small log and a random number of workers.
 	storeFlags []string
 	// logRoot, if set, holds the Raft logs that are in memory.
 	logRoot string

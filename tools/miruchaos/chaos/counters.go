@@ -30,8 +30,8 @@ const (
 	// countedKeys is the number of keys in each of a namespace's two databases. countedLastWrites is the number of
 	// writes after the last fault.
 	countedKeys, countedLastWrites = 32, 20
-	// A list with countedElements elements of up to 400 bytes is stored as a tree. There, each element counts
-	// elementBytes more than the length of its value.
+	// countedElements is enough elements, of up to 400 bytes, for a list to be stored as a tree. In a tree, each
+	// element adds its length plus elementBytes to the namespace's size.
 	countedElements, elementBytes = 100, 2
 )
 

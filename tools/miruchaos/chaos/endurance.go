@@ -198,7 +198,7 @@ func (e *endurance) step(ctx context.Context, name string, do func(context.Conte
 // pollPause keeps a wait of minutes from taking CPU time from the cluster.
 const pollPause = 250 * time.Millisecond
 
-// expect waits for something that the cluster promises, for a time that follows the size of the data.
+// expect waits for a condition that the cluster guarantees. The timeout grows with the size of the data.
 func (e *endurance) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	defer e.report.setStatus("")
 	err := launch.Await(ctx, e.stepTimeout, func(ctx context.Context) error {
@@ -220,7 +220,8 @@ func (e *endurance) expect(ctx context.Context, broken string, holds func(contex
 	return err
 }
 
-// every calls do at an interval in a goroutine of its own. stop lets a running call finish.
+// every runs a function periodically in a goroutine of its own. The returned function stops that, and lets a running
+// call finish.
 func every(ctx context.Context, interval time.Duration, do func(context.Context)) (stop func()) {
 	running, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup

@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// startBackup starts the continuous backup, and waits for its base. One process must last for the whole run.
+// startBackup starts the continuous backup, and waits for its base backup. The same backup process must last for the
+// whole run.
 func (e *endurance) startBackup(ctx context.Context) error {
 	c := e.cluster
 	e.backup = &process{name: "backup", home: e.backupDir, spec: proc.Spec{
@@ -31,7 +32,7 @@ func (e *endurance) startBackup(ctx context.Context) error {
 	return e.awaitBackup(ctx)
 }
 
-// awaitBackup waits until the backup can restore the present.
+// awaitBackup waits until the continuous backup covers the time of this call.
 func (e *endurance) awaitBackup(ctx context.Context) error {
 	nowMs := uint64(time.Now().Add(cutMargin).UnixMilli())
 	return e.expect(ctx, "the backup does not reach the present", func(ctx context.Context) error {

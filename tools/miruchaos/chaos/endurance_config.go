@@ -23,15 +23,16 @@ const (
 	enduranceValueBytes = 32 << 10
 	// endurancePutRate writes 1.25 MiB/s. As many gets run beside the puts.
 	endurancePutRate = 40
-	// enduranceShards gives the shard that splits half of the data.
+	// enduranceShards is so small that the one shard that the test splits holds half of the data.
 	enduranceShards = 2
-	// enduranceDiskStop is the largest placement.disk-stop. All stores share one disk.
+	// enduranceDiskStop is the largest allowed value of the setting placement.disk-stop. The test uses it because all
+	// stores share one disk.
 	enduranceDiskStop = 0.98
 	// slowCallTimeout bounds one call on a starved machine.
 	slowCallTimeout = time.Minute
 )
 
-// enduranceScale holds all that differs between the full and the short form.
+// enduranceScale holds the parameters that differ between the full and the short form of the endurance test.
 type enduranceScale struct {
 	keys uint64
 	// Only the test of blackouts sets these two.
@@ -40,7 +41,8 @@ type enduranceScale struct {
 	// storeFlags must make the log in memory too small for the writes that a stopped store misses.
 	storeFlags []string
 
-	// The steady phase lasts until the load has run for total, and at least for minSteady.
+	// total is how long the load runs in all phases together. The steady phase fills the remaining time, but lasts at
+	// least minSteady.
 	total, quiet, absence, minSteady time.Duration
 	ttl, deltaEvery, sampleEvery     time.Duration
 }
@@ -74,7 +76,7 @@ func (s enduranceScale) stepTimeout() time.Duration {
 // which begins after the cluster is deleted.
 const peakCopies = replicas*1.25 + replicas*1.0/enduranceShards + 1
 
-// fit reduces the keys if the disk is too small for them.
+// fit reduces the number of keys if the disk is too small for them.
 func (s *enduranceScale) fit(disk diskspace.Space, out io.Writer) error {
 	deltas := s.total.Seconds() / 2 * endurancePutRate * enduranceValueBytes // the split is in the first half
 	fixed := deltas + (1-enduranceDiskStop)*float64(disk.CapacityBytes)

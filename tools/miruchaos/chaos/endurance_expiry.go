@@ -12,11 +12,11 @@ import (
 const (
 	expiringEvery      = 200 * time.Millisecond
 	expiringValueBytes = 1 << 10
-	// expirySlack allows for the clock of a starved store.
+	// expirySlack is the tolerance for the time at which a key expires, because a store may be starved of CPU.
 	expirySlack = 5 * time.Second
 )
 
-// expiringKeys writes keys with a TTL. It reads them during their lives and after their ends, and then forgets them.
+// expiringKeys writes keys with a TTL. It reads each key before and after its expiry, and then stops tracking it.
 type expiringKeys struct {
 	kv  *client.Client
 	ttl time.Duration

@@ -70,7 +70,7 @@ func newMonitor(began time.Time) *monitor {
 	return m
 }
 
-// watch must be called after each start of a process.
+// watch makes the monitor sample a process. Call it after each start of the process.
 func (m *monitor) watch(p *process) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -178,7 +178,7 @@ func (m *monitor) summary() string {
 	return humanize.Bytes(m.diskBytes) + " on disk"
 }
 
-// checkGrowth judges the samples since a time, after which no process may have started.
+// checkGrowth looks for leaks in the samples taken after the given time. No process may have started after that time.
 func (m *monitor) checkGrowth(since time.Time, dataBytes uint64) (failures error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

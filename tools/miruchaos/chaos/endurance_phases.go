@@ -17,7 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Each of the first stores has one fault, so that no later copy hides the damage of an earlier repair.
+// Each of the initial stores gets only one fault. A second repair of the same store could overwrite, and so hide,
+// damage from the first.
 const (
 	restartedStore = iota
 	replacedStore
@@ -30,8 +31,8 @@ const (
 	absencePhase = "a store is away"
 )
 
-// runPhases ends at the first phase that does not finish. The split comes early, because it needs the most
-// disk space, and the deltas are still few then.
+// runPhases runs the phases in order, and stops at the first that does not finish. The split needs the most disk
+// space, so it runs early, while the backup's deltas are still small.
 func (e *endurance) runPhases(ctx context.Context) (failures error) {
 	e.loadBegan = time.Now()
 	expiring := &expiringKeys{kv: e.cluster.kv, ttl: e.scale.ttl}
@@ -180,7 +181,7 @@ func (e *endurance) reportReceived(ctx context.Context, p *process) error {
 	return nil
 }
 
-// replaceStore destroys a store with its disk, and then follows the manual.
+// replaceStore destroys a store with its disk, and then replaces the store as the manual describes.
 func (e *endurance) replaceStore(ctx context.Context) error {
 	lost := e.cluster.stores[replacedStore]
 	if err := lost.kill(); err != nil {

@@ -16,8 +16,8 @@ import (
 // elements an hour.
 const queuesEvery = 200 * time.Millisecond
 
-// pacedQueues passes elements through one queue of each kind in turn. Each keeps a backlog that is larger
-// than one record, so that repairs and the backup have trees to carry.
+// pacedQueues passes elements through one queue of each kind in turn. Each queue keeps a backlog too large for one
+// record, so that repairs and the backup must copy collections that are stored as trees.
 type pacedQueues struct {
 	router    protocols.Redis
 	queues    []*pacedQueue

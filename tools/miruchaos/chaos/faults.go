@@ -24,11 +24,15 @@ type class int
 const (
 	ofProcesses class = iota // needs nothing, and runs by default
 	ofTime                   // runs only if it is named, because it takes longer
-	ofLinks                  // needs a firewall before each store, which hides that a dead store refuses connections
-	ofSpace                  // needs FUSE
-	ofPower                  // needs FUSE, and settings or enough stores to survive a power cut
-	ofLoss                   // needs FUSE, and the bank or backup workload, because it may lose acknowledged writes
-	ofClocks                 // needs a special build of the store, and the bank or queue workload, because the mutex relies on clocks
+	// ofLinks needs a firewall proxy in front of each store. Peers then cannot see that a dead store refuses
+	// connections.
+	ofLinks
+	ofSpace // needs FUSE
+	ofPower // needs FUSE, and settings or enough stores to survive a power cut
+	ofLoss  // needs FUSE, and the bank or backup workload, because it may lose acknowledged writes
+	// ofClocks needs a special build of the store. It also needs the bank or queue workload, because the mutex in the
+	// default workload relies on correct clocks.
+	ofClocks
 )
 
 type namedFault struct {
@@ -81,7 +85,7 @@ func faultsUpTo(last class) []string {
 	return names
 }
 
-// faultNamed expects a name that Config.Validate has accepted.
+// faultNamed returns the fault with a name that Config.Validate has accepted.
 func faultNamed(name string) namedFault {
 	return faults[slices.IndexFunc(faults, func(f namedFault) bool { return f.name == name })]
 }
@@ -205,9 +209,9 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("had %s hand over", plural.Of(handed, "leader")), nil
 }
 
-// lastWord kills all stores but one, kills that one later, and restarts it after the others
-// have moved on. Writes that only it had must not have been acknowledged. Pausing the others
-// would not work: the kernel would buffer their messages.
+// lastWord kills all stores but one. It kills the last store later, and restarts it after the others have resumed
+// without it. Writes that only the last store had must not have been acknowledged. Pausing the other stores would not
+// work, because the kernel would buffer the messages to them.
 func lastWord(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {

@@ -14,7 +14,7 @@ const (
 	holders = 3
 	// lockKey is the same in all rounds, so its fencing numbers must rise over the whole run.
 	lockKey = "mutex"
-	// Most faults outlast the TTL. The margin is small because all processes share a clock.
+	// lockTTL is shorter than most faults. lockMargin can be small, because all processes share a clock.
 	lockTTL    = 1500 * time.Millisecond
 	lockMargin = 300 * time.Millisecond
 )
@@ -39,13 +39,13 @@ func (o *observers) hold(ctx context.Context, r *rand.Rand) error {
 		case <-ctx.Done():
 		}
 		releasing, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
-		_ = claim.Release(releasing) // otherwise the key expires
+		_ = claim.Release(releasing) // if the release fails, the key expires
 		cancel()
 		sleepRandom(r, 5, 20) // lets a waiter win
 	}
 }
 
-// checkHolders waits until the mutex has been granted more than grants times. It fails if a grant has broken a
+// checkHolders waits until the mutex's count of grants exceeds the given number. It fails if a grant has broken a
 // guarantee.
 func (o *observers) checkHolders(ctx context.Context, grants int) error {
 	lock := &o.cluster.lock

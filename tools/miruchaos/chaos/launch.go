@@ -192,7 +192,8 @@ func (c *cluster) startProcesses(ctx context.Context) (err error) {
 	return c.put(ctx, "ready", nil)
 }
 
-// configure changes the settings. Only faults may split shards.
+// configure sets the cluster's settings for the test. It turns automatic splits off, so that only faults split
+// shards.
 func (c *cluster) configure(ctx context.Context) error {
 	pd, err := c.placement()
 	if err != nil {

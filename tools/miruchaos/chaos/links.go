@@ -12,8 +12,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/firewall"
 )
 
-// cutStore keeps some or all other stores from reaching one, while all of them reach the placement
-// driver. Health must name exactly these links, and no stop may be granted that needs one of them.
+// cutStore keeps some or all other stores from reaching one store, while all stores still reach the placement driver.
+// Cluster health must name exactly the broken links. ok-to-stop must refuse any stop after which a shard would depend
+// on a broken link.
 func cutStore(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, others := oneOf(r, c.stores)
 	sources := some(r, slices.Clone(others))

@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// forcedRecovery deletes the logs of all stores, and keeps one store down. The shards that it led wait for it, until
-// their recovery is forced. That loses what only this store had applied.
+// forcedRecovery deletes the logs of all stores, and keeps one store down. The shards that this store led wait for it
+// until the test forces their recovery. The forced recovery loses the writes that only this store had applied.
 func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	before, err := c.shards(ctx)
 	if err != nil {

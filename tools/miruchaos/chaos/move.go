@@ -11,14 +11,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// move takes the leading replica of a busy shard from its store. If every store has a replica, it
-// is removed, and the placement driver builds it again. Clients must not notice.
+// move moves the leader's replica of a busy shard to another store. If every store already has a replica, it removes
+// the leader's replica instead, and the placement driver rebuilds that replica. Clients must not notice.
 func move(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) == 1 {
 		return "moved nothing, because there is one store", nil
 	}
-	// A store that earlier faults have restarted often gets no replica for a minute. Restart the placement driver,
-	// so that it forgets those restarts.
+	// A store gets no new replica for a minute after frequent restarts, which earlier faults may have caused. Restart
+	// the placement driver, so that it forgets those restarts.
 	if err := errors.Join(c.pd.kill(), c.pd.start()); err != nil {
 		return "", err
 	}
@@ -47,7 +47,7 @@ func move(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	})
 }
 
-// beginMove returns the route of the shard before its move.
+// beginMove asks for the move of a replica, and returns the shard's route from before the move.
 func (c *cluster) beginMove(ctx context.Context, pd *pdclient.Client, r *rand.Rand) (*pdpb.Route, error) {
 	route, _, err := c.replicaOf(ctx, r, hammerKey(c.round, r.IntN(hammers)))
 	if err != nil {

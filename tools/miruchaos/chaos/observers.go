@@ -23,7 +23,8 @@ type observers struct {
 	failed  chan error // the first watcher or holder that gave up
 }
 
-// startObservers returns once the first watchers have their state, so that the fault hits them.
+// startObservers starts the watchers and the holders of the mutex. It returns once the first watchers have received
+// the initial state, so that the fault hits established watches.
 func startObservers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*observers, error) {
 	c.round = round
 	o := &observers{cluster: c, prefix: fmt.Sprintf("round/%d/", round), failed: make(chan error, 1)}
@@ -60,7 +61,8 @@ func (o *observers) stop() {
 	o.running.Wait()
 }
 
-// check runs after the fault is repaired and the callers have stopped.
+// check verifies what the watchers and the holders of the mutex have seen. Call it after the fault is repaired and
+// the callers have stopped.
 func (o *observers) check(ctx context.Context) error {
 	grants := o.cluster.lock.Grants()
 	if err := o.checkWatchers(ctx); err != nil {
@@ -69,7 +71,7 @@ func (o *observers) check(ctx context.Context) error {
 	return o.checkHolders(ctx, grants)
 }
 
-// expect is cluster.expect, which also ends at once if a client has given up.
+// expect is like cluster.expect, but fails at once if a watcher or a holder of the mutex has given up.
 func (o *observers) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	return o.cluster.expect(ctx, broken, func(ctx context.Context) error {
 		select {

@@ -67,7 +67,7 @@ type pairSite struct {
 	machines       []*pairMachine
 }
 
-// slowSnapshots is the lowest rate that a store accepts, in bytes per second.
+// slowSnapshots is the lowest rate limit for snapshots that a store accepts, in bytes per second.
 const slowSnapshots = 1 << 20
 
 func (s *pairSite) BallastBytes() int { return 4 * slowSnapshots }

@@ -97,7 +97,7 @@ func (p *pipelines) runRound(ctx context.Context, fault namedFault, r *rand.Rand
 	return fmt.Sprintf("%s; %s acknowledged", said, plural.Of(total, "command")), nil
 }
 
-// sender sends one pipeline after the other. Its goroutine owns sent until finished is set.
+// sender sends one pipeline after another. Its goroutine owns s.sent until s.finished is set.
 type sender struct {
 	redis    protocols.Redis
 	prefix   string
@@ -119,7 +119,8 @@ func (s *sender) run(ctx context.Context, r *rand.Rand, repaired *atomic.Bool) {
 	}
 }
 
-// send sends one pipeline, and reads its keys until it is answered.
+// send sends one pipeline. Until the replies arrive, it reads the pipeline's keys to check the order in which they
+// appear.
 func (s *sender) send(ctx context.Context, r *rand.Rand) *verdict.Pipeline {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -140,7 +141,7 @@ func (s *sender) send(ctx context.Context, r *rand.Rand) *verdict.Pipeline {
 	return p
 }
 
-// readBefore waits for the key of one command, and then reads those of all earlier ones at once.
+// readBefore waits until the key of one command exists, and then immediately reads the keys of all earlier commands.
 func (s *sender) readBefore(ctx context.Context, p *verdict.Pipeline, later int, answered *atomic.Bool) {
 	for pause := time.Duration(0); ; pause = min(2*pause+100*time.Microsecond, launch.PollInterval) {
 		if exists, _ := s.redis.Exists(ctx, p.Keys[later]); exists { // a failed read shows nothing

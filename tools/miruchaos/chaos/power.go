@@ -38,7 +38,8 @@ func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if r.IntN(3) == 0 {
 		loss = disk.LoseSome
 	}
-	routers := c.routers[r.IntN(len(c.routers)+1):]                                             // routers that survive know more than the stores
+	// Some routers may survive, and so remember writes that the stores have lost.
+	routers := c.routers[r.IntN(len(c.routers)+1):]
 	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil { // all at one moment
 		return "", err
 	}
@@ -56,8 +57,8 @@ func (c *cluster) expendable(r *rand.Rand) []*process {
 	return []*process{c.pd, store}
 }
 
-// logGap cuts the power of a store just after RocksDB has begun a new write-ahead
-// log. The disk keeps the new log and loses the end of the one before it.
+// logGap cuts the power of a store just after RocksDB has begun a new write-ahead log. The disk keeps the new log and
+// loses the end of the previous log.
 func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	const key = "filler"
 	_, store, err := c.replicaOf(ctx, r, key)
@@ -72,7 +73,7 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		value := make([]byte, 512<<10) // 64 of them fill a memtable, and that begins a log
+		value := make([]byte, 512<<10) // 64 such values fill a memtable, which starts a new log
 		for filling.Err() == nil {
 			_ = c.put(filling, key, value) // the wait below fails if too few succeed
 		}

@@ -38,7 +38,7 @@ type process struct {
 	supervised   bool               // the process may exit, and a supervisor owns the field child
 }
 
-// maxWorkers is the default of a store with 32 cores.
+// maxWorkers is the default number of workers for a store with 32 cores.
 const maxWorkers = 16
 
 func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }
@@ -74,8 +74,8 @@ func (p *process) kill() error {
 
 func (p *process) restart() error { return errors.Join(p.kill(), p.start()) }
 
-// powerOff ends the process if it runs. The disk goes off before the wait,
-// because a process cannot die during a stalled sync.
+// powerOff kills the process if it runs. It powers the disk off before it waits for the exit, because a process
+// cannot die while it is blocked in a sync.
 func (p *process) powerOff() (err error) {
 	if p.child == nil {
 		return nil

@@ -87,7 +87,7 @@ func startPromise(ctx context.Context, c *cluster) (_ *promise, err error) {
 	return p, nil
 }
 
-// repeat calls do, with a pause after each call, until ctx ends.
+// repeat calls a function again and again, with a pause after each call, until ctx ends.
 func repeat(ctx context.Context, pause time.Duration, do func()) {
 	for ctx.Err() == nil {
 		do()
@@ -116,8 +116,8 @@ func (p *promise) pauseTransactions() (resume func()) {
 	return func() { set(false) }
 }
 
-// isPaused reports whether a probe must leave out its next attempt. A probe that fails goes on until
-// it succeeds, because the pause would otherwise count as part of its outage.
+// isPaused reports whether a probe must skip its next attempt. A failing probe is not paused until it has succeeded,
+// because the pause would otherwise count as part of its outage.
 func (p *promise) isPaused(name string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -193,8 +193,8 @@ func (p *promise) violation() error {
 	return p.broken
 }
 
-// servedSince returns a condition for cluster.expect: every probe has succeeded after a moment.
-// It is fatal if one has failed for Config.HealthWithin.
+// servedSince returns a condition for cluster.expect, which holds once every probe has succeeded after the given
+// time. The condition returns a fatal error if a probe has kept failing for Config.HealthWithin.
 func (p *promise) servedSince(moment time.Time) func(context.Context) error {
 	return func(context.Context) (waiting error) {
 		p.mu.Lock()

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// In one of stopOdds repairs, the test also stops a store. The other repairs show that none needs a restart to finish.
+	// During one in stopOdds repairs, the test also stops a store. The other repairs run undisturbed, to show that a
+	// repair finishes without a restart.
 	stopOdds = 3
 	// These say for how long the test keeps asking ok-to-stop: during a repair, and while a fault lasts.
 	askDuringRepair = 5 * time.Second
@@ -41,7 +42,8 @@ func (c *cluster) stopIfAllowed(ctx context.Context, said *string, store *proces
 		return err
 	}
 	defer pd.Close()
-	// The calls use the outer context: one that is cut short could leave a grant behind.
+	// The calls ignore Await's deadline. A call that was cut short could leave the store with a permission to stop
+	// that the test does not know of.
 	refusal := launch.Await(ctx, askFor, func(context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, mendTakes)
 		defer cancel()

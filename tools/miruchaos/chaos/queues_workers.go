@@ -15,8 +15,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// workerGroup runs the calls of one round of the queues. At each router, each queue has a producer
-// and a consumer of each habit, and the hash has a reader. One writer of the hash uses both routers.
+// workerGroup runs the calls of one round of the queue workload. At each router, each queue has a producer, and one
+// consumer for each way of waiting (type habit). The large hash has a reader at each router, and one writer that uses
+// both routers.
 type workerGroup struct {
 	cluster     *cluster
 	routers     []protocols.Redis
@@ -47,7 +48,7 @@ type habit int
 const (
 	patient habit = iota // without a timeout, until the round ends
 	hasty                // with a short timeout, which often ends while a pop is in flight
-	leaving              // it disconnects instead
+	leaving              // disconnects instead of timing out
 )
 
 const (
@@ -203,7 +204,8 @@ func (h habit) take(ctx context.Context, r *rand.Rand, c *protocols.Consumer) (p
 	}
 }
 
-// finishElement leaves some elements unfinished, which the queue must then hold to the end.
+// finishElement acknowledges a delivered element of a reliable queue. It skips some elements, which the queue must
+// then hold until the round ends.
 func (g *workerGroup) finishElement(ctx context.Context, r *rand.Rand, q *queue, router int, d protocols.Delivery) {
 	if !q.Reliable || r.IntN(8) == 0 {
 		return
@@ -240,9 +242,10 @@ func (g *workerGroup) sampleHash(ctx context.Context, router protocols.Redis) er
 	return in("a read of the hash", g.hashVerdict.Read(protocols.SampledFields, func() ([]string, error) { return g.hash.Sample(ctx, router) }))
 }
 
-// outdateCache lets one router learn to read the hash from its cache, and reads it there again after a
-// write through another. The workers change the hash too often for a router to rely on its cache.
-// It runs after stopCalls, and violation reports a stale read.
+// outdateCache tests a router's cache. It reads the hash at one router until that router trusts its cache, writes the
+// hash through another router, and reads at the first router again. g.violation reports a stale read.
+//
+// Call it after stopCalls, because the workers change the hash too often for a router to trust its cache.
 func (g *workerGroup) outdateCache(ctx context.Context, r *rand.Rand) error {
 	reader := r.IntN(len(g.routers))
 	writer := (reader + 1) % len(g.routers)

@@ -9,9 +9,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// diskFills takes the free space of a store's disk in two steps. Cluster health
-// must name the directory at the first. At the second the store must stop and say
-// why, before a write fails.
+// diskFills fills a store's disk in two steps. After the first step, cluster health must name the directory. After
+// the second, the store must exit and say why, before any write to the disk fails.
 func diskFills(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, c.stores)
 	said := "filled the disk of " + victim.name + " step by step"

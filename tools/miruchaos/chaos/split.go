@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// mostShards ends the splitting, so that long runs stay within the stores' replica limit.
+	// mostShards is the number of shards at which the test stops splitting, so that long runs stay within the stores'
+	// replica limit.
 	mostShards = 64
 	// splitsPerRound bounds the splits that begin beside one fault.
 	splitsPerRound = 3

@@ -12,7 +12,8 @@ import (
 // restartEvery is how often the supervisor looks for an exit.
 const restartEvery = time.Second
 
-// supervisor restarts a store that exits, as systemd or Kubernetes does. It owns process.child until stop.
+// supervisor restarts a store that exits, as systemd or Kubernetes does. It owns process.child until its method stop
+// is called.
 type supervisor struct {
 	store    *process
 	restarts atomic.Int64
@@ -53,7 +54,8 @@ func (s *supervisor) signal(signal syscall.Signal) error {
 	return s.store.signal(signal)
 }
 
-// whileDown ends the store by a signal, calls do, and starts the store. That is not counted as a restart.
+// whileDown ends the store by a signal, runs the callback, and starts the store again. This is not counted in
+// s.restarts.
 func (s *supervisor) whileDown(signal syscall.Signal, do func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

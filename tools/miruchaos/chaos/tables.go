@@ -29,8 +29,8 @@ const (
 
 func ballastKey(i int) string { return fmt.Sprintf("%s%03d", ballastPrefix, i) }
 
-// damagedTable flips a byte in the first block of a table file that follows
-// another on its level. A scan across that border must fail until the replica is rebuilt.
+// damagedTable flips a byte in the first block of a RocksDB table file that is not the first file of its level. A
+// scan that crosses into that file must fail until the replica is rebuilt.
 func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := c.writeBallast(ctx); err != nil {
 		return "", err
@@ -91,8 +91,8 @@ func (c *cluster) writeBallast(ctx context.Context) error {
 	return nil
 }
 
-// killAfterCompaction kills a store when it writes no table, and returns its
-// tables that begin within the ballast.
+// killAfterCompaction kills a store at a moment when it is writing no table file. It returns the store's table files
+// that begin in the middle of the ballast keys.
 func killAfterCompaction(ctx context.Context, store *process) (borders []string, err error) {
 	time.Sleep(200 * time.Millisecond) // nothing shows a compaction that is about to begin; missing it costs an attempt
 	err = launch.Await(ctx, mendTakes, func(context.Context) error {

@@ -63,7 +63,8 @@ func (o *observers) watch(ctx context.Context, by protocols.Watcher, name string
 	return w
 }
 
-// each returns a violation that a watcher has seen, or else the first error of check.
+// each returns a violation that any watcher has seen. If there is none, it returns the first error that the callback
+// finds in a watcher's state.
 func each(watchers []*watcher, check func(*verdict.Mirror) error) error {
 	var first error
 	for _, w := range watchers {
@@ -78,8 +79,8 @@ func each(watchers []*watcher, check func(*verdict.Mirror) error) error {
 	return first
 }
 
-// checkWatchers waits until each watcher has the end state. That is read again each time, because
-// a write with an unknown outcome may still take effect.
+// checkWatchers waits until each watcher's state equals the cluster's final state. It reads the cluster again for
+// each comparison, because a write with an unknown outcome may still take effect.
 func (o *observers) checkWatchers(ctx context.Context) error {
 	err := o.expect(ctx, "a watch is wrong", func(ctx context.Context) error {
 		var end []client.Record
@@ -139,12 +140,12 @@ func (c *cluster) histories(ctx context.Context) (histories, error) {
 	})
 }
 
-// lostSince reports whether a recovery has reported a possible loss since then.
+// lostSince reports whether a recovery has reported a possible loss of writes between the earlier record and h.
 func (h histories) lostSince(before histories) (lost bool) {
 	for shard, loss := range h.newestLoss {
 		_, existed := before.newestLoss[shard]
 		for ; !existed && shard != 0; _, existed = before.newestLoss[shard] {
-			shard = h.parents[shard] // from which it has inherited the loss
+			shard = h.parents[shard] // a new child has inherited its parent's newest loss
 		}
 		lost = lost || loss > before.newestLoss[shard]
 	}

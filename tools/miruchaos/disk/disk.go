@@ -36,7 +36,7 @@ type Disk struct {
 	responses *json.Decoder
 }
 
-// Mount mounts an empty disk at dir, by a command that calls Serve for dir.
+// Mount mounts an empty disk at dir. It starts the given command, which must call Serve for dir.
 func Mount(dir string, server *exec.Cmd) (*Disk, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -73,8 +73,8 @@ func (d *Disk) PowerOn(loss Loss, seed uint64) error {
 	return d.do(request{Op: opPowerOn, Loss: loss, Seed: seed})
 }
 
-// StallAtLogSwitch makes the disk wait for a write to a new *.log file while the
-// one before it is unsynced. From then on their syncs block until PowerOff.
+// StallAtLogSwitch sets a trap that fires when a new *.log file is written while the previous *.log file is unsynced.
+// From then on, syncs of both files block until PowerOff.
 func (d *Disk) StallAtLogSwitch() error { return d.do(request{Op: opArm}) }
 
 // Stalled reports whether the syncs are blocked as StallAtLogSwitch describes. LoseLogTail then leaves a gap
@@ -99,7 +99,7 @@ func (d *Disk) Spoil(file string, offset int64) error {
 	return d.do(request{Op: opSpoil, File: file, Offset: offset})
 }
 
-// Hits counts the calls that have met a trouble, a bad sector or a full disk.
+// Hits counts the calls that were affected by an injected Trouble, a bad sector or a full disk.
 func (d *Disk) Hits() (int, error) {
 	answer, err := d.ask(request{Op: opStatus})
 	return answer.Hits, err

@@ -96,7 +96,8 @@ func (n *inode) sync() {
 	n.syncedSize, n.syncedPages, n.undo = n.size, map[int64]*page{}, nil
 }
 
-// cut applies a loss to the inode and to all that survive below it.
+// cut simulates a power cut. It calls the given function for the inode, and then for each inode that is still below
+// it.
 func (n *inode) cut(lose func(*inode)) {
 	lose(n)
 	n.truncate(n.size)

@@ -24,8 +24,8 @@ type volume struct {
 	trouble Trouble
 	hits    int // calls that met the trouble, a bad page or a full disk
 
-	// The two newest write-ahead logs of RocksDB. While armed, a write to the newer
-	// one before the older one is synced stalls the syncs of both.
+	// olderLog and newerLog are the two newest write-ahead logs of RocksDB. If armed is set, and newerLog is written
+	// while olderLog is unsynced, the syncs of both files stall.
 	olderLog, newerLog *inode
 	armed, stalled     bool
 }
@@ -65,7 +65,7 @@ func (v *volume) write(n *inode, data []byte, offset int64) syscall.Errno {
 }
 
 func (v *volume) sync(n *inode) syscall.Errno {
-	if v.armed && n == v.olderLog { // a slow sync, which the first write to the new log overtakes
+	if v.armed && n == v.olderLog { // Delay this sync, so that the first write to the new log can come before it ends.
 		v.mu.Unlock()
 		time.Sleep(200 * time.Millisecond) // that write may never come before the sync ends
 		v.mu.Lock()

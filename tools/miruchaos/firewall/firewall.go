@@ -124,8 +124,8 @@ func (f *Firewall) remove(c *conn) {
 	delete(f.conns, c)
 }
 
-// applyRule resets or drops a connection if its process is blocked. While any process is blocked, it also
-// resets a connection that the client has closed, because its process can no longer be found.
+// applyRule resets or drops a connection if its process is blocked. While any process is blocked, it also resets a
+// connection that the client has closed, because the owner of a closed socket cannot be found.
 func (f *Firewall) applyRule(c *conn) error {
 	if len(f.blocked) == 0 {
 		return nil

@@ -17,8 +17,8 @@ type Transfer struct {
 	Close bool
 }
 
-// Teller makes the calls of a bank by one interface. A call whose error matches
-// history.ErrRefused had no effect.
+// Teller makes the calls of the bank workload through one client API, such as Txn or MULTI. A call whose error
+// matches history.ErrRefused had no effect.
 type Teller struct {
 	Name string
 	// Read returns the balances of one moment.
@@ -77,7 +77,7 @@ func (t Transfer) amount(balance int64) int64 {
 	return t.Amount
 }
 
-// Balance parses the value of an account or a counter. It is empty if the key is absent.
+// Balance parses the value of an account or a counter. An empty value stands for an absent key, and gives 0.
 func Balance(value string) (int64, error) {
 	if value == "" {
 		return 0, nil

@@ -62,7 +62,7 @@ func (d grpcClient) transferByTxn(ctx context.Context, t Transfer) error {
 	return checkApplied(result.Applied)
 }
 
-// transactTeller reads with a BatchGet of one moment, and writes with Transact.
+// transactTeller reads all balances atomically with a BatchGet, and writes with Transact.
 func (d grpcClient) transactTeller() Teller {
 	return Teller{Name: "Transact", Read: d.readByBatch, Transfer: func(ctx context.Context, t Transfer) error {
 		return markRefused(d.kv.Transact(ctx, t.runIn))

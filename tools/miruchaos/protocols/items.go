@@ -27,7 +27,7 @@ func (d Items) Do(ctx context.Context, commands ...[]any) error {
 	return err
 }
 
-// Elements adds each element of a collection to the map into, as "key/element" with its value, score or rank.
+// Elements adds each element of a collection to the given map, as "key/element" with its value, score or rank.
 func (d Items) Elements(ctx context.Context, key string, into map[string]string) error {
 	kind, err := d.client.Type(ctx, key).Result()
 	if err != nil {

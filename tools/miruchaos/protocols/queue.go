@@ -23,9 +23,9 @@ func (r Redis) Close() error { return r.client.Close() }
 // Queue is one way to build a queue from Redis commands. Its keys have no tags.
 type Queue struct {
 	Name string
-	// Reliable says that the queue holds an element from its take until it is finished.
+	// Reliable says that the queue keeps an element that a consumer has taken until the consumer calls Finish.
 	Reliable bool
-	// Blocks says that a take waits for an element.
+	// Blocks says that Consumer.Take waits if the queue is empty.
 	Blocks bool
 
 	commands queueCommands
@@ -35,7 +35,7 @@ type queueCommands interface {
 	create(ctx context.Context, c *redis.Client) error
 	// push adds all elements or none, in order.
 	push(ctx context.Context, c *redis.Client, producer int, elements []Element) error
-	// take returns redis.Nil if it found nothing. A wait of zero has no end.
+	// take removes the next element, or returns redis.Nil if there is none. A wait of zero means no timeout.
 	take(ctx context.Context, c *redis.Client, consumer string, wait time.Duration) (Delivery, error)
 	finish(ctx context.Context, c *redis.Client, d Delivery) (removed bool, _ error)
 	contents(ctx context.Context, c *redis.Client) (Contents, error)

@@ -11,13 +11,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Consumer takes elements of a queue on a connection of its own, and can leave during a take.
+// Consumer takes elements of a queue on a connection of its own, and can disconnect while it waits.
 //
-// A consumer that closes its connection cannot know whether an element was on its way. Each such
-// take would excuse one lost element, and so hide a bug. A consumer therefore closes only its
-// sending side and reads on. The router then writes the reply of a pop in flight (C20), so the
-// end of the connection proves that nothing was taken, unless the router has died. A second, older
-// connection shows that it has not.
+// A consumer that closes its connection cannot know whether an element was on its way. The checker would have to
+// excuse one lost element each time, which could hide a bug. A consumer therefore closes only its sending side, and
+// keeps reading. The router then still writes the reply of a pop in flight (C20). If the connection ends without a
+// reply, nothing was taken, unless the router has died. A second, older connection (witness) shows whether the router
+// is still alive.
 type Consumer struct {
 	Queue      Queue
 	Addr, Name string
@@ -25,20 +25,20 @@ type Consumer struct {
 	// not lose an element even then.
 	Abrupt bool
 
-	// These are nil while it is not connected.
+	// These fields are nil while the consumer is not connected.
 	client  *redis.Client
 	conn    *net.TCPConn
 	witness net.Conn
 }
 
-// ErrEmpty says that a take has surely taken nothing.
+// ErrEmpty says that Take has certainly removed no element.
 var ErrEmpty = errors.New("the queue is empty")
 
 // replyTimeout is how long a consumer waits for a last reply after it has closed its sending side.
 const replyTimeout = 5 * time.Second
 
-// Take waits for an element, without a limit if wait is zero. It leaves when ctx ends, and may
-// return an element even then.
+// Take waits for an element. A wait of zero means no timeout. Take disconnects when ctx ends, and may return an
+// element even then.
 func (c *Consumer) Take(ctx context.Context, wait time.Duration) (Delivery, error) {
 	call := context.WithoutCancel(ctx)
 	if err := c.connect(call); err != nil {
@@ -89,7 +89,7 @@ func (c *Consumer) connect(ctx context.Context) (err error) {
 	return c.client.Ping(ctx).Err() // a failed handshake must not count as a take
 }
 
-// leave disconnects during a take. It ignores errors, because the take reports them.
+// leave disconnects while Take is waiting. It ignores errors, because Take reports them.
 func (c *Consumer) leave(conn *net.TCPConn) {
 	if c.Abrupt {
 		_ = conn.Close()

@@ -32,7 +32,8 @@ func popped(cmd *redis.Cmd) (Delivery, error) {
 	return Delivery{Text: textOrEmpty(reply[1])}, nil
 }
 
-// twoLists has consumers wait for two keys at once. Each producer keeps to one of them.
+// twoLists is a queue made of two lists. Consumers wait on both lists at once, and each producer always pushes to the
+// same list.
 type twoLists struct {
 	popping
 	keys [2]string
@@ -112,7 +113,8 @@ func (q movingList) contents(ctx context.Context, c *redis.Client) (Contents, er
 	return Contents{waiting, held}, err
 }
 
-// stream has one consumer group. Its pending entries are held, and finished ones are deleted.
+// stream is a queue in a stream with one consumer group. The group's pending entries count as Contents.Held, and
+// Finish deletes an entry.
 type stream struct{ key string }
 
 const (

@@ -18,8 +18,9 @@ import (
 
 // Watcher is a Client whose protocol has watches.
 type Watcher interface {
-	// Watch passes the state of a prefix and then each change to apply, once. It reconnects until
-	// ctx ends, and begins again with the state if the history is gone. It returns why it ended.
+	// Watch passes the current keys under a prefix to the callback, and then each change exactly once. It reconnects
+	// until ctx ends. If the changes that it needs are no longer stored, it starts over with the current keys. It
+	// returns why it ended.
 	Watch(ctx context.Context, prefix string, apply func(client.Event)) error
 }
 
@@ -41,7 +42,8 @@ func (d grpcClient) Watch(ctx context.Context, prefix string, apply func(client.
 	}
 }
 
-// reconnectAfter is shorter than a browser's pause, to keep the rounds short.
+// reconnectAfter is the pause before a watch reconnects. It is shorter than a browser's pause, to keep the rounds
+// short.
 const reconnectAfter = 100 * time.Millisecond
 
 func (d httpClient) Watch(ctx context.Context, prefix string, apply func(client.Event)) error {
@@ -81,8 +83,9 @@ func (d httpClient) readEvents(ctx context.Context, prefix string, source *event
 	return source.read(answer.Body)
 }
 
-// eventSource reads server-sent events. A new connection repeats the events after the last ID, so
-// they are held back until the next ID, as by a client that stores the token with its effects.
+// eventSource reads server-sent events. After a reconnect, the server repeats all events since the last event ID. To
+// apply each event once, eventSource holds events back until the next ID arrives. That models a client that stores
+// the ID together with the events' effects.
 type eventSource struct {
 	apply  func(client.Event)
 	lastID string
@@ -92,7 +95,7 @@ var eventKinds = map[string]client.EventKind{
 	"put": client.EventPut, "delete": client.EventDelete, "expire": client.EventExpire, "reset": client.EventReset, "ready": client.EventReady,
 }
 
-// read ends with the connection. As in a browser, only a blank line completes an event.
+// read handles events until the connection ends. As in a browser, only a blank line completes an event.
 func (s *eventSource) read(body io.Reader) error {
 	var held []client.Event
 	fields := map[string]string{}
@@ -120,7 +123,7 @@ func (s *eventSource) read(body io.Reader) error {
 	return nil
 }
 
-// parseEvent returns the zero event for one that says nothing about the keys.
+// parseEvent decodes a server-sent event. It returns the zero Event if the event says nothing about the keys.
 func parseEvent(name, data string) (client.Event, error) {
 	if name == "" {
 		return client.Event{}, nil

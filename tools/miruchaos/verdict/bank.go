@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// CheckSum checks one reading of all accounts of a bank. Each transaction adds to some what it
-// takes from others, so any sum but the capital shows a part of a transaction.
+// CheckSum checks that the balances from one read of all accounts add up to capital. Transactions only move money
+// between accounts, so any other sum means that the read saw only part of a transaction.
 func CheckSum(capital int64, accounts []string, balances []int64) error {
 	var sum int64
 	for _, b := range balances {

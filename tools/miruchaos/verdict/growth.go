@@ -10,9 +10,9 @@ const growthWindows = 4
 
 // Growth detects a leak in the samples of one resource under a constant load.
 //
-// It compares the minimum of each quarter of the samples, which ignores the sawtooth of compactions and
-// garbage collections. Growth is steady if each minimum exceeds the one before it. So a single step passes, as
-// does a cache that has filled by the middle.
+// It compares the minimum of each quarter of the samples, which ignores the sawtooth of compactions and garbage
+// collections. It reports a leak only if each quarter's minimum exceeds that of the previous quarter. A single jump
+// therefore passes, and so does a cache that is full by the middle of the run.
 type Growth struct {
 	// Noise is the largest rise from one quarter to the next that does not count.
 	Noise float64

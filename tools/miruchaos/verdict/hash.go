@@ -25,8 +25,8 @@ type hashWrite struct {
 	outcome       outcome
 }
 
-// Write runs a write, and records it. Each value that it writes must have the given number as its
-// first word.
+// Write runs a write, and records it. The callback gets the write's number, which must be the first word of each
+// value that it writes.
 func (h *Hash) Write(deletes bool, write func(number int) error) error {
 	w := &hashWrite{deletes: deletes, outcome: unknown}
 	h.mu.Lock()
@@ -48,7 +48,8 @@ func (h *Hash) Write(deletes bool, write func(number int) error) error {
 	return err
 }
 
-// Read runs a read of a number of fields, which returns the values of those that exist, and checks it.
+// Read runs a read and checks its result. The callback asks for the given number of fields, and returns the values of
+// those that exist.
 func (h *Hash) Read(fields int, read func() ([]string, error)) error {
 	h.mu.Lock()
 	floor := h.floor

@@ -10,7 +10,7 @@ import (
 type Lifetime struct {
 	Name                                 string
 	Creating, Created, Removing, Removed time.Time
-	// DoubtedFrom, unless zero, is when the cluster may have lost these writes.
+	// DoubtedFrom, unless zero, is the time from which the cluster may have lost the item's creation or removal.
 	DoubtedFrom time.Time
 }
 

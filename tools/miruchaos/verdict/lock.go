@@ -12,9 +12,9 @@ type Claim interface {
 	Err() error
 }
 
-// Lock checks the grants of one mutex, whose holders share a process. No two claims may be valid
-// at once, and each has a higher fencing number than the one before. The zero value is ready, and
-// safe for concurrent use.
+// Lock checks the grants of one mutex, whose holders share a process. No two claims may be valid at once, and each
+// claim must have a higher fencing number than the previous claim. The zero value is ready, and safe for concurrent
+// use.
 type Lock struct {
 	mu        sync.Mutex
 	last      Claim
@@ -27,8 +27,8 @@ type Lock struct {
 func (l *Lock) Grant(c Claim) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// The earlier claim is asked first. A claim never becomes valid again, so if both answers are
-	// nil, both were valid at the first.
+	// Check the earlier claim first. An ended claim never becomes valid again. So if both calls of Err return nil,
+	// both claims were valid at the time of the first call.
 	lastValid := l.last != nil && l.last.Err() == nil
 	if l.violation != nil || c.Err() != nil {
 		return

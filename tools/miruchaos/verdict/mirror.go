@@ -41,7 +41,7 @@ type Counts struct {
 	HistoryGone int
 }
 
-// NewMirror expects that the keys with the prefix are only ever incremented by one.
+// NewMirror returns an empty Mirror. The keys with counterPrefix must only ever be incremented by one.
 func NewMirror(counterPrefix string) *Mirror { return &Mirror{counterPrefix: counterPrefix} }
 
 // Apply checks and applies the next event. The watch must have asked for the initial state, and all values
@@ -93,7 +93,7 @@ func (m *Mirror) change(e client.Event) error {
 	return nil
 }
 
-// follows reports whether next is one above last. A missing key counts as zero.
+// follows reports whether next == last+1, as decimal numbers. A missing key counts as zero.
 func follows(next, last []byte) bool {
 	n, _ := strconv.Atoi(string(last))
 	return string(next) == strconv.Itoa(n+1)
@@ -125,7 +125,8 @@ func (m *Mirror) Ready() error {
 	return nil
 }
 
-// Equals returns a difference from the records, or nil. A mirror that lags differs only for a while.
+// Equals returns nil if the mirror holds exactly the given records, and otherwise describes a difference. The caller
+// should retry, because the mirror may only be lagging.
 func (m *Mirror) Equals(records []client.Record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

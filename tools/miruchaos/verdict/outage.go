@@ -9,11 +9,11 @@ import (
 // for that long before a client notices.
 const reconnectTakes = 3 * time.Second
 
-// Outage follows one request that is repeated without overlap, and the verdicts of cluster health
-// beside it. Health must not say "healthy" once the request has failed for Limit.
+// Outage compares what cluster health says with the results of a request that is repeated, one attempt at a time.
+// Health must not say "healthy" once the request has been failing for the duration Limit.
 //
-// A verdict is wrong only if an attempt that began after it fails too. So neither the end of an
-// outage nor a pause of the whole machine raises an alarm.
+// An answer "healthy" counts as wrong only if an attempt that began after that answer fails too. So neither the end
+// of an outage nor a pause of the whole machine raises an alarm.
 type Outage struct {
 	Limit time.Duration
 	// Longest is the longest time from the start of an attempt to the next success.
@@ -36,7 +36,8 @@ func (o *Outage) Healthy(asked, answered time.Time) {
 // Ongoing reports whether the latest attempt has failed.
 func (o *Outage) Ongoing() bool { return !o.since.IsZero() }
 
-// Attempt records a result, and returns an error if it proves a verdict wrong.
+// Attempt records the result of one attempt. It returns an error if the result proves that cluster health wrongly
+// said "healthy".
 func (o *Outage) Attempt(began, ended time.Time, result error) error {
 	if o.since.IsZero() {
 		o.since = began
@@ -55,8 +56,8 @@ func (o *Outage) Attempt(began, ended time.Time, result error) error {
 		o.healthyAt.Sub(o.since).Round(time.Second), result)
 }
 
-// ServedSince reports whether an attempt that began after a moment has succeeded. It returns an
-// error if none has, and one that began at least Limit later has failed.
+// ServedSince reports whether an attempt that began after the given time has succeeded. If not, it returns an error
+// once an attempt that began at least o.Limit after that time has failed.
 func (o *Outage) ServedSince(moment time.Time) (bool, error) {
 	if o.lastSuccess.After(moment) {
 		return true, nil

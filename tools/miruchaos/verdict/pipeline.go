@@ -15,8 +15,9 @@ type Pipeline struct {
 	// Acknowledged has the commands that have succeeded.
 	Acknowledged []bool
 
-	mu       sync.Mutex
-	passedBy map[int]int // for a command whose key was absent, a later one whose key had been seen
+	mu sync.Mutex
+	// passedBy maps a command whose key was found absent to a later command whose key had been seen before that.
+	passedBy map[int]int
 }
 
 // Absent records that the nth key was absent in a read that began after a later key was seen. It is safe

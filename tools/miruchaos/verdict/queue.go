@@ -13,10 +13,10 @@ import (
 
 // Queue checks that each element of a queue comes out exactly once. It is safe for concurrent use.
 //
-// Producers push unique elements, and no call is repeated. At the end each element must be in one
-// place: with a consumer, still waiting, or held. A reliable queue holds what it hands out until
-// the consumer finishes it, and may lose nothing. Any other queue loses an element whose reply does
-// not arrive (C20). Both kinds get one excuse for each take with an unknown outcome, and no more.
+// Producers push unique elements, and no call is repeated. At the end each element must be in one place: with a
+// consumer, still waiting, or held. A reliable queue holds a delivered element until the consumer finishes it, and
+// may lose nothing. Any other queue loses an element whose reply does not arrive (C20). For each Take with an unknown
+// outcome, at most one element may have left the waiting elements without reaching a consumer.
 type Queue struct {
 	Reliable bool
 
@@ -33,8 +33,8 @@ type QueueCounts struct {
 	Pushed  int // elements whose push was acknowledged
 	Taken   int
 	InDoubt int // takes with an unknown outcome
-	// Lost and Stranded count the elements that went to takes with an unknown outcome. The queue still holds the
-	// stranded ones.
+	// Lost and Stranded count the elements that were handed to a Take with an unknown outcome, and reached no
+	// consumer. A lost element is gone, while the queue still holds a stranded element.
 	Lost, Stranded int
 }
 
@@ -139,7 +139,8 @@ func (q *Queue) TakeFailed(err error) {
 	}
 }
 
-// Finished records the call by which a consumer removes its element from those that are held.
+// Finished records the call by which a consumer has acknowledged an element, so that a reliable queue no longer holds
+// it.
 func (q *Queue) Finished(text string, removed bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -241,8 +242,8 @@ func (q *Queue) checkFinish(e *element, held bool) {
 	}
 }
 
-// checkOrder checks that each consumer got the elements of each producer in order. A push with an
-// unknown outcome may take effect late.
+// checkOrder checks that each consumer got the elements of each producer in order. It exempts pushes with an unknown
+// outcome, which may take effect late.
 func (q *Queue) checkOrder() {
 	for _, taken := range q.taken {
 		last := map[int]*element{}

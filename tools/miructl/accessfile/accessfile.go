@@ -29,8 +29,8 @@ const (
 	fieldAll        = "all"
 )
 
-// protoPosition matches the position in an error of protojson. The position is removed, because protojson parses a
-// rewritten copy of the file.
+// protoPosition matches the line and column in an error of protojson. They are removed from the message, because they
+// refer to a rewritten copy and not to the user's file.
 var protoPosition = regexp.MustCompile(`^proto.*?\(line \d+:\d+\): `)
 
 type jsonObject = map[string]any
@@ -124,8 +124,8 @@ func objectsIn(list any) (objects []jsonObject) {
 	return objects
 }
 
-// scopeOf returns the prefix of an imported grant. It refuses a doubtful grant, but only warns if some release
-// prints grants in that form.
+// scopeOf returns the key prefix of an imported grant. It refuses a grant whose scope is unclear. If some release
+// exports grants in that form, it warns instead.
 func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error) {
 	for _, field := range []string{fieldPrefix, fieldPrefixText} {
 		value, given := grant[field]
@@ -157,8 +157,9 @@ func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error)
 	return prefix, nil
 }
 
-// encodedPrefix decodes the field prefix. Exports use padded standard base64. Protobuf accepts other
-// dialects too, but one that decodes to unreadable bytes is far more likely typed text.
+// encodedPrefix decodes the field "prefix". Exports use padded standard base64, and protobuf accepts other dialects
+// too. A value in another dialect that decodes to unreadable bytes is refused, because it is far more likely plain
+// text that a user has typed.
 func encodedPrefix(grant jsonObject) ([]byte, error) {
 	encoded, _ := grant[fieldPrefix].(string)
 	for _, dialect := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding, base64.RawURLEncoding} {

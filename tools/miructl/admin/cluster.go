@@ -40,8 +40,8 @@ type Cluster struct {
 
 	// found is set once the placement drivers are discovered.
 	found bool
-	// drivers has the addresses of the placement drivers. A command that polls can therefore go on after its only
-	// endpoint has stopped.
+	// drivers holds the discovered addresses of the placement drivers. With them, a command that polls can go on even
+	// after its only endpoint has stopped.
 	drivers atomic.Pointer[[]string]
 	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as
 	// a placement driver that has started again with an empty directory.
@@ -53,7 +53,8 @@ func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.
 	if _, err := c.Credentials(); err != nil { // a prompt must not use up the timeout
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, takeoverTimeouts*c.Timeout)) // the product may overflow
+	// max guards against an overflow of the multiplication.
+	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, takeoverTimeouts*c.Timeout))
 	defer cancel()
 	pd, err := c.FindPD(ctx)
 	if err != nil {
@@ -121,8 +122,8 @@ func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.C
 		return err
 	}
 	options := client.Options{Timeout: c.Timeout, Credentials: credentials, User: user.User, Password: user.Secret}
-	// A token is fetched from Credentials again for later calls. That works only without a user name, which a
-	// TokenSource cannot carry.
+	// Fetch a token from Credentials again for later calls, in case it has changed. This is possible only for a login
+	// without a user name, because a TokenSource cannot carry a name.
 	if user.User == "" && access.IsToken(user.Secret) {
 		options.Password = ""
 		options.TokenSource = client.TokenFunc(func(context.Context) (string, error) {
@@ -184,7 +185,8 @@ func (c *Cluster) HasNewRouter(ctx context.Context, known []string) bool {
 	return err == nil && slices.ContainsFunc(routers, func(addr string) bool { return !slices.Contains(known, addr) })
 }
 
-// expectsRouters reports whether a search may have failed only because the leading placement driver is changing.
+// expectsRouters reports whether the search for routers may have failed only because a new placement driver is taking
+// over.
 func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time.Duration) (expected bool) {
 	if pdclient.Answered(failure) {
 		return waited < c.Timeout
@@ -192,7 +194,7 @@ func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time
 	if !errors.Is(failure, pdclient.ErrNoRouter) || waited/takeoverTimeouts >= c.Timeout {
 		return false
 	}
-	// If this call fails too, the caller reports the failure of its search.
+	// If this call fails too, the caller reports the original error from its search for routers.
 	_ = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
 		expected = status.GetPhase() == TakingOver || len(status.GetRouters()) > 0

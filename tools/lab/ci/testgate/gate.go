@@ -40,8 +40,8 @@ func run(report string, args []string, out io.Writer) (int, error) {
 	return 0, errors.Join(err, f.Close())
 }
 
-// forRerun drops the packages of the first run from the arguments of a rerun,
-// and names the test. The name is empty in the first run.
+// forRerun recognizes the arguments of a rerun. It removes the first run's packages from them, and returns the name
+// of the test to repeat. In the first run the name is empty.
 func forRerun(args []string) (_ []string, name string) {
 	n := len(args) - 2
 	if n < 0 || !strings.HasPrefix(args[n], "-test.run=") {

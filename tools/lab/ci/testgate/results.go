@@ -68,7 +68,8 @@ func (all results) finalFailures(listed map[string][]string) error {
 	return errors.Join(final...)
 }
 
-// whyFinal returns an empty string if r has not failed, or may run again.
+// whyFinal returns the reason why a failed test may not run again. It returns "" if r has not failed, or may run
+// again.
 func (all results) whyFinal(r *result, listed []string) string {
 	root, _, _ := strings.Cut(r.test, "/")
 	switch {
@@ -86,7 +87,7 @@ func (all results) whyFinal(r *result, listed []string) string {
 	return ""
 }
 
-// failedThrough reports whether part is a failed test of the package r, or a failed subtest of the test r.
+// failedThrough reports whether its argument is a failed test of the package r, or a failed subtest of the test r.
 func (r *result) failedThrough(part *result) bool {
 	if part == r || part.pkg != r.pkg || part.outcome != "fail" {
 		return false

@@ -23,7 +23,7 @@ type database struct {
 	mu       sync.Mutex
 	engine   *mem.Engine
 	unusable bool
-	// badKeys has the key of each space that lies in a damaged block.
+	// badKeys maps a space to its one key that lies in a damaged block.
 	badKeys map[engine.Space]string
 }
 

@@ -27,7 +27,7 @@ func (e *openDatabase) Snapshot(s engine.Space) (engine.Snapshot, error) {
 	return snapshot{fixed, blocks{e.database, s}}, nil
 }
 
-// blocks are those of one space.
+// blocks simulates the file blocks of one space, of which one may be damaged.
 type blocks struct {
 	database *database
 	space    engine.Space
@@ -67,7 +67,7 @@ func (s snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	return s.wrap(s.Snapshot.Iterate(lower, upper))
 }
 
-// iterator stops at the bad key.
+// iterator fails when it reaches the key that lies in a damaged block.
 type iterator struct {
 	engine.Iterator
 	badKey string

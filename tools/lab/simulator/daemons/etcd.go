@@ -15,7 +15,7 @@ import (
 // etcd holds the records of one placement driver, with the part of etcd's semantics that pd/meta
 // uses. Every write is durable at once.
 type etcd struct {
-	addr string // of its last driver; the trial's goroutine owns it
+	addr string // addr is the address of the last placement driver that used this etcd. The trial's goroutine owns it.
 
 	mu sync.Mutex
 	// revisions holds revision r at r-1. Its maps are immutable.
@@ -33,7 +33,8 @@ func (e *etcd) Clone() *etcd {
 	return &etcd{addr: e.addr, revisions: slices.Clone(e.revisions), changed: make(chan struct{})}
 }
 
-// update lets edit change a copy of the records, which becomes the given revision if it differs.
+// update passes a copy of the records, and the next revision number, to the callback. If the callback changes the
+// copy, the copy is stored as that revision.
 func (e *etcd) update(edit func(next records, revision int64)) *pb.ResponseHeader {
 	e.mu.Lock()
 	defer e.mu.Unlock()

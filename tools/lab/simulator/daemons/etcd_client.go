@@ -34,7 +34,8 @@ func (e *etcd) connect(life context.Context) *clientv3.Client {
 	return client
 }
 
-// startAt records a new address, as a driver does when its embedded etcd has found one (R69).
+// startAt records a change of the placement driver's address, as a real driver does when its embedded etcd starts at
+// a new address (R69).
 func (e *etcd) startAt(life context.Context, addr string) error {
 	former := e.addr
 	e.addr = addr

@@ -22,7 +22,7 @@ import (
 
 const (
 	clockSkew = 5 * time.Second
-	// troubleInterval is how often a call that an injected fault blocks checks whether the fault has ended.
+	// troubleInterval is the polling interval of a call that waits for an injected fault to end.
 	troubleInterval = 200 * time.Millisecond
 )
 
@@ -47,9 +47,9 @@ func (m *machine) Addr() string { return m.host + ":1" }
 
 func (m *machine) Running() bool { return m.running.Load() }
 
-// Start runs the daemon under a context that stands for the life of its process. Its connections, engine and
-// etcd client fail once that context ends. Goroutines cannot be killed, so a killed daemon shuts down normally,
-// but can no longer affect anything through these.
+// Start runs the daemon under a context that stands for the life of its process. Goroutines cannot be killed, so a
+// "killed" daemon shuts down normally. But its connections, engine and etcd client fail once the context ends, so the
+// shutdown has no effect on them.
 func (m *machine) Start(discardLog bool) error {
 	life, kill := context.WithCancel(context.Background())
 	ctx, terminate := context.WithCancel(life)
@@ -137,7 +137,7 @@ func (m *machine) DamageCopies() error { return m.withDatabase((*database).damag
 
 func (m *machine) DamageDatabase() error { return m.withDatabase((*database).makeUnusable) }
 
-// withDatabase calls do for the machine's database. It does nothing if the volume is empty.
+// withDatabase passes the machine's database to the callback. It does nothing if the volume is empty.
 func (m *machine) withDatabase(do func(*database) error) error {
 	synctest.Wait()
 	return m.site.databases.walk(filepath.Join(m.dir, "db"), func(_ string, d *database) error { return do(d) })

@@ -111,7 +111,7 @@ type conn struct {
 
 	mu       sync.Mutex
 	received bytes.Buffer
-	arrives  time.Time // when received may be read
+	arrives  time.Time // when the received bytes become readable
 	deadline time.Time
 }
 

@@ -9,15 +9,16 @@ import (
 	"sync"
 )
 
-// shelf ties state in memory to real directories. A marker file holds the state's number, so the
-// state moves and vanishes with its directory, whatever the product does to that.
+// shelf ties simulated state in memory to real directories. A marker file in each directory holds the number of its
+// state. If the product moves or deletes the directory, the state thus moves or vanishes with it.
 type shelf[T interface{ Clone() T }] struct {
 	marker string
 	create func() T
 
 	mu    sync.Mutex
 	items []T
-	// frozen items belong to snapshots. Each directory that is made from one gets its own clone.
+	// frozen marks the items that belong to snapshots of volumes. Each directory that is restored from a snapshot
+	// gets its own clone of the item.
 	frozen []bool
 }
 
@@ -74,7 +75,8 @@ func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error
 	})
 }
 
-// freeze detaches a copied directory from the states of its original.
+// freeze gives a copied directory its own clones of the states in it, so that later changes to the original do not
+// affect the copy.
 func (s *shelf[T]) freeze(root string) error {
 	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.Clone(), true) })
 }

@@ -69,5 +69,6 @@ func (s *Site) Search(dir string, visit func([]byte)) error {
 	return s.databases.walk(dir, func(_ string, d *database) error { return d.search(visit) })
 }
 
-// BallastBytes implements pairs.Site. An import is slow at any size here.
+// BallastBytes implements pairs.Site. No extra data is needed, because a simulated import takes importTakes at any
+// size.
 func (s *Site) BallastBytes() int { return 0 }

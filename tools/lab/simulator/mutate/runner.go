@@ -21,7 +21,7 @@ type runner struct {
 	out           io.Writer
 	patches, only string
 	seeds         uint64
-	// names, if there are any, select the patches in place of the prefixes in only.
+	// names, if not empty, selects patches by their exact names. The prefixes in r.only are then ignored.
 	names []string
 	// chaos is the directory of built binaries. If set, miruchaos must find the bugs.
 	chaos  string
@@ -71,7 +71,7 @@ type mutant struct {
 	rounds int
 	// test, if set, must find the bug instead of the simulator.
 	test *directed
-	// routerSeeds is set if router/simtest must find it too.
+	// routerSeeds is set if router/simtest must find the bug too.
 	routerSeeds bool
 	// seedFlag, if set, limits the simulator to one kind of seeds.
 	seedFlag string

@@ -25,11 +25,11 @@ type Campaign struct {
 
 // Bounds of a campaign's extra work.
 const (
-	// Every nth seed runs twice to check determinism.
+	// One in repeatEvery seeds runs twice, to check determinism.
 	repeatEvery = 25
-	// Every nth seed is followed by one with splits and one with transactions over shards.
+	// One in extraEvery seeds is followed by a run with splits, and by a run with transactions over shards.
 	extraEvery = 4
-	// Every nth seed is followed by one with collections.
+	// One in collectionsEvery seeds is followed by a run with collections.
 	collectionsEvery = 8
 	// Porcupine's time limit per key.
 	porcupineBudget = 20 * time.Millisecond

@@ -35,7 +35,7 @@ type Checker struct {
 // history is a shard's history in one generation, including what it inherited.
 type history struct {
 	effects []effect          // sequence s is at index s-1
-	marks   map[uint64]mark   // by index, where some batch ended
+	marks   map[uint64]mark   // the state at each log index at which a replica ended a batch
 	entries map[entryID]entry // every log entry that was sent
 	leaders map[uint64]ident.PeerID
 	rounds  map[string]uint64 // the term of each read round's context
@@ -54,7 +54,7 @@ type mark struct {
 
 type (
 	entryID struct{ index, term uint64 }
-	entry   struct{ data, before uint64 } // hash, and the term of the entry before
+	entry   struct{ data, before uint64 } // the hash of an entry's data, and the previous entry's term
 
 	proposalID struct {
 		proposer ident.PeerID
@@ -62,12 +62,12 @@ type (
 	}
 )
 
-// keyHistory lists the sequences that changed a key.
+// keyHistory lists the sequence numbers of the writes that changed a key.
 type keyHistory struct {
 	changes []uint64
-	// shown is the newest state that any finished operation has shown.
+	// shown is the sequence number of the newest write that any finished operation has observed.
 	shown uint64
-	// expired is the newest record that any finished operation has shown as expired.
+	// expired is the sequence number of the newest record that any finished operation has observed as expired.
 	expired uint64
 	// removes counts deletes not yet matched to an operation.
 	removes int
@@ -131,7 +131,7 @@ func (h *history) newest(key string) *effect {
 	return &effect{deleted: true}
 }
 
-// at returns the effect of a sequence, nil if there is none yet.
+// at returns the write with the given sequence number, or nil if there is none yet.
 func (h *history) at(sequence uint64) *effect {
 	if sequence == 0 || sequence > uint64(len(h.effects)) {
 		return nil
@@ -277,7 +277,7 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 	switch {
 	case isCollectionKey(e.key):
 		x.world.collections.replay(h.newest(e.key), e)
-	case !isBankKey(e.key): // the bank checks these at the end
+	case !isBankKey(e.key): // the bank workload checks its own keys at the end
 		x.attribute(h, p, e, at.Time)
 	}
 	h.effects = append(h.effects, *e)
@@ -310,7 +310,9 @@ func (x *Checker) attribute(h *history, p *progress, e *effect, time uint64) {
 	case o.shard != p.shard || o.key != e.key:
 		x.world.fail("shard %v, sequence %d: %v took effect on key %q", p.shard, p.sequence, o, e.key)
 	case h != x.history(p.shard):
-		return // an ended generation: clients never see this, and a retry may apply in the newest
+		// The generation has ended. Clients never see this write, and its retry may be applied in the newest
+		// generation.
+		return
 	case o.effect != 0:
 		x.world.fail("%v took effect twice, at sequences %d and %d", o, o.effect, p.sequence)
 	case o.outcome == refused:

@@ -40,7 +40,7 @@ func newClient(w *World, number int) *client {
 	}
 }
 
-// next begins an operation, and the one after it when it has ended.
+// next begins an operation. When that operation ends, the client begins another, until it is stopped.
 func (c *client) next() {
 	if c.stopped {
 		c.idle = true
@@ -108,7 +108,7 @@ func (c *client) draw() *operation {
 	return o
 }
 
-// condition guards an operation by what the client saw last.
+// condition makes an operation conditional on the state in which the client last saw the key.
 func (c *client) condition(o *operation, s observation) {
 	switch {
 	case s.absent:
@@ -120,7 +120,7 @@ func (c *client) condition(o *operation, s observation) {
 	}
 }
 
-// do begins an operation; then is called when it has ended.
+// do begins an operation, and runs the callback when the operation has ended.
 func (c *client) do(o *operation, then func(*operation)) {
 	o.began = c.world.now
 	c.session.stamp(c.world, o)
@@ -136,7 +136,7 @@ type attempt struct {
 	then      func(*operation)
 	tries     int // responses to earlier tries are ignored
 	at        *node
-	to        ident.ShardID // of the latest try
+	to        ident.ShardID // the shard to which the latest try was sent
 	open      bool          // an earlier try may have had its effect
 }
 
@@ -151,7 +151,7 @@ func (a *attempt) send() {
 	w.after(attemptTimeout, func() { a.timeOut(try) })
 }
 
-// target is the store that the client believes leads, now and then another.
+// target returns the store that the client believes leads the shard, or occasionally another store.
 func (c *client) target(id ident.ShardID) *node {
 	w := c.world
 	if c.pinnedStore != 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// CollectionSeeds is the first seed of the runs with collections. They are the upper half of those
-// with transactions over shards, whose routers they use.
+// CollectionSeeds is the first seed of the runs with collections. These runs use the simulated routers of the runs
+// with transactions over shards, and take the upper half of their range of seeds.
 const CollectionSeeds = TransactionSeeds + TransactionSeeds/2
 
 // collections is the workload on lists, sorted sets, hashes, sets and streams.
@@ -32,11 +32,11 @@ type collections struct {
 	queues, bags []collectionKey
 	calls        []*bankCall
 
-	// mixed is set while the clients of an ordinary run make calls.
+	// mixed is set while the clients of an ordinary run also make calls on collections.
 	mixed bool
 	// mix has the weights of the kinds of calls.
 	mix collectionMix
-	// expiries names the call that has asked for each time of expiry, which no other may use.
+	// expiries maps each expiry time to the call that has set it. No two calls may use the same time.
 	expiries map[uint64]*bankCall
 	// fieldsExpire is set if the first bag is a hash whose fields get TTLs.
 	fieldsExpire bool
@@ -51,12 +51,12 @@ type collectionKey struct {
 
 // CollectionCounts show how much a run has done with collections.
 type CollectionCounts struct {
-	Ops       int // that changed a collection
-	DeepTrees int // of these, those that left a tree of three levels or more
+	Ops       int // ops that changed a collection
+	DeepTrees int // ops that left a tree of three levels or more
 	Popped    int // elements of queues
 	Overtaken int // reads during which the applier has committed
 	Woken     int // Waits that a write has ended
-	Reaps     int // of expired fields
+	Reaps     int // removals of expired hash fields
 }
 
 func (c *CollectionCounts) add(o CollectionCounts) {
@@ -81,8 +81,8 @@ func isCollectionKey(key string) bool { return isQueue(key) || strings.Contains(
 // the others that derive from the seed.
 const fieldsEvery = 7
 
-// placement returns the full key of a collection in the nth group. The bags are one group, because a range
-// deletion takes them by their prefix.
+// placement returns the full key of a collection in the nth group of collections. All of collections.bags form one
+// group, so that a range deletion can remove them by their common prefix.
 type placement func(nth int, name string) string
 
 // overShards spreads the collections over the shards by adding a salt to their names. The seed decides which
@@ -99,7 +99,8 @@ func overShards(seed uint64, salt int) placement {
 	}
 }
 
-// underOneTag gives all collections the hash of a namespace of one shard. Some groups are in the root.
+// underOneTag gives all collections the same hash tag, that of a one-shard namespace. Some groups of collections have
+// that tag but lie outside the namespace.
 func underOneTag(seed uint64) placement {
 	return func(nth int, name string) string {
 		if (nth+int(seed%2))%2 == 0 {
@@ -124,7 +125,8 @@ func newCollections(w *World, place placement) *collections {
 	if w.odds(0.5) { // only a shard without expiries applies a put without reading the key
 		x.mix.expire = 0
 	}
-	// Collections have many more records than a snapshot or a split of the other runs could carry in time.
+	// Collections have many records. With the small steps of the other runs, a snapshot or a split would not finish
+	// in time.
 	w.shape.chunkBytes, w.shape.copyStepBytes = max(w.shape.chunkBytes, 16<<10), max(w.shape.copyStepBytes, 8<<10)
 	return x
 }
@@ -173,8 +175,8 @@ func (w *World) mixCollections(p scenario) scenario {
 	return p
 }
 
-// useCollections may turn the operation of a client into a call on collections. Below their level,
-// a few such calls must be refused.
+// useCollections may turn a client's operation into a call on collections. It makes a few such calls even before the
+// feature level allows collections, and the stores must refuse those.
 func (c *client) useCollections(o *operation) bool {
 	w := c.world
 	if w.collections == nil || !w.collections.mixed || !w.odds(0.4) || w.releases.level < level.Collections && w.odds(0.9) {
@@ -188,8 +190,8 @@ func (c *client) useCollections(o *operation) bool {
 	return true
 }
 
-// collectionScenarios are those of the runs from CollectionSeeds on. Their number is odd, so that a
-// campaign that takes every eighth seed meets all.
+// collectionScenarios returns the scenarios for the seeds from CollectionSeeds on. The number of scenarios is odd, so
+// that a campaign that takes every eighth seed runs them all.
 func collectionScenarios() []bankScenario {
 	queuesOnly := func(act func(*bank)) func(*bank) {
 		return func(b *bank) {
@@ -217,8 +219,8 @@ func slowAppliers(_ *World, s *shape) {
 	s.faultDuration /= 2
 }
 
-// deleteUnderReaders fills, changes and deletes one bag while most calls read it. At times it has more
-// nodes than one Reclaim deletes.
+// deleteUnderReaders fills, changes and deletes one collection while most calls read it. At times the collection has
+// more nodes than one Reclaim deletes.
 func deleteUnderReaders(b *bank) {
 	x := b.collections
 	x.mix, x.bags = readerCalls, x.bags[:1]

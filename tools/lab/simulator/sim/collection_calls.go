@@ -28,8 +28,8 @@ const (
 	maxOperations = 16
 	// longQueue is the length from which a queue is mostly popped.
 	longQueue = 40
-	// fillElements is the number of elements with which a bag is filled. One Reclaim cannot delete so many, and a
-	// session cannot keep a reply that has them all (C12).
+	// fillElements is the number of elements with which a collection is filled. It is more than one Reclaim can
+	// delete, and a reply with all of them is too large to store for a retry (C12).
 	fillElements = 280
 )
 
@@ -38,7 +38,7 @@ func (x *collections) drawCall() *bankCall {
 	c := &bankCall{number: len(x.calls) + 1, kind: plainCall, began: x.now, txn: &kvpb.TxnRequest{NonAtomic: true}, collections: true}
 	x.calls = append(x.calls, c)
 	m, queue, bag := x.mix, pick(x.World, x.queues...), pick(x.World, x.bags...)
-	if x.bank == nil { // its clients have no router
+	if x.bank == nil { // without the bank workload, clients have no router
 		m.wipe = 0
 	}
 	left := x.rng.IntN(m.queue + m.move + m.readQueue + m.bag + m.fill + m.readBag + m.fetch + m.remove + m.expire + m.wipe + m.multi)
@@ -125,7 +125,7 @@ func (x *collections) length(k collectionKey) int {
 	return int(n)
 }
 
-// move is the commit of a job that has moved an element to the other queue (C15).
+// move makes c the commit of an optimistic transaction that has moved an element from one queue to the other (C15).
 func (x *collections) move(c *bankCall, from collectionKey) {
 	head, pop := x.newest(from.name), popping(from.typ, 1)
 	seen, err := collection.Run(&pop, head.stored(0))
@@ -146,7 +146,8 @@ func (x *collections) move(c *bankCall, from collectionKey) {
 	x.addOp(c, to.name, push)
 }
 
-// useBag adds one op that writes, unless the key holds a string, which is then often deleted.
+// useBag adds a writing op on the collection k to the call. If the key holds a string, it often adds a deletion
+// instead.
 func (x *collections) useBag(c *bankCall, k collectionKey) {
 	if s := x.newest(k.name).stored(0); s.Exists && s.Type == collection.String && len(c.txn.ThenOps) == 0 && x.odds(0.7) {
 		c.txn.ThenOps = append(c.txn.ThenOps, blindDelete(k.name))
@@ -231,8 +232,8 @@ func (x *collections) multi(c *bankCall) {
 	}
 }
 
-// element returns a unique element. Its ID follows the padding, so that the members of a sorted set
-// have long separators, and few of them make a deep tree.
+// element returns a unique element. Its ID comes after the padding, so the members of a sorted set share a long
+// prefix. The separator keys in the tree are then long, and a few members suffice for a deep tree.
 func element(c *bankCall, i, padding int) []byte {
 	return fmt.Appendf(nil, "%s#%d.%d", strings.Repeat("x", padding), c.nextID(), i)
 }

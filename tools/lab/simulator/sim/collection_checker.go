@@ -13,10 +13,11 @@ import (
 
 // callCheck checks the calls on collections against the final histories.
 //
-// Each effect names its call and operation, so a write that is lost, doubled or half applied shows
-// at once. A reply must be the one that the op gives on the copy of the state that it has found.
-// What remains is the order, for which each call becomes a step (txn_order.go). All effects of a
-// call on a key count as one state there, which is named after the call.
+// Each write in a history names its call and operation, so a write that is lost, doubled or half applied shows at
+// once. Each reply must equal the op's reply on the checker's copy of the same state.
+//
+// To check that the calls have a serial order, each call becomes a step (txn_order.go). There, all writes of a call
+// to one key count as one state of the key, which is named after the call.
 type callCheck struct {
 	*collections
 	own    map[operationID]*effect
@@ -60,7 +61,7 @@ func (x *collections) checkCalls() {
 
 // index lists the effects and states of a key.
 func (k *callCheck) index(key string) {
-	var previous, first *effect // first is that of the current call
+	var previous, first *effect // first is the current call's first effect
 	changes := k.changes(key)
 	for i, e := range changes {
 		c := e.contents.call
@@ -201,7 +202,7 @@ func (k *callCheck) checkEffectAnswer(c *bankCall, index int, e *effect) {
 	result := write.ResultOf(c.answer.Answers[index].GetWrite())
 	versioned := e.deleted || result.Version == e.version || result.Version == 0 && c.kind == transaction
 	reply := string(e.contents.reply)
-	if c.txn.ThenOps[index].GetWrite().GetGeneric().GetNumber() != 0 { // the op has brought the checksum of its reply
+	if c.txn.ThenOps[index].GetWrite().GetGeneric().GetNumber() != 0 { // the op carries the checksum of its expected reply
 		reply = ""
 	}
 	if !result.Applied || !versioned || result.Text != reply {
@@ -222,7 +223,8 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	state, touched := found[key]
 	switch {
 	case touched:
-	case exists && version == 0 && c.kind == transaction: // a write outside the home may have no version
+	// A write outside the transaction's deciding shard may report no version.
+	case exists && version == 0 && c.kind == transaction:
 		return
 	case exists && k.byVersion[keyVersion{key, version}] == nil:
 		k.fail("%v shows version %d of %q, which the key never had", c, version, key)
@@ -252,8 +254,8 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	}
 }
 
-// checkNoExpiredField fails the run if a call has found a hash field that expired before the call began. Stale
-// reads are exempt. So are fetches of nodes, whose job has read the collection's head before.
+// checkNoExpiredField fails the run if a call has found a hash field that expired before the call began. Stale reads
+// are exempt. So are fetches of nodes, because the job that sends a fetch has read the collection's head earlier.
 func (k *callCheck) checkNoExpiredField(s *step, found *effect) {
 	first := found.firstFieldExpiry()
 	if first != 0 && first <= k.slowestAt(s.began) && s.call.kind != nodeFetch && s.call.kind != staleRead {
@@ -272,7 +274,7 @@ func (k *callCheck) checkFetched(c *bankCall, state *effect) {
 	}
 }
 
-// mayDelete reports whether a call can have caused a deletion that no op has made.
+// mayDelete reports whether any call can explain a deletion that was not made by an op on a collection.
 func (x *collections) mayDelete(e *effect) bool {
 	deletes := func(op *kvpb.TxnOp) bool {
 		kind := write.Of(op.GetWrite()).Op
@@ -284,8 +286,8 @@ func (x *collections) mayDelete(e *effect) bool {
 	})
 }
 
-// checkEachElementOnce checks that each element of the queues was popped as often as it was pushed,
-// but for one copy that a queue still has. Unlike the other checks, it does not trust package collection.
+// checkEachElementOnce checks that each queue element was popped as often as it was pushed, or once less if it is
+// still in a queue. Unlike the other checks, it does not trust package collection.
 func (x *collections) checkEachElementOnce() {
 	balance := map[string]int{}
 	for _, queue := range x.queues {

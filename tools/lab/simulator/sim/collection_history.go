@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// contents is what a key of the collections holds after an effect, and how it came about.
+// contents is what a collection's key holds after a write, and which call made that write.
 type contents struct {
 	nodes nodeMap // also those that have become garbage
 
@@ -62,13 +62,14 @@ func (e *effect) shownValue() string {
 	return e.value
 }
 
-// observedView is the view of a run with collections.
+// observedView wraps an engine view in runs with collections, so that the checker sees each write of a state machine.
 type observedView struct {
 	engine.View
 	node *node
 }
 
-// View lets the checker see the writes of machines, and lets writes overtake reads.
+// View returns a view through which the checker sees the writes of state machines. The view may also apply writes in
+// the middle of a read.
 func (t tap) View(s engine.Space) (engine.View, error) {
 	view, err := t.Engine.View(s)
 	if err != nil {
@@ -107,7 +108,8 @@ func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
 	v.node.observed[id] = e
 }
 
-// opSource is the encoded op behind an effect, empty if it has none, and the time by which it ran.
+// opSource is the encoded op that caused an effect, and the shard's time at which it ran. op is empty if no op caused
+// the effect.
 type opSource struct {
 	op    []byte
 	nowMs uint64

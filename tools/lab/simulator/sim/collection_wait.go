@@ -11,8 +11,8 @@ import (
 // wakeLimit is how long a Wait may outlast a write of its key, if the stores have no faults.
 const wakeLimit = 100 * millisecond
 
-// keepWaiting keeps a Wait for a key at its leader until the bank closes, as a router does for blocked
-// consumers (C19). A write may land before, during or after the registration. Some Waits are cancelled.
+// keepWaiting keeps a Wait for a key open at its leader until the workload ends, as a router does for blocked
+// consumers (C19). A write may land before, during or after the Wait's registration. Some Waits are cancelled.
 func (x *collections) keepWaiting(key string) {
 	if x.bank.closed {
 		return

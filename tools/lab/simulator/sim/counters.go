@@ -15,7 +15,7 @@ import (
 // Each workload has a part of its keys in namespaces. The counters of a replica must equal a scan of its
 // space when it is installed from a snapshot or a split, and at the end of the run (R54, R55, R56).
 
-// inSpreadNamespace returns a key of a database that has the hash of name.
+// inSpreadNamespace returns a key in the given database of a spread namespace. The name becomes the key's hash tag.
 func inSpreadNamespace(database int, name string) string {
 	return fmt.Sprintf("__ns:spread__:%d:{%s}", database, name)
 }
@@ -37,7 +37,8 @@ func plainKey(shard ident.ShardID, number int) string {
 
 func expiringKey(shard ident.ShardID) string { return inSpreadNamespace(1, fmt.Sprintf("%d/t", shard)) }
 
-// countStepBytes makes the count after a raise of the level take many steps.
+// countStepBytes returns a small budget for each Count command. Counting the existing data after the feature level is
+// raised therefore takes many steps.
 func countStepBytes(w *World) int {
 	if w.collections != nil {
 		return 64 << 10

@@ -12,9 +12,9 @@ import (
 
 // badBlocks is the damage of one space (R45). It lasts until the space is dropped.
 type badBlocks struct {
-	// odds is the chance that a read fails. A snapshot, which reads everything, always does.
+	// odds is the chance that a read fails. A snapshot always fails, because it reads everything.
 	odds float64
-	// state says that a start cannot read the applied state either.
+	// state says that the applied state is damaged too, so that a starting store cannot read it.
 	state bool
 }
 
@@ -33,18 +33,20 @@ func (n *node) damageCopy(id ident.ShardID, b badBlocks) {
 	n.badBlocks[engine.Space(row.Space)] = b
 }
 
-// damageSomeCopy is a random fault of a third of the seeds. It may strike all copies of a shard, so
-// it ends with the other faults.
+// damageSomeCopy damages a random replica, in a third of the seeds. Repeated calls may damage all replicas of a
+// shard, so the damage is removed when the other faults end.
 func (p *injector) damageSomeCopy() {
 	w := p.world
 	if w.seed%3 == 1 && w.pd.formed && w.odds(0.2) {
 		n := p.someLeader()
-		n.smallDisk.on = w.shape.quorumLoss && w.seed%2 == 0 // making room costs a replica its ID
+		// A replica whose data is dropped to make room must rejoin with a new ID.
+		n.smallDisk.on = w.shape.quorumLoss && w.seed%2 == 0
 		n.damageCopy(pick(w, w.shardIDs()...), badBlocks{odds: pick(w, 0.02, 0.2, 1)})
 	}
 }
 
-// endDamage makes all blocks readable again. The suspension of a shard's only copy ends with a restart.
+// endDamage makes all blocks readable again. If shards have only one replica, it also crashes a damaged store,
+// because a shard's only replica stays suspended until a restart.
 func (n *node) endDamage() {
 	if len(n.badBlocks) > 0 && n.world.shape.replicas == 1 {
 		n.crash()
@@ -60,7 +62,7 @@ func (w *World) awaitRebuilds() {
 	}
 }
 
-// suspendedReplica describes one that should be rebuilt, or returns "".
+// suspendedReplica describes a suspended replica that still has to be rebuilt, or returns "".
 func (w *World) suspendedReplica() string {
 	for _, n := range w.nodes {
 		for _, r := range n.reports() {

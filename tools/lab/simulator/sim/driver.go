@@ -16,7 +16,7 @@ type driver struct {
 	known  []shardRecord // the records as last read or written; shard i+1 is at index i
 	dead   bool
 	rounds int
-	// An unreachable driver gets no reports. An idle one plans no moves, so it does not notice
+	// An unreachable driver gets no reports. An idle driver plans no moves, and so makes no write that would show it
 	// that it is deposed.
 	unreachable, idle bool
 	// A frozen driver instructs the stores, but neither reads nor writes etcd.
@@ -28,9 +28,9 @@ type driver struct {
 	moves map[ident.ShardID]*move
 }
 
-// readEvery is the number of rounds between the leader's reloads. The real driver needs none,
-// because its predecessor cannot write. Here the predecessor can, which is safe as long as
-// revisions are compared.
+// readEvery is the number of rounds after which the leading driver reloads its records from etcd. The real driver
+// never reloads, because a deposed driver cannot write. In the simulator a deposed driver can write, which is safe as
+// long as each write compares revisions.
 const readEvery = 20
 
 // read loads all records from etcd.

@@ -42,14 +42,13 @@ func (w *World) powerCut(nodes ...*node) {
 	}
 }
 
-// maxSyncLag lets a stalled syncer make leaders refuse writes (R52).
+// maxSyncLag is short enough that leaders refuse writes when the sync loops of their followers stall (R52).
 const maxSyncLag = 400 * millisecond
 
 // stopTimeout is how long a stopping store may take to transfer its leaderships.
 const stopTimeout = 300 * millisecond
 
-// stop shuts a store down gracefully and optionally reboots its machine. It calls then when
-// the store is down.
+// stop shuts a store down gracefully and optionally reboots its machine. It runs the callback when the store is down.
 func (n *node) stop(reboot bool, then func()) {
 	w, incarnation, began := n.world, n.incarnation, n.world.now
 	w.tracef("store %v is told to stop", n.id)

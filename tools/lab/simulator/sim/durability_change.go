@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// durabilityChanges is etcd's plan for the durability, which the real cluster.Durability advances (R53).
+// durabilityChanges holds the plan for changing the durability settings, as etcd would. The real cluster.Durability
+// advances the plan (R53).
 type durabilityChanges struct {
 	// enabled says that the run changes the durability. Its power failures then spare the logs on disk.
 	enabled bool
@@ -42,7 +43,8 @@ func (w *World) promisesNoLoss() bool {
 	return w.certain().WalSync == metapb.WalSync_WAL_SYNC_ALWAYS || w.durability.enabled && w.certain().LogOnDisk()
 }
 
-// writeDurability stores a plan of the leading driver, and checks that no store falls short of it.
+// writeDurability stores a durability plan from the leading driver. It checks that every store is at least as durable
+// as the plan guarantees.
 func (d *driver) writeDurability(next *metapb.DurabilityPlan) {
 	w := d.pd.world
 	if next == nil || !d.leads() {
@@ -65,7 +67,7 @@ func (n *node) checkProvides(certain *metapb.Durability) {
 	}
 }
 
-// checkLogMove checks that no store relies on the logs being on disk when this one has moved its own to memory.
+// checkLogMove checks that, once n keeps its Raft log in memory, no store still assumes that all logs are on disk.
 func (n *node) checkLogMove() {
 	for _, other := range n.world.nodes {
 		if !n.logOnDisk && other.up() && other.stepper.ReliesOnLogsOnDisk() {
@@ -74,13 +76,15 @@ func (n *node) checkLogMove() {
 	}
 }
 
-// changesDurability selects the seeds of changeDurability. It must be called before the level is raised.
+// changesDurability reports whether this seed runs the scenario changeDurability. It must be called before the
+// feature level is raised.
 func (w *World) changesDurability() bool {
 	s := &w.shape
 	return w.seed%2 == 0 && s.quorumLoss && !s.early && !s.moves && !s.splits && !s.bank && w.releases.level >= level.Durability
 }
 
-// changeDurability begins changes, and cuts the power of all machines at any point of them.
+// changeDurability changes the durability settings several times, and cuts the power of all machines at random points
+// during the changes.
 func changeDurability(w *World) {
 	for range 4 {
 		w.network.faulty = w.odds(0.5)
@@ -98,7 +102,8 @@ func changeDurability(w *World) {
 	w.finishChange()
 }
 
-// requestChange sets wal.sync or raft.log at random. The driver refuses that while the other one changes.
+// requestChange sets wal.sync or raft.log at random. The driver refuses to change one of these settings while the
+// other is changing.
 func (w *World) requestChange() {
 	w.pd.ensureLeader()
 	d := w.pd.newest()
@@ -152,7 +157,7 @@ func (w *World) failPowerEverywhere() {
 	}
 	w.advance(60 * millisecond)
 	w.poll(recoveryTimeout, func() bool {
-		w.startAll() // a faulty network lets the senders of snapshots die
+		w.startAll() // with a faulty network, stores may have crashed while sending snapshots
 		return w.pd.formed && w.leader(targetShard) != nil
 	})
 	w.advance(w.between(20*millisecond, 100*millisecond))

@@ -3,7 +3,7 @@ package sim
 // Stores suspect a peer that refuses connections (R41). The refusals may come late, repeatedly,
 // not at all, or from a firewall in front of a healthy store.
 
-// suspect lets a peer refuse a connection of this node.
+// suspect tells this node's store that the peer has refused a connection.
 func (n *node) suspect(peer *node) {
 	if !n.up() || n == peer {
 		return
@@ -14,7 +14,7 @@ func (n *node) suspect(peer *node) {
 	n.kick()
 }
 
-// refuseConnections lets the other stores redial a node twice in vain.
+// refuseConnections simulates that n refuses two connection attempts from each other store.
 func (n *node) refuseConnections() {
 	w := n.world
 	for _, other := range w.nodes {

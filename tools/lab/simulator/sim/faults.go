@@ -170,8 +170,7 @@ func (w *World) canLoseLog(n *node) bool {
 	return true
 }
 
-// mayHave are the stores that may have a member of the shard: any of them may
-// count in some configuration.
+// mayHave returns the stores that may have a replica of the shard. Any of them may be a member in some configuration.
 func (w *World) mayHave(id ident.ShardID) (nodes []*node) {
 	for _, n := range w.nodes {
 		if w.membership.mayHave(id, n.id) {
@@ -200,8 +199,8 @@ func (w *World) hasRejoined(n *node) bool {
 	return true
 }
 
-// hasVoter reports whether the node's replica runs in a configuration of only voters that
-// includes other.
+// hasVoter reports whether n runs a replica of the reported shard whose configuration has only voters, and includes
+// the reported replica.
 func (n *node) hasVoter(other *pdpb.ReplicaReport) bool {
 	for _, r := range n.reports() {
 		if r.Shard != other.Shard {
@@ -252,7 +251,7 @@ func (p *injector) partition() {
 	w.after(w.between(50*millisecond, 900*millisecond), func() { clear(net.cut) })
 }
 
-// someLeader is a store that leads some shard, or any.
+// someLeader returns a random store, often one that leads a shard.
 func (p *injector) someLeader() *node {
 	w := p.world
 	if w.odds(0.5) {

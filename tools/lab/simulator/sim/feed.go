@@ -19,18 +19,18 @@ type consumer struct {
 	world *World
 	shard ident.ShardID
 
-	at    *kvpb.FeedPosition // nil: it starts over
+	at    *kvpb.FeedPosition // the consumer's position; nil makes it start over
 	hint  uint64
-	seen  []effect          // the history up to at
+	seen  []effect          // the history up to that position
 	state map[string]string // the state at its start, plus the changes
 
-	asked  int   // identifies the request that it waits for
-	store  *node // that it asks next; nil: any
+	asked  int   // identifies the request whose response is awaited
+	store  *node // the store to ask next; nil means any
 	paused bool
-	slow   bool // it falls behind by whole splits
+	slow   bool // the consumer lags so far that it misses whole splits
 }
 
-// trims says whether histories are so short that consumers fall out of them.
+// trims reports whether this run trims the histories of changes so early that consumers may miss changes.
 func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
 
 // watched says whether a run has consumers.
@@ -167,7 +167,7 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 			got.value = want.value // a router would read it
 		}
 		if change.Type == want.typ && got.value == want.shownValue() {
-			got.value = want.value // a change has no head
+			got.value = want.value // a change does not include a collection's head
 		}
 		if !sameEffect(got, *want) {
 			w.fail("shard %v: the change at sequence %d is %v, and the effect was %v", c.shard, due, &got, want)
@@ -203,7 +203,7 @@ func (c *consumer) caughtUp() bool {
 	return c.at != nil && c.world.pd.records[c.shard-1].Serves() && len(c.seen) == len(all) && maps.Equal(c.state, stateAfter(all))
 }
 
-// checkConsumers runs after the last fault.
+// checkConsumers checks that all consumers catch up after the last fault.
 func (w *World) checkConsumers() {
 	behind := func() int { return slices.IndexFunc(w.consumers, func(c *consumer) bool { return !c.caughtUp() }) }
 	if w.releases.level < level.Watch {
@@ -247,8 +247,8 @@ func (w *World) withConsumers(p scenario) scenario {
 	return p
 }
 
-// twoRecoveries loses changes that consumers have seen in a power failure. They return only after
-// a second recovery, which loses nothing.
+// twoRecoveries causes a power failure that loses changes which consumers have already seen. The consumers resume
+// only after a second recovery, which loses nothing.
 func twoRecoveries(w *World) {
 	w.focusClients()
 	w.advance(w.between(300*millisecond, 500*millisecond))
@@ -273,8 +273,8 @@ func twoRecoveries(w *World) {
 	w.advance(200 * millisecond)
 }
 
-// trimmedHistory pauses one consumer for about as long as the history lasts. Another keeps the
-// shard recording.
+// trimmedHistory pauses one consumer for about as long as the shard retains its changes. A second consumer goes on
+// reading, so that the shard keeps recording changes.
 func trimmedHistory(w *World) {
 	w.focusClients()
 	for range 3 {
@@ -286,8 +286,8 @@ func trimmedHistory(w *World) {
 	w.spreadClients()
 }
 
-// quiescedLeaderCutOff checks F7: pages let a group stay quiesced, and do not wait at a leader that
-// is cut off.
+// quiescedLeaderCutOff checks that requests for pages of changes do not wake a quiesced group, and that they do not
+// keep waiting at a leader that is cut off (F7).
 func quiescedLeaderCutOff(w *World) {
 	defer func() { w.clientsPaused = false; w.pauseConsumers(false) }()
 	c := w.consumers[0]

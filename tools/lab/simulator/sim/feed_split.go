@@ -35,7 +35,8 @@ func (c *consumer) narrowTo(child *metapb.SplitChild) {
 	c.state = stateAfter(c.seen)
 }
 
-// passForeign moves over the next effects, up to a sequence, while they are on other shards' keys.
+// passForeign skips the next writes in the history while they belong to other shards' keys, at most up to the
+// sequence number upTo.
 func (c *consumer) passForeign(h *history, upTo uint64) {
 	for next := uint64(len(c.seen) + 1); next <= upTo && h.at(next) != nil && h.at(next).foreign; next++ {
 		c.seen = append(c.seen, effect{foreign: true})

@@ -13,19 +13,19 @@ import (
 
 const (
 	foreignCluster = ident.ClusterID(2)
-	// foreignEvery selects the seeds whose faults include a foreign driver.
+	// foreignEvery says that one in this many seeds includes a placement driver of another cluster among its faults.
 	foreignEvery = 7
 )
 
-// foreignDriver is a placement driver of another cluster at an address that the
-// stores call. The product decides on both sides: pd/cluster whether the driver
-// accepts a store, pd/client whether its refusal stops the store.
+// foreignDriver is a placement driver of another cluster, at an address that the stores call. Real code runs on both
+// sides: pd/cluster decides whether the driver accepts a store, and pd/client decides whether a refusal stops the
+// store.
 type foreignDriver struct {
 	view *cluster.View
-	// share is the fraction of new streams that reach it. At 1 it has replaced all
-	// drivers of the cluster.
+	// share is the fraction of the stores' new streams that reach the foreign driver. At 1, it has replaced all of
+	// the cluster's own drivers.
 	share float64
-	// older means that its refusals do not carry its cluster ID.
+	// older simulates a driver of an earlier release, whose refusals do not carry its cluster ID.
 	older bool
 }
 

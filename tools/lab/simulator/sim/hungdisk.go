@@ -13,7 +13,7 @@ import (
 const (
 	// hungTimeout is the time for the watchdog to detect a hung disk, for a failed transfer, and for several elections.
 	hungTimeout = 2500 * millisecond
-	// hungForgotten is when the last warning of a hang has ended.
+	// hungForgotten is the time after a disk's hang by which all warnings about it have ended.
 	hungForgotten = 3 * second
 )
 
@@ -27,7 +27,8 @@ func hungDiskScenarios() []scenario {
 	}
 }
 
-// hang blocks some loops until resume is called. show tells the watchdog of the step that they are in.
+// hang blocks some loops until the returned function is called. The callback tells the store's watchdog which step
+// the loops are stuck in.
 func (n *node) hang(show func() (end func()), loops ...*loop) (resume func()) {
 	n.world.mark('H', uint64(n.id))
 	n.world.tracef("the disk of store %v hangs", n.id)
@@ -64,7 +65,8 @@ func (w *World) mustReplace(hung *node, resume func()) {
 	w.awaitWrites(5, 300*millisecond)
 }
 
-// settledLeader returns the leader once all replicas have caught up. A hung store cannot help one that has not.
+// settledLeader returns the leader once all replicas have caught up. The wait is needed because a leader with a hung
+// disk cannot bring a lagging replica up to date.
 func (w *World) settledLeader() *node {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	w.clientsPaused = true

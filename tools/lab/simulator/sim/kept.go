@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keptChecker fails a run in which a store keeps a copy without need (R63). Each kept copy calls for an
-// administrator, so crashes, power failures, partitions, moves and splits must leave none.
+// keptChecker fails a run in which a store needlessly keeps a replica's old data instead of deleting it (R63). An
+// administrator must deal with each such copy, so crashes, power failures, partitions, moves and splits must leave
+// none.
 type keptChecker struct {
 	// forced says that an administrator has forced a recovery.
 	forced bool
@@ -24,7 +25,8 @@ type keptSpace struct {
 	space engine.Space
 }
 
-// recordKept notes a write to the local space, if it keeps a copy.
+// recordKept inspects a write to the store's local records, and remembers it if it says that a replica's old data is
+// kept.
 func (b *tappedBatch) recordKept(key, value []byte) {
 	if record := new(localpb.Kept); bytes.HasPrefix(key, []byte("kept/")) && proto.Unmarshal(value, record) == nil {
 		b.kept = record

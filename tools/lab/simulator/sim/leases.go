@@ -37,7 +37,7 @@ func leaseScenarios() []scenario {
 // renewLease sends reads to a leader so that it renews its lease.
 func (w *World) renewLease(leader *node, d Time) { w.readOften(leader, w.now+d, nil) }
 
-// readOften reads at a node every few milliseconds until a time.
+// readOften reads at a node every few milliseconds, until the given time or until the optional condition is true.
 func (w *World) readOften(n *node, end Time, holds func() bool) {
 	for w.now < end && w.failure == "" && (holds == nil || !holds()) {
 		w.read(n)
@@ -162,7 +162,7 @@ func restartDuringLease(w *World) {
 	victim.start()
 	net.isolate(leader.id)
 	leader.ticksPaused = true
-	w.advance(tick + tick/5) // it acts from its first tick on
+	w.advance(tick + tick/5) // the restarted replica is active only after its first tick
 	net.filter, asks = nil, func(link, *raftpb.Message) bool { return true }
 	net.release(asks)
 	w.readAcrossFailover(leader)

@@ -10,11 +10,12 @@ import (
 // leaseChanges turns leases on and off under faults (R80), and then lets the stores disagree (R81).
 type leaseChanges struct {
 	*World
-	// planLost suspends the check that the stores' stages fit together.
+	// planLost turns off checkStages, once the scenario has made the stores disagree about leases.
 	planLost bool
 }
 
-// changesLeases selects the seeds of changeLeases. It must be called before the level is raised.
+// changesLeases reports whether this seed runs the scenario changeLeases. It must be called before the feature level
+// is raised.
 func changesLeases(w *World) bool {
 	s := &w.shape
 	return w.seed%4 == 3 && s.replicas == 3 && !s.quorumLoss && !s.early && w.releases.level >= level.Leases
@@ -69,7 +70,8 @@ func (c *leaseChanges) checkStages() {
 	}
 }
 
-// cutPowerAfterConfirmation strikes a store as soon as the driver has acted on its confirmation.
+// cutPowerAfterConfirmation cuts a store's power right after the store has confirmed a change of leases, and the
+// driver has acted on that confirmation.
 func (c *leaseChanges) cutPowerAfterConfirmation(on bool) {
 	const limit = 200 * millisecond
 	n := pick(c.World, c.nodes...)
@@ -109,7 +111,8 @@ func (c *leaseChanges) set(on bool) {
 	d.writeDurability(next)
 }
 
-// cutPower restarts a store without the driver, after a power failure if its shards can afford one.
+// cutPower restarts a store while it cannot reach the placement driver. The restart follows a power failure if the
+// store's shards can survive that.
 func (c *leaseChanges) cutPower(n *node) {
 	switch {
 	case n.logOnDisk:

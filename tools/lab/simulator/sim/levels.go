@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// releases decides which release each process runs. Half of the runs start at
-// the newest level. The others start at the first: every restart of a store or
-// driver may upgrade or downgrade it until the level is raised, in any scenario.
+// releases decides which release each process runs. Half of the runs start at the newest feature level, and the
+// others at the first level. In those, any restart may upgrade or downgrade a store or driver, until the cluster's
+// level is raised.
 type releases struct {
 	// rng is separate, so that releases do not change the faults of a seed.
 	rng   *rand.Rand
@@ -29,8 +29,8 @@ func newReleases(seed uint64) releases {
 	return r
 }
 
-// next is the newest level of a process that starts now. Registration refuses
-// older releases after the raise, so none is started then.
+// next draws the highest feature level that a starting process supports. The result is never below the cluster's
+// level, because such a process would be refused at registration.
 func (r *releases) next() level.Level {
 	if r.finishing || r.rng.IntN(4) > 0 {
 		return level.Newest
@@ -38,7 +38,7 @@ func (r *releases) next() level.Level {
 	return r.level
 }
 
-// install gives a driver its release and its waiting time.
+// install draws a driver's release, and how long the driver waits before it raises the feature level.
 func (r *releases) install(d *driver) {
 	d.view.SetDrivers([]cluster.Process{{Name: "driver", Start: d.number, Newest: r.next()}})
 	d.view.SetRaiseAfter(time.Duration(r.rng.IntN(600)) * time.Millisecond)
@@ -67,15 +67,16 @@ func (d *driver) raiseLevel() {
 // peerLevel stands in for the handshake between stores.
 func (w *World) peerLevel(id ident.StoreID) level.Level { return w.nodes[id-1].newest }
 
-// checkLevel fails the run if something is written that would prevent a rollback
-// before the raise (L11).
+// checkLevel fails the run if written data needs a higher feature level than the cluster has. Such data would prevent
+// a rollback to the previous release (L11).
 func (w *World) checkLevel(what string, l level.Level) {
 	if l > w.releases.level {
 		w.fail("%s needs level %d, and the cluster is at level %d", what, l, w.releases.level)
 	}
 }
 
-// checkEntry checks rules L2 and L5.
+// checkEntry checks that an entry is well formed, and that its header names exactly the feature level that its
+// commands need (L2, L5).
 func (w *World) checkEntry(h command.Header, d command.Decoder) {
 	w.checkLevel("an entry", h.Level)
 	needed := level.First
@@ -101,8 +102,8 @@ func (w *World) shardsAtLevel() bool {
 	return true
 }
 
-// twoReleases restarts stores under load with either release, the last of them
-// close to the raise, and then upgrades all processes.
+// twoReleases restarts stores under load, each with an old or the new release. The last restart comes close to the
+// raise of the feature level. It then upgrades all processes.
 func twoReleases(w *World) {
 	for range 2 + w.rng.IntN(5) {
 		n := pick(w, w.nodes...)
@@ -125,7 +126,8 @@ func twoReleases(w *World) {
 	}
 }
 
-// sequence is the part of a version that continues across generations.
+// sequence returns a version minus its generation's base. Unlike versions, these numbers continue without a jump
+// across generations.
 func (x *Checker) sequence(id ident.ShardID, version uint64) uint64 {
 	base := version &^ (1<<48 - 1) // of a shard that was created at the first level
 	for b := range x.versionBases[id] {

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/store"
 )
 
-// loop stands in for one of a store's goroutines. It runs with a random delay after a kick.
+// loop stands in for one of a store's goroutines. node.kick schedules it to run after a random delay.
 type loop struct {
 	kind  loopKind
 	body  func() bool

@@ -64,7 +64,8 @@ func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index
 	switch newest := b.newest[p.shard]; {
 	case !is.after(newest):
 	case p.generation < b.world.pd.generation(p.shard): // an ended generation
-	case len(b.world.pd.records[p.shard-1].Stores) == 0: // a child that may be void, or a parent that is dropped
+	// The shard is the child of a split that may be abandoned, or a parent that is being dropped.
+	case len(b.world.pd.records[p.shard-1].Stores) == 0:
 	default:
 		b.checkNewConf(p.shard, newest, is)
 	}
@@ -132,8 +133,8 @@ func (b *membership) mayHave(id ident.ShardID, store ident.StoreID) bool {
 	return slices.Contains(record.Stores, uint64(store))
 }
 
-// checkDropped checks a store that left the allowed stores: no voter may count it as a member,
-// even after losing power now.
+// checkDropped is called when a store is removed from the stores that may hold the shard. It checks that no voter
+// counts the store as a member, and that none would after losing power now.
 func (b *membership) checkDropped(id ident.ShardID, store ident.StoreID) {
 	conf := b.newest[id]
 	if on(conf.Members(), store) {

@@ -93,8 +93,8 @@ func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	return leader, followers
 }
 
-// recoverWithout crashes all stores and restarts those in stay without logs. The missing store
-// returns after enough time for a recovery.
+// recoverWithout crashes all given stores, and restarts all but the first without their logs. The first store returns
+// only after enough time for a recovery.
 func (w *World) recoverWithout(gone *node, stay []*node) {
 	gone.crash()
 	for _, n := range stay {

@@ -23,7 +23,7 @@ type move struct {
 	learner    bool // add the replica as a learner first
 	twoSteps   bool // add and remove in separate changes
 	cancel     bool // cancel while the instruction is in flight
-	// leaving holds the stores to drop from the allowed stores, with their fences.
+	// leaving holds the stores that are being removed from the shard's list of allowed stores, each with its fence.
 	leaving map[ident.StoreID]*metapb.Fence
 }
 
@@ -142,8 +142,8 @@ func (d *driver) beginMove(s *state) {
 	d.writeStores(s.id, append(slices.Clone(s.stores), uint64(n.id)))
 }
 
-// resolveNonMember adds or drops an allowed store that is not a member. It reports whether
-// there was nothing to do.
+// resolveNonMember handles a store that is allowed to hold the shard but has no member. It either adds a member
+// there, or removes the store from the allowed stores. It reports whether there was nothing to do.
 func (d *driver) resolveNonMember(s *state, store ident.StoreID) bool {
 	w, r := d.pd.world, s.reports[store]
 	spare := len(s.voters) >= w.shape.replicas && (d.pd.settling || w.odds(0.05))
@@ -151,7 +151,7 @@ func (d *driver) resolveNonMember(s *state, store ident.StoreID) bool {
 	case s.move.leaving[store] != nil || spare:
 		return d.dropStore(s, store)
 	case r == nil:
-		return true // it was told to create one
+		return true // the store has been told to create a replica
 	case cluster.Waits(r, d.known[s.id-1].Shard):
 		return d.addMember(s, r)
 	}
@@ -240,8 +240,8 @@ func (d *driver) dropStore(s *state, store ident.StoreID) bool {
 	return false
 }
 
-// change sends a membership change under a new fence. It returns false, which ends the shard's
-// round.
+// change sends a membership change under a new fence. It always returns false, which tells the caller to take no
+// further step for the shard in this round.
 func (d *driver) change(s *state, changes ...*pdpb.PeerChange) bool {
 	if len(changes) > 0 {
 		d.instruct(s, &pdpb.Order{Step: &pdpb.Order_Change{Change: &pdpb.Change{

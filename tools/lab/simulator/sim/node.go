@@ -44,8 +44,8 @@ type node struct {
 	discarded  map[ident.ShardID]*progress        // the last state of the replicas that this process has dropped
 	rows       map[ident.ShardID]*localpb.Replica // the catalog
 	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
-	// rejoiningAtCrash lists the shards whose replica was already rejoining with a new ID at the crash. The next
-	// start is not the cause of those IDs.
+	// rejoiningAtCrash lists the shards whose replica was already rejoining with a new ID when the store crashed.
+	// These new IDs must not be blamed on the next start.
 	rejoiningAtCrash []uint64
 	replicaIDs       map[ident.PeerID]bool // of its replicas since the last start
 	badBlocks        map[engine.Space]badBlocks
@@ -55,9 +55,10 @@ type node struct {
 
 	// witnessed is what the cluster knows of the store's last accepted boot (R1).
 	witnessed *metapb.BootMark
-	// onOldCopy says that its directory was replaced by an old copy, so that its starts may be refused.
+	// onOldCopy says that the store's directory was replaced by an old copy, so that the store may be refused when it
+	// starts.
 	onOldCopy bool
-	// rejoinOldCopy is --copied-raft-log=discard.
+	// rejoinOldCopy simulates the flag --copied-raft-log=discard.
 	rejoinOldCopy bool
 
 	// observed are the writes on collections that no batch has committed yet.
@@ -91,8 +92,8 @@ type node struct {
 	// powerLosses lists the machine's power failures.
 	powerLosses []powerLoss
 
-	// rowsInDoubt says that a commit changed the catalogue and failed to sync. A power failure may
-	// undo it, so spaces is unreliable until the next start has loaded it again.
+	// rowsInDoubt says that a commit changed the store's catalogue of replicas and then failed to sync. A power
+	// failure may undo that commit, so n.spaces is unreliable until the next start reloads it.
 	rowsInDoubt bool
 }
 

@@ -35,9 +35,9 @@ func (w *World) canRestoreOldCopy() bool {
 	return s.replicas == 3 && !s.early && !s.quorumLoss && !s.moves && !s.splits && !s.disk && !s.bank
 }
 
-// restoreOldCopy lets a leader commit with one follower, and then replaces that follower's directory
-// by an earlier copy. If the copy voted, it would elect the other follower, which lacks those
-// writes. The result says whether the run came so far.
+// restoreOldCopy lets a leader commit writes with one follower, and then replaces that follower's directory by an
+// earlier copy. If the copy voted, it would elect the other follower, which lacks those writes. restoreOldCopy
+// reports whether it could set up this situation.
 func restoreOldCopy(w *World) bool {
 	leader, followers := w.rolesOfThree()
 	if leader == nil || !w.canLoseLog(followers[0]) {
@@ -53,7 +53,7 @@ func restoreOldCopy(w *World) bool {
 	}
 	w.focusClients()
 	w.awaitWrites(5, second)
-	// The guarantee begins once the cluster has heard of a sync that the copy lacks.
+	// An old copy is certain to be detected only once the cluster has heard of a sync that the copy lacks.
 	noticeable := w.until(second, func() bool { return victim.witnessed.Sequence > copiedAt })
 	w.spreadClients()
 	w.network.heal()
@@ -67,7 +67,8 @@ func restoreOldCopy(w *World) bool {
 		victim.start()
 	}
 	w.advance(w.between(500*millisecond, second))
-	// The operator starts the intact stores first. A recovery with the copy would wait for a decision (R24).
+	// Start the intact stores first, as an administrator would. A recovery that included the old copy would wait for
+	// the administrator's decision (R24).
 	leader.start()
 	w.mustWrite(targetShard, availableTimeout)
 	victim.rejoinFromOldCopy()
@@ -90,7 +91,8 @@ func (n *node) copyDirectory() (restore func()) {
 	}
 }
 
-// rejoinFromOldCopy is what an operator does with a refused store.
+// rejoinFromOldCopy restarts a store that was refused as an old copy with --copied-raft-log=discard, as an
+// administrator would.
 func (n *node) rejoinFromOldCopy() {
 	const maxStarts = 64 // each start records the refusal with a probability of one half
 	n.rejoinOldCopy, n.lost = true, true

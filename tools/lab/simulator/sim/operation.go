@@ -12,8 +12,8 @@ import (
 // its number, an increment adds it, and a delete returns the deleted record.
 type operation struct {
 	number  int
-	shard   ident.ShardID // that has its key
-	first   ident.ShardID // that it was begun on, before any split
+	shard   ident.ShardID // the shard that owns the key now
+	first   ident.ShardID // the shard on which the operation began, before any split
 	kind    operationKind
 	key     string
 	guard   *kvpb.Condition
@@ -30,11 +30,12 @@ type operation struct {
 
 	began, ended Time
 	outcome      outcome
-	answer       *kvpb.Response    // if answered
-	floor        uint64            // the key's newest observed sequence when it began
-	expired      uint64            // the newest sequence observed as expired by then
-	floors       map[string]floors // for a scan: floor and expired of every key of the shard
-	effect       uint64            // the sequence that it got, 0 for none
+	answer       *kvpb.Response // if answered
+	// floor is the sequence number of the key's newest write that any client had observed when the operation began.
+	floor   uint64
+	expired uint64            // expired is like floor, for the newest record that had been observed as expired.
+	floors  map[string]floors // for a scan: floor and expired of every key of the shard
+	effect  uint64            // the sequence number of the operation's write, 0 for none
 
 	returned    sentResponse // the store's response, delivered or not
 	lossAllowed bool         // its result was lost in a way that the guarantees allow
@@ -133,7 +134,7 @@ type observation struct {
 	version uint64 // of the state that the operation found or made; 0: none known
 	value   string
 	absent  bool // it found no record
-	effect  bool // it made the state
+	effect  bool // the operation itself wrote this state
 }
 
 // observed decodes the response.

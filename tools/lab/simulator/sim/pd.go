@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// pd models etcd and the placement drivers. Each driver decides with its own real
-// pd/cluster.View and writes by compare-and-swap. Only that separates two drivers during a
-// recovery; changing the allowed stores also requires leadership (R23).
+// pd models etcd and the placement drivers. Each driver decides with its own real pd/cluster.View, and writes by
+// compare-and-swap. During a recovery, only the compare-and-swap keeps two drivers from conflicting. To change a
+// shard's allowed stores, a driver must also be the leader (R23).
 type pd struct {
 	world *World
 	// records holds the record of shard i at i-1.
@@ -74,7 +74,7 @@ func (p *pd) start() {
 // newest is the driver that leads, unless it is dead and none has followed yet.
 func (p *pd) newest() *driver { return p.drivers[len(p.drivers)-1] }
 
-// watch periodically updates formed and makes the stores report.
+// watch periodically updates p.formed, and makes the stores report.
 func (p *pd) watch() {
 	p.formed = p.allActive()
 	if p.moving && !p.settling && p.world.odds(0.01) {
@@ -170,8 +170,8 @@ func (w *World) wallTime() time.Time {
 	return time.Unix(1_700_000_000, 0).Add(time.Duration(w.now) * time.Microsecond)
 }
 
-// replace writes a record if it is still the one at the revision, and with it those of its
-// children.
+// replace writes a shard's record if the stored record still has the given revision. It writes the records of the
+// shard's children in the same step.
 func (p *pd) replace(next *metapb.Shard, revision uint64, children ...*metapb.Shard) bool {
 	id := ident.ShardID(next.Id)
 	was := p.records[id-1]

@@ -90,8 +90,8 @@ func quiescedLeaderCrash(w *World) {
 	w.clientsPaused = false
 }
 
-// quiescedLeaderRestart restarts the leader of a quiesced group before its store is missed,
-// and mutes its replica.
+// quiescedLeaderRestart restarts the leader of a quiesced group before the other stores notice its absence, and drops
+// most of its replica's messages (see mute).
 func quiescedLeaderRestart(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
 		term := w.termOf(leader)
@@ -143,7 +143,7 @@ func quiescedExpiry(w *World) {
 	o := &operation{kind: put, ttl: uint64(ttl / millisecond)}
 	w.doOnExpiringKey(leader, o)
 	h := w.checker.history(targetShard)
-	// A write in flight may have replaced it; paused clients send no new ones.
+	// A write in flight may have replaced the record. Paused clients send no new writes.
 	present := func() bool {
 		changes := h.key(o.key).changes
 		return o.effect != 0 && changes[len(changes)-1] == o.effect

@@ -12,13 +12,13 @@ import (
 // lossEvery selects the seeds in which the drivers lose their data.
 const lossEvery = 5
 
-// etcdLoss destroys etcd at random instants, and rebuilds it with the real pd/rebuild (R51). A store's
-// copy is modelled by its version, which selects a former state of etcd.
+// etcdLoss destroys etcd at random instants, and rebuilds it with the real pd/rebuild (R51). A real store holds a
+// copy of etcd's records. A simulated store holds only a version number, which selects a saved state of etcd.
 type etcdLoss struct {
 	pd      *pd
 	enabled bool
-	// lost is set from the loss of etcd until its rebuild. Instructions from records up to lostVersion were lost
-	// with their streams.
+	// lost is set from the loss of etcd until its rebuild. Instructions that are based on versions up to lostVersion
+	// are not delivered, because their streams ended with the loss.
 	lost        bool
 	lostVersion uint64
 	// states holds version i at i-1.
@@ -51,7 +51,7 @@ func (l *etcdLoss) noteWrite() {
 	}
 }
 
-// copyFor returns the copy that a driver sends with its instructions.
+// copyFor returns the stand-in for the copy of etcd's records that a driver sends with its instructions.
 func (l *etcdLoss) copyFor(d *driver) *pdpb.RecordsCopy {
 	return &pdpb.RecordsCopy{Term: d.number, Version: uint64(len(l.states))}
 }
@@ -87,7 +87,7 @@ func (l *etcdLoss) checkerCanFollow() bool {
 	return true
 }
 
-// rebuild tries with the stores that run, until the plan has no obstacle.
+// rebuild plans a rebuild of etcd from the running stores, and retries until the plan reports no obstacle.
 func (l *etcdLoss) rebuild() {
 	w, in := l.pd.world, l.input()
 	plan := rebuild.Make(in)
@@ -124,8 +124,8 @@ func (l *etcdLoss) input() (in rebuild.Input) {
 	return in
 }
 
-// install makes the plan's records those of etcd, and starts a new driver. The records of the children of a lost
-// split stay in place, and stand for the IDs that a real rebuild skips.
+// install writes the plan's records to etcd, and starts a new driver. If the rebuild has lost a split, the records of
+// its children stay as placeholders for the shard IDs that a real rebuild skips.
 func (l *etcdLoss) install(plan *rebuild.Plan) {
 	p, w := l.pd, l.pd.world
 	for i, s := range plan.Shards {

@@ -53,8 +53,8 @@ func (n *node) notePowerLoss() {
 	n.powerLosses = append(n.powerLosses, b)
 }
 
-// mayHaveLost reports whether the store lost power after since without having synced the
-// sequence.
+// mayHaveLost reports whether the store lost power, at or after the given time, before it had synced the write with
+// the given sequence number.
 func (n *node) mayHaveLost(id ident.ShardID, sequence uint64, since Time) bool {
 	return slices.ContainsFunc(n.powerLosses, func(b powerLoss) bool {
 		return !b.harmless && b.at >= since && b.durable[id] < sequence
@@ -85,14 +85,15 @@ func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 		x.world.fail("shard %v has lost what a store had returned, and its recovery reports no loss", id)
 	}
 	next := h.until(end, f.BaseIndex)
-	for len(x.histories[id]) < int(f.Generation) { // it may skip the generation of its children
+	for len(x.histories[id]) < int(f.Generation) { // a recovered parent may skip the generation of its split's children
 		x.histories[id] = append(x.histories[id], next)
 	}
 	x.world.tracef("shard %v goes on in generation %d from sequence %d of %d", id, f.Generation, end, len(newest.effects))
 }
 
-// checkTruncation checks that truncating the history at end loses only what may be lost, and
-// lowers the floors of pending operations. It reports whether a returned result is lost.
+// checkTruncation checks that cutting the history after the given sequence number loses only what the guarantees
+// allow. It also lowers operation.floor, the oldest state that a pending operation may see. It reports whether a
+// result that a store has returned is lost.
 func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (lost bool) {
 	for _, o := range x.operations {
 		if o.shard != id || o.lossAllowed {
@@ -144,7 +145,7 @@ func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 		return x.absence(o, h, h.key(o.key))
 	}
 	if o.kind == remove && s.effect {
-		// The delete is what follows the record that it shows.
+		// A delete's response shows the deleted record, so the delete itself is the key's next change.
 		for _, change := range h.key(o.key).changes {
 			if change > at {
 				return change
@@ -154,8 +155,8 @@ func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 	return at
 }
 
-// until copies the history up to a sequence and an index. All generations share the record of
-// sent messages.
+// until returns a copy of the history that ends at the given sequence number and log index. The copy shares the
+// record of sent messages with the original.
 func (h *history) until(end, index uint64) *history {
 	next := &history{
 		effects: slices.Clone(h.effects[:end]), marks: maps.Clone(h.marks), keys: map[string]*keyHistory{},
@@ -184,8 +185,9 @@ func (h *history) until(end, index uint64) *history {
 	return next
 }
 
-// expiredBefore adjusts the sequence observed as expired to a truncation at last. If that
-// record is lost, nothing is known about the one before it.
+// expiredBefore returns the new value of keyHistory.expired when the history is truncated after a sequence number. If
+// the expired record is cut off, it returns 0, because nothing is known about the expiry of the key's previous
+// record.
 func expiredBefore(last, expired uint64) uint64 {
 	if expired > last {
 		return 0

@@ -76,7 +76,7 @@ func (x *Checker) compare(o *operation, h *history, s observation, at uint64) {
 	}
 }
 
-// absence returns the first sequence, at or above the floor, at which the key was absent.
+// absence returns the first sequence number, at or above o.floor, at which the key was absent.
 func (x *Checker) absence(o *operation, h *history, k *keyHistory) uint64 {
 	if o.floor == 0 {
 		return 0
@@ -95,7 +95,8 @@ func (x *Checker) absence(o *operation, h *history, k *keyHistory) uint64 {
 	return o.floor
 }
 
-// claim finds a delete's effect: the change that follows what it deleted.
+// claim matches a delete operation to its write in the history, which is the key's next change after the deleted
+// record.
 func (x *Checker) claim(o *operation, h *history, k *keyHistory, previous uint64) uint64 {
 	for i, at := range k.changes {
 		if at != previous {

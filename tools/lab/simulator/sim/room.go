@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// smallDisk can hold only one copy of each shard while on is set (R74).
+// smallDisk, if switched on, simulates a disk that can hold only one copy of each shard (R74).
 type smallDisk struct {
 	on bool
 	// freeBytes is nonzero while the store handles a part of a snapshot that does not fit.

@@ -34,7 +34,7 @@ type Result struct {
 	Snapshots, Failed          int  // snapshots installed and failed
 	Departed                   int  // stores dropped from a shard
 	Recovered                  int  // generations after the first
-	Splits, VoidSplits         int  // that ended, and that were given up
+	Splits, VoidSplits         int  // splits that finished, and splits that were abandoned
 	Both                       int  // in a sum: runs with moves and recoveries
 	Length                     Time // virtual
 	Undecided                  int  // keys for which porcupine ran out of time
@@ -263,7 +263,7 @@ func (w *World) result(scenario string) Result {
 	if x := w.collections; x != nil {
 		r.CollectionCounts = x.counts
 		for _, c := range x.calls {
-			if w.bank != nil { // otherwise an operation has carried it
+			if w.bank != nil { // without the bank workload, the call was already counted as an operation
 				r.count(c.outcome)
 			}
 		}

@@ -53,7 +53,8 @@ func (x *Checker) checkScan(o *operation) {
 	x.world.fail("%v shows %d records that the shard never had at one time, or no more when it began", o, len(shown))
 }
 
-// isAt reports whether, at a sequence, every key matches and is not below its floor.
+// isAt reports whether a scan's result matches the shard's state at a sequence number. No key may be older there than
+// clients had observed before the scan began.
 func (x *Checker) isAt(o *operation, h *history, sequence uint64, shown map[string]observation, all map[string]floors) bool {
 	known := 0
 	for name, k := range h.keys {

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// A merged scan asks for its shard together with others, so that a term check confirms it (R12a).
-// The checker sees only the records of its own shard.
+// A merged scan reads its shard together with other shards. The store then confirms its leadership by asking the
+// voters for their terms, outside Raft (R12a). The checker sees only the records of the scan's own shard.
 
 // mergeWithOthers turns a scan into a merged one, by adding the shards that descend from other initial shards.
 // For half of the scans, it addresses the request to one of these shards that the store leads.
@@ -38,8 +38,8 @@ func (a *attempt) mergeWithOthers(n *node, r *kvpb.Request) {
 	r.GetScanPage().Others = others
 }
 
-// ownPart reduces the response to a merged scan to that of its shard. If the page does not cover the
-// shard, it is a refusal, and the next try is single.
+// ownPart extracts the operation's own shard from the response to a merged scan. If the page does not cover that
+// shard, ownPart returns a refusal, and the retry scans the shard alone.
 func (a *attempt) ownPart(asked *kvpb.Request, r *kvpb.Response) *kvpb.Response {
 	o, page := a.operation, r.GetScanPage()
 	if !page.GetMerged() && asked.Target.Shard == uint64(o.shard) {
@@ -61,8 +61,8 @@ func (w *World) scanMerged(n *node) {
 	c.do(&operation{shard: targetShard, kind: scan, merged: true}, func(*operation) {})
 }
 
-// deposedScanner scans at a leader that does not know of its successor. First its term check reaches
-// the voters, and nothing else does. Then it gets only the answers to a check from before the election.
+// deposedScanner scans at a deposed leader that does not know of its successor. First, only its requests for the
+// voters' terms are delivered. Later it receives only delayed answers to such a request from before the election.
 func deposedScanner(w *World) {
 	w.advance(w.between(100*millisecond, 200*millisecond))
 	leader, _ := w.roles()

@@ -171,8 +171,8 @@ func deposedReader(w *World) {
 	deposedScanner(w)
 }
 
-// lateRound holds the responses to a read round, deposes the leader without its knowledge, and
-// delivers them during its next read.
+// lateRound holds back the responses to a read round, and deposes the leader without its knowledge. It delivers the
+// old responses during that leader's next read.
 func lateRound(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -192,7 +192,7 @@ func lateRound(w *World) {
 	leader.slowTicks = w.between(5*millisecond, 40*millisecond)
 	if w.writeAtSuccessor(leader) {
 		w.read(leader)
-		// They arrive in the same round or after it has timed out.
+		// The held responses arrive either during their own read round, or after that round has timed out.
 		w.advance(w.between(5*millisecond, 150*millisecond))
 		late := slices.Clone(net.held)
 		for range 20 {
@@ -286,8 +286,8 @@ func lostLog(w *World) {
 	victim.start()
 }
 
-// lateRequest deletes a store's log twice. After it has rejoined with its third replica ID,
-// the join requests of the second arrive again.
+// lateRequest deletes a store's log twice. After the store has rejoined with its third replica ID, the join requests
+// for its second ID arrive again.
 func lateRequest(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
@@ -363,8 +363,8 @@ func (w *World) candidates() (first, second, voter *node) {
 	return w.nodes[m[0]], w.nodes[m[1]], w.nodes[m[2]]
 }
 
-// secondVote lets the voter elect the first candidate, restarts it in one way
-// or another, and asks it for the same term on behalf of the second.
+// secondVote lets the voter elect the first candidate, and then restarts the voter in a random way. The second
+// candidate then asks the voter for a vote in the same term.
 func secondVote(w *World) {
 	first, second, voter := w.candidates()
 	net := w.network

@@ -16,7 +16,7 @@ func (s *clientSession) stamp(w *World, o *operation) {
 	}
 }
 
-// retryTimeout is how long the client tries: longer if it may do so safely.
+// retryTimeout is how long the client retries an operation. It is longer with a session, which makes retries safe.
 func (o *operation) retryTimeout() Time {
 	if o.session != nil {
 		return 3 * deadline

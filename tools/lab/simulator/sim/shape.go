@@ -39,7 +39,8 @@ type shape struct {
 
 	spills bool // stores keep the entries that a member lacks on disk
 	leases bool // leaders serve reads under leases
-	// quiesceAfter is in ticks; negative: never. Lazy clients pause, so that groups quiesce.
+	// quiesceAfter is the number of idle ticks before a group quiesces; a negative value means never. If lazy is set,
+	// clients pause so that groups can quiesce.
 	quiesceAfter int
 	lazy         bool
 
@@ -51,7 +52,7 @@ type shape struct {
 	copyStepBytes int
 	copierDelay   Time
 
-	// bank replaces the clients by those of a bank.
+	// bank replaces the ordinary clients by the bank workload, which runs transactions over shards (txn.go).
 	bank bool
 }
 
@@ -86,8 +87,8 @@ func drawShape(w *World) shape {
 	s.chunkDelay = pick(w, 300*microsecond, 3*millisecond, 10*millisecond)
 	if s.tinyLog = w.odds(0.4); s.tinyLog {
 		s.retain = int64(s.workers) * pick[int64](w, 1<<10, 2<<10, 8<<10)
-		// Spilled entries avoid snapshots, so only half of these runs spill. Directed splits never do, because they wait
-		// for snapshots.
+		// Spilled entries make snapshots unnecessary, so only half of the runs spill. The scripted split scenarios
+		// never spill, because they wait for snapshots.
 		s.spills = w.seed/7%2 == 0 && directedSplitOf(w.seed) == nil
 	}
 	s.replicas = 3

@@ -25,7 +25,7 @@ func skewedClock(w *World) {
 		return
 	}
 	sane := w.mostSkew
-	leader.setClock(pick[int64](w, -5000, -600, 600, 5000)) // and it stays so
+	leader.setClock(pick[int64](w, -5000, -600, 600, 5000)) // the clock is never corrected
 	if w.odds(0.5) {
 		w.mustYield(leader, sane)
 		return
@@ -58,7 +58,8 @@ func (w *World) mustYield(stray *node, sane int64) {
 	}
 }
 
-// checkShardTime checks that no shard's time is further ahead than sane clocks allow.
+// checkShardTime checks that no shard's time is more than maxSkew ahead of the fastest correct clock. The argument is
+// that clock's skew, in ms.
 func (w *World) checkShardTime(sane int64) {
 	most := uint64(int64(w.clock())+sane) + uint64(maxSkew/millisecond)
 	for _, n := range w.nodes {

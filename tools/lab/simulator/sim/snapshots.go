@@ -126,7 +126,7 @@ func (s *snapshotStream) chunk() {
 		return
 	}
 	if err == nil && s.cutShort() {
-		c, err = s.source.Next() // one is missing
+		c, err = s.source.Next() // skip a chunk
 		if errors.Is(err, io.EOF) {
 			s.finish()
 			return
@@ -192,7 +192,7 @@ func (s *snapshotStream) fail(err error) {
 	w.after(w.between(0, maxBreakDelay), func() { s.report(err) })
 }
 
-// report tells the sender's store how it ended, once.
+// report tells the sender's store how the snapshot ended. Further calls do nothing.
 func (s *snapshotStream) report(err error) {
 	if s.reported {
 		return
@@ -354,12 +354,12 @@ func (w *World) disturbSnapshot(leader, away *node) {
 	case 1:
 		w.advance(w.between(10*millisecond, 250*millisecond))
 		leader.crash()
-	case 2: // when raft has decided, and before the switch
+	case 2: // after Raft has accepted the snapshot, and before the install
 		away.stall(applierLoop, soon)
 		w.until(soon, func() bool { return w.staged > staged })
 		w.advance(w.between(0, 20*millisecond))
 		away.crash()
-	case 3: // right after the switch
+	case 3: // right after the install
 		w.until(soon, func() bool { return w.installed > installed })
 		w.advance(w.between(0, 4*millisecond))
 		away.crash()

@@ -29,8 +29,8 @@ const SplitSeeds = 1 << 50
 type splits struct {
 	// random lets the drivers begin and cancel splits by themselves.
 	random bool
-	// onMoment, if set, is called when a split reaches a moment, in the middle of an event. It must
-	// only schedule what it does.
+	// onMoment, if set, is called when a split reaches one of the steps listed under type moment. It runs in the
+	// middle of an event, so it must schedule its actions instead of running them.
 	onMoment func(m moment, n *node)
 	// withholds, if set, sees each instruction first, and may keep it from its store.
 	withholds func(*pdpb.Order) bool
@@ -44,8 +44,8 @@ type splits struct {
 type moment int
 
 const (
-	splitBegun  moment = iota // in etcd; there is no node
-	splitReady                // in etcd; there is no node
+	splitBegun  moment = iota // happens in etcd, so onMoment gets no node
+	splitReady                // happens in etcd, so onMoment gets no node
 	endApplied                // by a node
 	childBegun                // on a node
 	endRecorded               // in etcd
@@ -59,7 +59,8 @@ const (
 	copyHold = 300 * millisecond
 )
 
-// drawSplits makes a run smaller, since its shards multiply and many such runs are needed.
+// drawSplits draws the parameters of a run with splits. It keeps the run small, because splits multiply the shards
+// and many such runs are needed.
 func (s *shape) drawSplits(w *World) {
 	s.splits, s.early = true, false
 	s.shards = pick(w, 1, 1, 1, 2)
@@ -85,7 +86,7 @@ func splitScenarios() []scenario {
 	}
 }
 
-// splitAtRandom lets the drivers split, once the cluster has the level for it.
+// splitAtRandom lets the drivers split random shards, once the cluster's feature level allows splits.
 func splitAtRandom(w *World) {
 	w.checker.transfers = w.odds(0.3)
 	w.pd.moving = w.shape.moves
@@ -97,8 +98,8 @@ func splitAtRandom(w *World) {
 	w.pd.loss.enable()
 }
 
-// splitWithAimedFaults injects faults only right after the steps of splits. Among random faults
-// few splits get far.
+// splitWithAimedFaults injects faults only right after the steps of splits. Under faults at random times, few splits
+// would reach their later steps.
 func splitWithAimedFaults(w *World) {
 	splitAtRandom(w)
 	faults := &injector{world: w}
@@ -140,8 +141,8 @@ func (p *injector) injectAt(n *node) {
 	}
 }
 
-// strikeOthers keeps one node away for long, and crashes the others, with their logs if the run
-// allows that.
+// strikeOthers keeps one node unavailable for a long time, and crashes the other nodes. They also lose their logs if
+// the run allows that.
 func (p *injector) strikeOthers(away *node) {
 	w := p.world
 	if w.odds(0.7) {
@@ -189,7 +190,8 @@ func (d *driver) split() {
 	}
 }
 
-// beginSplit reports whether the driver has begun to split a shard. Only the leader gets new IDs.
+// beginSplit tries to begin the split of a shard, and reports whether it did. Only the leading driver can, because
+// only it may allocate shard IDs.
 func (d *driver) beginSplit(id ident.ShardID) bool {
 	now := d.pd.world.wallTime()
 	if !d.leads() || len(d.known) < len(d.pd.records) || d.view.MaySplit(id, now) != nil {
@@ -201,9 +203,9 @@ func (d *driver) beginSplit(id ident.ShardID) bool {
 	return d.write(step.Parent, step.Children...)
 }
 
-// drawCut returns the middle of a shard for half of the attempts, and otherwise an uneven cut. With random
-// splits, that may leave a child the minimum of hashes. It has its own random source, so that it does not change
-// the run's other choices.
+// drawCut returns the hash at which to split a shard: the middle in half of the attempts, and otherwise an uneven
+// point. With random splits, a child may get the smallest allowed range. drawCut has its own random source, so that
+// it does not change the run's other choices.
 func (d *driver) drawCut(id ident.ShardID) partition.Hash {
 	w := d.pd.world
 	r := cluster.RangeOf(w.pd.records[id-1].Range)
@@ -251,7 +253,7 @@ func (p *pd) storeChildren(parent *metapb.Shard, children []*metapb.Shard) {
 	}
 }
 
-// noteSplit follows the change of a split in etcd.
+// noteSplit updates the run's bookkeeping when the state of a split changes in etcd.
 func (p *pd) noteSplit(was, is *metapb.Shard) {
 	w := p.world
 	switch state := is.GetSplit().GetState(); {

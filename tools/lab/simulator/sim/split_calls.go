@@ -17,7 +17,8 @@ import (
 // A batch, a scan and a range deletion run on the real router/routing/parts and router/routing/routes (S19, S20).
 // Each loses a response of the parent, and finishes with the shards that then have the keys.
 
-// callsAcrossASplit has the children finish the calls.
+// callsAcrossASplit begins a batch, a scan and a range deletion on a shard, and splits the shard. Its children must
+// finish these calls.
 func callsAcrossASplit(s *scene) {
 	calls := s.startCalls()
 	s.end()
@@ -42,7 +43,8 @@ func callsAcrossASplitAndBack(s *scene) {
 // callKeys is the number of keys of each call, callPage that of a page or a step.
 const callKeys, callPage = 8, 2
 
-// startCalls makes a split ready, and takes each call to its lost response.
+// startCalls brings a split to the point just before its end. It then runs each call until one of the call's
+// responses is lost.
 func (s *scene) startCalls() []*call {
 	s.makeReady()
 	scanned, deleted := s.keysOfBothChildren("1/scan/"), s.keysOfBothChildren("1/wipe/")
@@ -76,7 +78,7 @@ func (s *scene) awaitRoutes(calls []*call, shards ...ident.ShardID) {
 	})
 }
 
-// finishCalls delivers responses again once the calls are routed to the shards.
+// finishCalls waits until the calls are routed to the given shards, and then stops dropping their responses.
 func (s *scene) finishCalls(calls []*call, shards ...ident.ShardID) {
 	s.awaitRoutes(calls, shards...)
 	for _, c := range calls {
@@ -93,7 +95,7 @@ type call struct {
 	world   *World
 	cache   routes.Cache
 	session clientSession
-	// responses is how many more are delivered. Later ones are lost.
+	// responses is how many more responses are delivered. Later responses are dropped, and counted in lost.
 	responses, lost int
 	done            bool
 }
@@ -105,7 +107,8 @@ func (w *World) newCall(responses int) *call {
 	return c
 }
 
-// watchRoutes applies the driver's full table now and then. It may be older than a refusal.
+// watchRoutes periodically applies the driver's full routing table. That table may be older than what the call has
+// learned from a store's refusal.
 func (c *call) watchRoutes() {
 	w := c.world
 	if c.done {
@@ -122,8 +125,8 @@ func (c *call) nextSession() *kvpb.Session {
 	return &kvpb.Session{Client: c.session.client, Sequence: c.session.sequence, AnsweredBelow: c.session.sequence, FirstSentMs: c.world.clock()}
 }
 
-// send tries the pinned shard at random stores until it responds. It passes nil to then if other
-// routes have replaced the shard.
+// send sends a request for the pinned shard to random stores until one responds. The callback gets the response, or
+// nil if other shards have replaced the pinned shard.
 func (c *call) send(pin parts.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
 	w, route := c.world, pin.Route(c.cache.Table())
 	if route == nil {
@@ -155,7 +158,8 @@ func (c *call) send(pin parts.Pin, request *kvpb.Request, then func(*kvpb.Respon
 	n.kick()
 }
 
-// accept reports whether a response, nil after a timeout, ends the tries. It learns from refusals.
+// accept reports whether a response is final, so that the request is not sent again. A nil response stands for a
+// timeout. accept updates the routes from refusals.
 func (c *call) accept(from ident.ShardID, r *kvpb.Response) bool {
 	switch d := r.GetError(); {
 	case d.GetSuccessors() != nil:

@@ -14,18 +14,18 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A child's history is a copy of its parent's, in which the effects on its sibling's keys only keep
-// their places. Sequences, and so the floors of operations, therefore mean the same in both.
+// A child's history is a copy of its parent's. Writes to the sibling's keys stay in it as placeholders, so that a
+// sequence number means the same in parent and child.
 //
-// The copy is made when a replica first applies the end. A recovery may still overrule that. The
-// keys move to the children once it cannot: when a child commits an entry, or etcd has the end.
-// From then on every operation on a key is checked against the child, whichever shard answers it.
+// The copy is made when a replica first applies the entry that ends the parent. A recovery may still undo the split
+// then. The keys move to the children once the split is final: when a child commits an entry, or etcd records the
+// parent's end. From then on every operation on a key is checked against the child, whichever shard answers it.
 
 // splitLineage is what the checker knows of splits.
 type splitLineage struct {
-	// origins are by child, for every end that a replica has applied.
+	// origins maps each child to its origin, as soon as any replica has applied the end of the parent.
 	origins map[ident.ShardID]*origin
-	// children are by parent, once they have its keys.
+	// children maps each parent to its children, once they have taken over its keys.
 	children map[ident.ShardID][]ident.ShardID
 }
 
@@ -41,7 +41,7 @@ func inRange(r *metapb.HashRange, key string) bool {
 	return r.First <= hash && hash <= r.Last
 }
 
-// home is the shard that has a key now, from a shard that had it once.
+// home returns the shard that owns a key now. It starts at id, which owned the key once, and follows the splits.
 func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
 	for _, child := range x.splitLineage.children[id] {
 		if inRange(x.splitLineage.origins[child].record.Range, key) {
@@ -51,8 +51,8 @@ func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
 	return id
 }
 
-// checkEnded checks the state of a replica whose shard has ended, and begins the histories of the
-// children if it is the first (S12).
+// checkEnded checks the state of a replica whose shard has ended in a split. For the first such replica, it also
+// begins the histories of the children (S12).
 func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fsm.End) {
 	h := x.historyIn(id, state.Generation)
 	if at := h.marks[end.At.Index]; at.sequence != state.Sequence || at.time != state.Time || at.level != state.Level {
@@ -104,7 +104,7 @@ func (h *history) inherit(o *origin) {
 	}
 }
 
-// childApplied moves the keys when a child has committed an entry of its own.
+// childApplied hands the parent's keys to its children once a child has committed an entry of its own.
 func (x *Checker) childApplied(id ident.ShardID, index uint64) {
 	if o := x.splitLineage.origins[id]; o != nil && index > o.record.Formation.BaseIndex {
 		x.moveKeys(ident.ShardID(o.record.Parent), o.siblings)
@@ -126,7 +126,7 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 			x.world.fail("shard %v takes over from shard %v, which has not ended in its newest generation", child, parent)
 			return
 		}
-		x.history(child).inherit(o) // clients have been answered since the first copy
+		x.history(child).inherit(o) // copy again: clients have got responses since the first copy
 		x.splitLineage.children[parent] = append(x.splitLineage.children[parent], child)
 	}
 	for _, o := range x.operations {
@@ -136,8 +136,8 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 	}
 }
 
-// checkVoid checks a split that is given up: its children must never have served, and if they may
-// have begun, the parent must supersede them (S18).
+// checkVoid checks a split that is abandoned. Its children must never have served. If any store may have started
+// them, the parent's new record must supersede theirs (S18).
 func (x *Checker) checkVoid(was, is *metapb.Shard) {
 	begun := x.splitLineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
 	switch {
@@ -150,7 +150,8 @@ func (x *Checker) checkVoid(was, is *metapb.Shard) {
 	}
 }
 
-// checkParentDropped checks that a majority of each child has its state (S22).
+// checkParentDropped is called when a split's parent is dropped. It checks that a majority of each child's replicas
+// has the child's data (S22).
 func (x *Checker) checkParentDropped(parent *metapb.Shard) {
 	for _, id := range parent.Split.ChildIDs() {
 		members, have := x.world.shape.members[id-1], 0

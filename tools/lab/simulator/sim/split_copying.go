@@ -15,8 +15,8 @@ func firstLevel(w *World, _ *shape) { w.releases.level = level.First }
 
 func delayRaise(w *World) { w.pd.newest().view.SetRaiseAfter(time.Hour) }
 
-// splitFromFirstLevel splits a shard whose versions have no base. They must go on without a jump
-// (S5).
+// splitFromFirstLevel splits a shard that was created at the first feature level, and so has no VersionBase. The
+// children must continue its versions without a jump (S5).
 func splitFromFirstLevel(s *scene) {
 	c := newClient(s.World, 1000)
 	s.write(c, &operation{key: "1/old"})
@@ -31,8 +31,8 @@ func splitFromFirstLevel(s *scene) {
 	s.expect("versions grow by one for each write", before < after && after-before < uint64(writes))
 }
 
-// crashWhileCopying kills a store before its copy is recorded. That attempt must end, and the next
-// must succeed (S8).
+// crashWhileCopying kills a store before it has recorded its copy of the children's data. That attempt at the split
+// must be abandoned, and the next attempt must succeed (S8).
 func crashWhileCopying(s *scene) {
 	s.castRoles()
 	victim := pick(s.World, s.nodes...)
@@ -46,8 +46,9 @@ func crashWhileCopying(s *scene) {
 	s.awaitEnded()
 }
 
-// crashWhileFollowing kills a store that has its copy and writes to replay, some of them with an
-// expiry. It must go on from the track, in the same attempt (S10).
+// crashWhileFollowing kills a store that has copied the children's data, but has not yet replayed the parent's later
+// writes to them. Some of these writes have an expiry. After its restart, the store must resume the replay in the
+// same attempt at the split (S10).
 func crashWhileFollowing(s *scene) {
 	s.castRoles()
 	victim, slow := s.leader, s.followers[0] // a follower replays in the turn in which it applies

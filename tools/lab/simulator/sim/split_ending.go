@@ -11,8 +11,8 @@ import (
 
 func logOnDisk(_ *World, s *shape) { s.disk = true }
 
-// splitWithPowerFailure cuts the power of all machines at a step of the end. The children must
-// begin, and keep what they have acknowledged (S14).
+// splitWithPowerFailure cuts the power of all machines at one of the steps that end the parent. The children must
+// start, and keep the writes that they have acknowledged (S14).
 func splitWithPowerFailure(s *scene) {
 	s.makeReady()
 	s.holding = false
@@ -58,8 +58,9 @@ func retryAtAChild(s *scene) {
 	s.expect("a child answers the retry", o.outcome == answered && a.to != targetShard)
 }
 
-// lateEndShard delivers EndShard right after the split is given up, while the stores still have
-// their copies. It comes again during the next attempt, and after that has ended.
+// lateEndShard delivers the instruction EndShard right after a split is abandoned, while the stores still have their
+// copies. It delivers the same instruction again during the next attempt at the split, and once more after that
+// attempt.
 func lateEndShard(s *scene) {
 	s.makeReady()
 	s.splits.withholds = func(o *pdpb.Order) bool { return o.GetEndShard() != nil }
@@ -88,8 +89,9 @@ func fastWithLeases(_ *World, s *shape) {
 	s.workerDelay, s.applierDelay, s.syncDelay, s.recorderDelay = 100*microsecond, 100*microsecond, 200*microsecond, 200*microsecond
 }
 
-// slowLeaderWithALease keeps the leader from applying the end while its followers serve as
-// children. It gets writes for its log, and reads of a key that a child has overwritten (S12, S13).
+// slowLeaderWithALease keeps the leader from applying the entry that ends the parent, while the followers' stores
+// already serve the children. The old leader then gets writes, and reads of a key that a child has overwritten (S12,
+// S13).
 func slowLeaderWithALease(s *scene) {
 	s.makeReady()
 	s.renewLease(s.leader, 50*millisecond)
@@ -124,8 +126,9 @@ func endWithoutADriver(s *scene) {
 	s.awaitEnded()
 }
 
-// slowFollowers tells both followers to begin the children before they have applied the end. They
-// must keep their copies, because snapshots would stop the keys for long (S17).
+// slowFollowers tells both followers to start the children before they have applied the parent's end. They must keep
+// their copies of the children's data, because fetching snapshots instead would make the keys unavailable for a long
+// time (S17).
 func slowFollowers(s *scene) {
 	s.makeReady()
 	told := 0
@@ -145,8 +148,8 @@ func slowFollowers(s *scene) {
 	s.expect("no store needs a snapshot", s.staged == snapshots)
 }
 
-// stuckFollower keeps a follower from the end for longer than it holds its copy. It must then get
-// the children by snapshots (S17).
+// stuckFollower keeps a follower from applying the parent's end until it has dropped its copy of the children's data.
+// The follower must then get the children by snapshots (S17).
 func stuckFollower(s *scene) {
 	s.makeReady()
 	stuck, snapshots := s.followers[0], s.staged

@@ -14,8 +14,8 @@ import (
 // In these scenarios a split loses the stores, the copies or the records that it relies on (S16 to
 // S18).
 
-// proofOnAFollower loses the only store that has ended, and the logs of the others. The parent must
-// go on unsplit, and the children must disappear when that store returns.
+// proofOnAFollower lets only one follower apply the end of the parent. It then takes that store down, and deletes the
+// logs of the other stores. The parent must go on unsplit, and the children must disappear when the follower returns.
 func proofOnAFollower(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -27,22 +27,23 @@ func proofOnAFollower(s *scene) {
 	away.start()
 }
 
-// endUnreported lets one store end and begin the children, without the driver's knowledge.
+// endUnreported lets one store apply the parent's end and start the children, without reporting that to the driver.
 func (s *scene) endUnreported(n *node) {
 	n.mute = true
 	s.advance(2 * reportEvery)
 	s.endOnlyOn(n)
 }
 
-// loseAllBut takes a store down with its log, and restarts the others without theirs.
+// loseAllBut crashes one store, which keeps its log. It restarts the other stores without their logs.
 func (s *scene) loseAllBut(away *node) {
 	away.crash()
 	away.mute = false
 	s.restartWithoutLogs(s.others(away)...)
 }
 
-// proofOnTheLeader is proofOnAFollower for the store that led last, without which no recovery
-// completes by itself (R22). Either it returns with its proof, or an administrator gives it up.
+// proofOnTheLeader is like proofOnAFollower, but the only store that has applied the parent's end is the last leader.
+// No recovery completes by itself without that store (R22). Either the store returns and shows that the parent has
+// ended, or an administrator gives the store up.
 func proofOnTheLeader(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -74,8 +75,9 @@ func (s *scene) forceRecovery(id ident.ShardID) {
 
 func shortLog(_ *World, s *shape) { s.tinyLog, s.retain = true, int64(s.workers)*(8<<10) }
 
-// loseCopy makes a follower install a snapshot of the parent, which ends its copy (S8). It may take
-// several absences, because the leader keeps its log for a while after an earlier snapshot.
+// loseCopy makes a follower install a snapshot of the parent, which discards its copy of the children's data (S8).
+// The follower may have to miss writes several times, because the leader keeps its log for a while after an earlier
+// snapshot.
 func (s *scene) loseCopy(n *node) {
 	space := n.rows[targetShard].Space
 	s.awaitReported("the follower installs a snapshot", func() bool {
@@ -101,8 +103,8 @@ func (s *scene) missWrites(n *node) {
 	s.quiet()
 }
 
-// proofWithoutAnyCopy loses the copies of both followers, and then the leader. They must copy the
-// children from the parent that has ended (S17).
+// proofWithoutAnyCopy makes both followers lose their copies of the children's data, and then takes the leader down.
+// The followers must copy the children again from their ended replicas of the parent (S17).
 func proofWithoutAnyCopy(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -148,8 +150,8 @@ func (n *node) sealedEmpty(id ident.ShardID) bool {
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_SEALED && r.Applied == 0
 }
 
-// childWithoutState loses the only store that has ended, after it has sent snapshots of one child.
-// The other child must wait for that store, or for a forced recovery from its parent (S18).
+// childWithoutState takes down the only store that has applied the parent's end, after that store has sent snapshots
+// of one child. The other child must wait for that store, or for a forced recovery from its parent (S18).
 func childWithoutState(s *scene) {
 	s.makeReady()
 	s.quiet()

@@ -51,14 +51,14 @@ func (c *client) successorsOf(id ident.ShardID) []*kvpb.Successor {
 	return c.successors[id]
 }
 
-// learn notes the successors in a refusal, unless the shard has superseded them.
+// learn remembers the children of a split that a refusal names, unless the parent's record has superseded them since.
 func (c *client) learn(d *kvpb.ErrorDetail) {
 	if s := d.GetSuccessors(); s != nil && s[0].Epoch.Version > c.world.pd.records[d.Shard-1].Version {
 		c.successors[ident.ShardID(d.Shard)] = s
 	}
 }
 
-// scanned picks the shard for a scan of an initial shard's keys.
+// scanned picks the shard to scan: the given initial shard or, after splits, one of its descendants.
 func (c *client) scanned(id ident.ShardID) ident.ShardID {
 	for {
 		successors := c.successorsOf(id)

@@ -47,8 +47,8 @@ func directedSplits() []directedSplit {
 	}
 }
 
-// directedSplitOf returns the scenario of every second seed with splits, and nil for all others.
-// The period is odd, so that a campaign that takes every fourth seed also meets all scenarios.
+// directedSplitOf returns a scripted scenario for every second seed with splits, and nil for all other seeds. The
+// scenarios repeat after an odd number of seeds, so that a campaign that takes every fourth seed still runs them all.
 func directedSplitOf(seed uint64) *directedSplit {
 	all := directedSplits()
 	slot := (seed - SplitSeeds) % uint64(2*len(all)+1)
@@ -58,7 +58,7 @@ func directedSplitOf(seed uint64) *directedSplit {
 	return &all[slot/2]
 }
 
-// reshape removes from a run all that could keep the scenario from its situation.
+// reshape turns off all parameters of a run that could keep the scenario from reaching its intended situation.
 func (d *directedSplit) reshape(w *World, s *shape) {
 	s.stores, s.replicas, s.shards, s.members = 3, 3, 1, [][]int{w.rng.Perm(3)}
 	s.moves, s.quorumLoss, s.largeValues, s.lazy = false, false, false, false
@@ -90,7 +90,7 @@ type scene struct {
 	// While holding, the instructions that end the parent or raise its fence are not delivered.
 	holding  bool
 	endShard *pdpb.Order // the first that was held
-	keys     int         // that newKey has returned
+	keys     int         // the number of keys that newKey has returned
 }
 
 // sceneTimeout bounds each wait of a scenario.
@@ -103,7 +103,8 @@ func (s *scene) await(what string, holds func() bool) {
 	}
 }
 
-// awaitReported is await for a condition on reports, which are too costly to read at each event.
+// awaitReported is like await, but tests the condition only periodically. Use it for conditions on the stores'
+// reports, which are too costly to read after each event.
 func (s *scene) awaitReported(what string, holds func() bool) {
 	if !s.poll(sceneTimeout, holds) {
 		s.fail("the scenario waits in vain until %s; %s", what, s.unfinishedSplit())
@@ -144,7 +145,7 @@ func (s *scene) castRoles() {
 	s.leader, s.followers = s.roles()
 }
 
-// begin begins an attempt.
+// begin starts an attempt to split targetShard.
 func (s *scene) begin() {
 	s.expect("the split begins", s.beginSplit(targetShard))
 	s.children = nil
@@ -153,8 +154,8 @@ func (s *scene) begin() {
 	}
 }
 
-// makeReady takes a split to the point where its leader is about to get EndShard. The scenario
-// then decides when that happens, with end.
+// makeReady takes a split to the point where its leader is about to get EndShard. The instruction is held back until
+// the scenario calls s.end.
 func (s *scene) makeReady() {
 	s.castRoles()
 	s.holding = true
@@ -178,7 +179,7 @@ func (s *scene) end() {
 	s.leader.kick()
 }
 
-// endOnlyOn commits the end, and lets only one store apply it and begin the children.
+// endOnlyOn commits the entry that ends the parent, but lets only the store n apply it and start the children.
 func (s *scene) endOnlyOn(n *node) {
 	for _, other := range s.others(n) {
 		other.pause(applierLoop)
@@ -246,7 +247,7 @@ func (s *scene) awaitLeader(id ident.ShardID) {
 	s.awaitReported(fmt.Sprintf("shard %v has a leader", id), func() bool { return s.World.leader(id) != nil })
 }
 
-// successors are the children as a store that has ended names them.
+// successors returns the split's children in the form in which a store reports them after the parent has ended.
 func (s *scene) successors() (all []*kvpb.Successor) {
 	p := s.parent()
 	for _, c := range p.Split.Children {

@@ -39,14 +39,15 @@ type touched struct {
 type effect struct {
 	key, value string
 	deleted    bool
-	expiry     uint64     // of the record, 0 for none
-	version    uint64     // of the record
-	at         Time       // when a replica first applied it
-	operation  *operation // whose it is; nil for a delete not yet claimed
-	foreign    bool       // it only keeps the place of an effect on a key of another child
-	reaped     bool       // possibly removed by expiry, so it needs no operation
+	expiry     uint64 // of the record, 0 for none
+	version    uint64 // of the record
+	at         Time   // when a replica first applied it
+	// operation caused the write. It is nil for a delete that has not been matched to an operation yet.
+	operation *operation
+	foreign   bool // foreign marks a placeholder for a write whose key went to the other child of a split.
+	reaped    bool // possibly removed by expiry, so it needs no operation
 
-	// For the keys of collections, where value may be a head.
+	// These fields are set only for the keys of collections. The field value may then hold a collection's head.
 	typ      collection.Type
 	source   *opSource
 	contents *contents
@@ -103,7 +104,8 @@ type tappedBatch struct {
 // dataPrefix is the prefix of user keys in the engine.
 const dataPrefix = 'd'
 
-// isTapped reports whether the writes of an engine key are effects. See addObserved for collections.
+// isTapped reports whether the checker takes the writes of an engine key from the batch. It gets those of collections
+// through addObserved instead.
 func isTapped(key []byte) bool {
 	return key[0] == dataPrefix && !isCollectionKey(string(keys.UserKey(key)))
 }
@@ -191,8 +193,8 @@ func (n *node) reached(id ident.ShardID) *progress {
 	return &progress{}
 }
 
-// respondsFrom returns the state that covers the node's responses for a shard. A response that
-// waits for a sync can outlast its replica, which a move or a split discards.
+// respondsFrom returns the applied state against which the node's responses for a shard are checked. That may be the
+// last state of a discarded replica: a move or a split can discard a replica while a response waits for a sync.
 func (n *node) respondsFrom(id ident.ShardID) *progress {
 	p := n.reached(id)
 	if last := n.discarded[id]; p.index == 0 && last != nil {

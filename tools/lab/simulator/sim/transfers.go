@@ -52,7 +52,7 @@ func balance(value string) int64 {
 	return integer(n)
 }
 
-// counterpart is the value that the second account has beside this value of the first.
+// counterpart returns the value that the second account must have when the first account has the given value.
 func counterpart(first string) string {
 	if first == "" {
 		return ""
@@ -113,8 +113,8 @@ func (x *Checker) checkTransfer(o *operation, r *kvpb.TxnResponse) {
 	}
 }
 
-// attributeInTag checks the effects of transfers on keys other than the first account, and reports
-// whether e is one.
+// attributeInTag reports whether e is a transfer's write to a key other than the first account. If so, it checks the
+// write.
 func (x *Checker) attributeInTag(h *history, e *effect) bool {
 	if !strings.HasPrefix(e.key, "{") || strings.HasSuffix(e.key, firstAccount) {
 		return false

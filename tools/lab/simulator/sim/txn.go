@@ -35,19 +35,19 @@ type bank struct {
 	*World
 	accounts, notes []string
 	tellers         []*teller
-	routers         []*router // nil before it opens
+	routers         []*router // nil until the workload starts
 	follower        *follower // nil in most runs
 	calls           []*bankCall
 	closed          bool // no further call begins
 
-	pause       Time    // between two calls of a teller, at most
-	limit       Time    // of an attempt at a transaction
-	routerSkews []int64 // from which each router's is drawn, in ms
+	pause       Time    // the longest pause between two calls of a teller
+	limit       Time    // the time limit of one attempt at a transaction
+	routerSkews []int64 // each router's clock skew is drawn from these values, in ms
 	faults      routerFaults
 	// unsynced turns txn.sync off on all stores.
 	unsynced bool
-	// onStep, if set, is called when a store answers a step that needs a sync, in the middle of an
-	// event. It must only schedule what it does.
+	// onStep, if set, is called when a store answers a transaction's step that needs a sync. It runs in the middle of
+	// an event, so it must schedule its actions instead of running them.
 	onStep func(kind request.Kind, n *node)
 	gates  []*gate // of a scene
 
@@ -66,10 +66,10 @@ type TransactionCounts struct {
 	Decided  int // answers to TxnDecide
 	Resolved int // old locks that a request met
 	Adopted  int // abandoned transactions that a store listed
-	Cuts     int // backups that held
+	Cuts     int // consistent backups that succeeded
 	Deltas   int // that were compared with their cut
-	Edits    int // of collections in these
-	Chains   int // that have ended
+	Edits    int // edits of collections in those deltas
+	Chains   int // chains of backup deltas that have ended
 }
 
 // The stores' timing of transactions, which fits elections of 100 to 200 ms.
@@ -80,14 +80,17 @@ const (
 	drainLimit    = 100 * millisecond
 )
 
-// drawBank makes a run small, since many such runs are needed.
+// drawBank draws the parameters of a run with transactions over shards. It keeps the run small, because many such
+// runs are needed.
 func (s *shape) drawBank(w *World, p *bankScenario) {
 	if p.splits {
 		s.drawSplits(w)
 	}
 	s.bank, s.early, s.largeValues, s.clients = true, false, false, 0
 	s.moves = s.moves && p.chaos
-	if s.disk && s.sync != store.SyncAlways { // steps rely on such a log, so a majority must keep it (X22)
+	// In this mode the steps of transactions are durable only through the log on disk, so a majority must keep its
+	// logs (X22).
+	if s.disk && s.sync != store.SyncAlways {
 		s.quorumLoss = false
 	}
 	if !s.moves && w.odds(0.8) {
@@ -213,7 +216,7 @@ func (b *bank) served(f *flight, n *node, sent *kvpb.Request) {
 	}
 }
 
-// heal ends the faults of the routers. The calls in flight are the last.
+// heal ends the faults of the routers. The calls in flight finish, and no new call begins.
 func (b *bank) heal() { b.faults, b.onStep, b.closed = routerFaults{}, nil, true }
 
 // settle waits until all calls have ended, and the stores have nothing left of any transaction.

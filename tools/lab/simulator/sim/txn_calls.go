@@ -22,16 +22,16 @@ type bankCall struct {
 	txn     *kvpb.TxnRequest
 	session *kvpb.Session // nil: a router's session covers its retries
 	options transact.Options
-	// expected are the values that its conditions demand, "" for an absent key.
+	// expected holds the value that each of the call's conditions demands, or "" for an absent key.
 	expected map[*kvpb.Condition]string
 
 	began, ended  Time
 	outcome       outcome
 	answer        *kvpb.TxnResponse
-	answersDiffer bool // a repeat was told another result
+	answersDiffer bool // a retry got a different result
 
-	// unsynced lists the responses to the call that a power failure may undo. If that happens, excused is set, and
-	// the call is checked like one whose outcome is unknown.
+	// unsynced lists the responses to the call that a power failure may undo. If one is undone, excused is set, and
+	// the call is checked as if its outcome were unknown.
 	unsynced []unsyncedResponse
 	excused  bool
 
@@ -51,7 +51,7 @@ const (
 	keyScan // each key is read at its own moment
 	rangeDeletion
 	backupCut
-	nodeFetch // of the nodes that its op reads
+	nodeFetch // fetches the collection nodes that the call's op reads
 )
 
 // staleAge is what a stale read allows.
@@ -145,8 +145,9 @@ func (b *bank) readSome(keys []string) *bankCall {
 	return c
 }
 
-// transfer moves money between accounts if they are unchanged. It opens those that are absent, and
-// may close the first. Otherwise it reads them and may write a note.
+// transfer returns a transaction that moves money between accounts, if they are unchanged. It creates absent
+// accounts, and may delete the first account. If an account has changed, the transaction reads the accounts and may
+// write a note.
 func (b *bank) transfer(accounts []string) *bankCall {
 	c := b.newCall(transaction)
 	moved := int64(0)
@@ -236,7 +237,8 @@ func (c *bankCall) guarded(b *bank, op *kvpb.TxnOp) *kvpb.TxnOp {
 	return op
 }
 
-// unchanged returns the condition of a client that has just read a key.
+// unchanged returns a condition that the key still has its present state, as a client would send after reading the
+// key.
 func (c *bankCall) unchanged(b *bank, key string) *kvpb.Condition {
 	condition, e := &kvpb.Condition{}, b.newest(key)
 	switch {

@@ -42,7 +42,7 @@ func (b *bank) changes(key string) []*effect { return b.checker.history(b.shardO
 // newest returns the last effect on a key.
 func (b *bank) newest(key string) *effect { return b.checker.history(b.shardOf(key)).newest(key) }
 
-// checkAnswer checks what an answer shows by itself.
+// checkAnswer makes the checks that need only a call's answer, and no history.
 func (b *bank) checkAnswer(c *bankCall) {
 	ops := write.Branch(c.txn, c.answer)
 	if len(ops) != len(c.answer.Answers) {
@@ -131,7 +131,8 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 	return []*step{s}
 }
 
-// allowStaleness widens the time of a stale read. A follower may also be ahead of its leader.
+// allowStaleness widens the interval in which a stale read may appear to happen. The interval has no end, because a
+// follower may have applied more than its leader.
 func (w *World) allowStaleness(s *step) {
 	s.began, s.ended = s.began-staleAge-Time(w.mostSkew-w.leastSkew+1)*millisecond, never
 }
@@ -167,8 +168,8 @@ func (c *bankCall) compared() (reads []keyRead) {
 	return reads
 }
 
-// unknownSteps returns the step of a call without an answer, if the histories have one of its
-// values. They must then have all that its branch is sure to write.
+// unknownSteps returns the step of a call that got no answer, if the histories contain any value that the call wrote.
+// The histories must then contain every write that the call's branch is sure to make.
 func (b *bank) unknownSteps(c *bankCall) []*step {
 	s := &step{call: c, began: c.began, ended: never}
 	branch := c.txn.ElseOps

@@ -14,15 +14,15 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// teller is a client of a bank. It has one call in flight. If it may, it repeats a slow call through
-// another router, while the first may still be working on it.
+// teller is a client of the bank workload. It has one call in flight. If a retry is safe, it repeats a slow call
+// through another router, while the first router may still be working on the call.
 type teller struct {
 	bank    *bank
 	session clientSession
 	idle    bool // the bank has closed
 }
 
-// next begins a call, and the one after it when it has ended.
+// next begins a call. When that call ends, the teller begins another, until the bank is closed.
 func (t *teller) next() {
 	b := t.bank
 	if t.idle = b.closed; t.idle {
@@ -52,7 +52,7 @@ func (t *teller) do(c *bankCall, then func()) {
 	case !c.writes(), c.kind == rangeDeletion:
 	case b.odds(0.7):
 		c.session = t.nextSession()
-	default: // as from Redis
+	default: // no session, like a call from a Redis client
 		c.options = transact.Options{NoVersions: true, Quiet: c.isTransfer() && b.odds(0.5)}
 	}
 	(&callRun{bank: b, call: c, then: then}).send()
@@ -135,7 +135,7 @@ func (a *callRun) retry() {
 	case safe && b.now-c.began < b.callTimeout() && !b.closed:
 		a.sent++ // cancels the timeout
 		pause := 20 * millisecond
-		if c.kind == backupCut { // shards rest after a pause
+		if c.kind == backupCut { // a shard that has paused for a backup does not pause again at once
 			pause = 200 * millisecond
 		}
 		b.after(b.between(millisecond, pause), a.resend)

@@ -30,7 +30,7 @@ func (t *teller) backUp() {
 	t.do(b.reading(backupCut, b.keys()), func() { b.after(b.between(20*millisecond, 200*millisecond), t.backUp) })
 }
 
-// backup is a cut that a router makes and reads.
+// backup is a consistent snapshot of all shards (a cut), which a router makes and then reads.
 type backup struct {
 	router  *router
 	call    *bankCall
@@ -94,7 +94,7 @@ func (k *backup) flightOf(s *cut.Step) *flight {
 	return &flight{step: &transact.Step{Request: s.Request, Pin: s.Pin, Deadline: s.Deadline}, store: s.Store, call: k.call, respond: func(*kvpb.Response) {}}
 }
 
-// read scans the pins one after another, the first from a key on.
+// read scans the snapshots of the shards (pins) one after another. The scan of pins[0] starts at the given key.
 func (k *backup) read(pins []cut.Pin, from []byte) {
 	r := k.router
 	if len(pins) == 0 {
@@ -128,20 +128,21 @@ func (k *backup) end(response *kvpb.Response) {
 
 // The rest of this file has the directed scenarios for backups. If one makes a cut fail, the router makes another.
 
-// holdCutStep holds one step of cuts at some shards.
+// holdCutStep holds back the requests for one step of a backup that go to the given shards.
 func (s bankScene) holdCutStep(step kvpb.CutStep, shards ...ident.ShardID) *gate {
 	return s.holdIf(func(f *flight) bool {
 		return f.step.Request.GetCutStep().GetStep() == step && slices.Contains(shards, f.step.Pin.Shard)
 	})
 }
 
-// beginBackup begins a backup, and waits until a gate holds it.
+// beginBackup begins a backup, and waits until the gate g holds back one of its requests.
 func (s bankScene) beginBackup(g *gate) {
 	s.begin(s.reading(backupCut, s.keys()))
 	s.awaitHeld(g)
 }
 
-// writesBetweenPins writes to the first shard after its pin, and then to the second before its pin (B3).
+// writesBetweenPins writes to the first shard after it has taken its snapshot for a backup. It then writes to the
+// second shard before that shard takes its snapshot (B3).
 func writesBetweenPins(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, otherShard)
 	s.holdCutStep(kvpb.CutStep_CUT_STEP_CONFIRM, otherShard)
@@ -153,7 +154,8 @@ func writesBetweenPins(s bankScene) {
 	s.advance(15 * millisecond)
 }
 
-// commitAfterDrain commits a transfer between drain and pin, and keeps its other part prepared (B3).
+// commitAfterDrain commits a transfer after a backup's step DRAIN, and before the shards take their snapshots. The
+// transfer's part in the second shard stays prepared (B3).
 func commitAfterDrain(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
 	s.beginBackup(pins)
@@ -163,8 +165,8 @@ func commitAfterDrain(s bankScene) {
 	s.advance(cutPause)
 }
 
-// deposedLeaderPins cuts a leader off after its drain. It pins a state that lacks a write of its
-// successor, and the other shard pins a later write (B3).
+// deposedLeaderPins isolates a leader after a backup's step DRAIN. That leader's snapshot lacks a write of its
+// successor, while the other shard's snapshot includes an even later write (B3).
 func deposedLeaderPins(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
 	s.beginBackup(pins)
@@ -177,7 +179,8 @@ func deposedLeaderPins(s bankScene) {
 	s.network.isolate(deposed.id)
 	s.await("another store leads", func() bool { return s.leader(homeShard) != deposed })
 	if successor, cache := s.leader(homeShard), &s.routers[0].cache; successor != nil {
-		cache.Confirm(cache.Table().Shard(homeShard), successor.id) // a write in its log would keep it from pinning
+		// Route to the successor: a write in the old leader's log would keep it from taking its snapshot.
+		cache.Confirm(cache.Table().Shard(homeShard), successor.id)
 	}
 	s.run(s.set(s.notes[0]))
 	s.run(s.set(s.notes[1]))
@@ -187,7 +190,8 @@ func deposedLeaderPins(s bankScene) {
 	s.network.heal()
 }
 
-// pinLostDuringBackup lets the second pin lapse after the first is read, and a transfer follow (B5).
+// pinLostDuringBackup lets the second shard's snapshot expire after a backup has read the first shard's snapshot. A
+// transfer runs in between (B5).
 func pinLostDuringBackup(s bankScene) {
 	s.beginBackup(s.holdIf(func(f *flight) bool { return f.step.Request.GetPinPage() != nil && f.step.Pin.Shard == otherShard }))
 	s.run(s.pay(s.accounts[0], s.accounts[1]))

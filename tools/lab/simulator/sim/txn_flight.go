@@ -24,10 +24,11 @@ type flight struct {
 	store   ident.StoreID // if not zero, the only one to ask
 	call    *bankCall     // optional
 	respond func(*kvpb.Response)
-	moved   func(doubt *kvpb.ErrorDetail) // of a pinned step
+	// moved is called if other shards have replaced the shard to which the step is pinned.
+	moved func(doubt *kvpb.ErrorDetail)
 
 	router   *router
-	write    *session.Write // if the router numbers it
+	write    *session.Write // set if the write uses the router's own session
 	session  *kvpb.Session
 	attempts retry.Attempts
 	began    Time

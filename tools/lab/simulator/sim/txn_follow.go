@@ -16,9 +16,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// follower is a continuous backup, on the real router/routing/cut and shard/delta. It reads both the changes and the
-// whole of each cut: the first cut plus all deltas must equal it (B9, B10). It dies with its router, and
-// goes on from its last delta.
+// follower simulates a continuous backup, with the real router/routing/cut and shard/delta. From each consistent
+// snapshot (cut) it reads both the delta and all keys. The first cut plus all deltas must equal the latest cut (B9,
+// B10). When its router dies, the backup resumes from its last delta.
 type follower struct {
 	bank      *bank
 	positions []*kvpb.CutPosition // nil: the next cut begins a chain
@@ -33,23 +33,25 @@ type savedKey struct {
 	elements []collection.Element
 }
 
-// followerRound reads one cut.
+// followerRound reads one consistent snapshot for the continuous backup.
 type followerRound struct {
 	backup
 	follower *follower
-	open     int // reads
+	open     int // the number of reads in flight
 	failure  *kvpb.ErrorDetail
 	changed  []*kvpb.Record
 	whole    map[string]*savedKey
 }
 
-// followerTimeout is after how long a round is taken to have died with its router.
+// followerTimeout is the time after which the continuous backup assumes that its router has died, and gives up the
+// round.
 const followerTimeout = 600 * millisecond
 
-// followed says whether a run of a bank has a follower.
+// followed reports whether this run of the bank workload has a continuous backup.
 func (b *bank) followed() bool { return b.seed%5 < 2 && b.releases.level >= level.Deltas }
 
-// startFollower waits for the first cut, so that the deltas cover the whole run.
+// startFollower starts the continuous backup. It waits for the first snapshot, so that the deltas cover the whole
+// run.
 func (b *bank) startFollower() {
 	f := &follower{bank: b}
 	b.follower = f
@@ -69,7 +71,7 @@ func (f *follower) next() {
 	b.after(followerTimeout, r.pause)
 }
 
-// pause ends the round, unless another has replaced it.
+// pause ends this round of the continuous backup, unless a later round has replaced it.
 func (r *followerRound) pause() {
 	if f := r.follower; f.round == r {
 		f.round = nil
@@ -94,7 +96,8 @@ func (r *followerRound) readAll() {
 	}
 }
 
-// ask passes a successful response on. The last one completes the round.
+// ask sends a read to a shard's snapshot, and passes a successful response to the callback. The round is complete
+// when its last read has been answered.
 func (r *followerRound) ask(pin cut.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
 	r.open++
 	deadline := r.router.now().Add(r.router.bank.limit.duration())
@@ -183,8 +186,8 @@ func (r *followerRound) complete() {
 	r.end(nil)
 }
 
-// apply applies a delta to the saved keys. Where a real backup would fetch a collection's elements from the cut,
-// it takes them from whole.
+// apply applies a delta to the saved keys. A real backup would fetch a collection's elements from the snapshot. Here
+// they come from the given map, which holds the whole snapshot.
 func (f *follower) apply(changed []*kvpb.Record, whole map[string]*savedKey) {
 	f.bank.counts.Deltas++
 	for _, record := range changed {

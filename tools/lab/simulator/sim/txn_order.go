@@ -34,10 +34,10 @@ type step struct {
 	began, ended Time
 	reads        []keyRead
 	writes       []keyWrite
-	// showsExpired allows it to read records that have expired.
+	// showsExpired allows the step to read records that have expired.
 	showsExpired bool
-	// deletesBlindly allows the step to see a key as absent that it deletes itself, in a part of its transaction
-	// that is applied after the call has returned.
+	// deletesBlindly allows the step to observe the absence of a key that it deletes itself. The deletion is in a
+	// part of its transaction that is applied only after the call has returned.
 	deletesBlindly bool
 
 	later   []*step
@@ -175,7 +175,8 @@ func (o *serialOrder) orderWrites(key string, mayDelete func(*effect) bool) {
 	o.states[key] = states
 }
 
-// replacedWhileLive reports whether the next writer has read a state, which therefore never expired.
+// replacedWhileLive reports whether the step that overwrote a key's state had also read that state. If so, the state
+// did not expire.
 func (o *serialOrder) replacedWhileLive(key string, at int) bool {
 	states := o.states[key]
 	if at+1 == len(states) || states[at+1].writer == nil {
@@ -208,7 +209,8 @@ func (o *serialOrder) nextWriter(key string, at int) *step {
 	return o.states[key][at+1].writer
 }
 
-// place orders a step after the writer of the key's state first, and before the writer that ends its state last.
+// place orders a step within a range of the key's states: after the writer of states[first], and before the writer
+// that replaces states[last].
 func (o *serialOrder) place(s *step, key string, first, last int) {
 	precede(o.states[key][first].writer, s)
 	precede(s, o.nextWriter(key, last))
@@ -264,8 +266,8 @@ func (o *serialOrder) orderAbsence(s *step, key string) {
 	}
 }
 
-// orderByRealTime links the steps through a chain of the moments at which they ended, which takes
-// fewer edges than all pairs.
+// orderByRealTime orders each step after all steps that ended before it began. The edges run through a chain of the
+// steps' end times, which needs fewer edges than linking all pairs.
 func (o *serialOrder) orderByRealTime(steps []*step) {
 	var moments []*step
 	for _, s := range steps {
@@ -315,7 +317,7 @@ func (o *serialOrder) cycle() []*step {
 	return shortened(path)
 }
 
-// shortened takes every shortcut that an edge offers within a cycle.
+// shortened makes a cycle shorter, by following each edge that skips some of its steps.
 func shortened(cycle []*step) (short []*step) {
 	for at := 0; at < len(cycle); {
 		s := cycle[at]
@@ -330,7 +332,8 @@ func shortened(cycle []*step) (short []*step) {
 	return short
 }
 
-// narrow drops the states of an ambiguous read that would close a cycle. One must remain.
+// narrow removes the candidate states of an ambiguous read that would create a cycle. The run fails if no candidate
+// remains.
 func (o *serialOrder) narrow(r ambiguousRead) {
 	left := slices.DeleteFunc(r.candidates, func(at int) bool {
 		return o.precedes(r.step, o.states[r.key][at].writer) || o.precedes(o.nextWriter(r.key, at), r.step)

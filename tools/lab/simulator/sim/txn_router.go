@@ -24,7 +24,8 @@ type router struct {
 	forgetter   transact.Forgetter
 	session     *session.Session
 
-	// Its wall clock is skew ms ahead, and its session adds correction to that.
+	// skew is how far the router's wall clock is ahead, in ms. correction is added to that clock for the times in its
+	// session.
 	skew, correction int64
 	dead             bool
 	frozenUntil      Time
@@ -49,7 +50,8 @@ func (b *bank) startRouter(number int) {
 	r.watchRoutes()
 }
 
-// after schedules an event of the process, which a frozen one runs late and a dead one never.
+// after schedules an event of the router's process. The event is delayed while the router is frozen, and dropped if
+// the router has died.
 func (r *router) after(d Time, do func()) {
 	r.bank.after(d, func() {
 		switch {
@@ -66,7 +68,7 @@ func (r *router) now() time.Time {
 	return r.bank.wallTime().Add(time.Duration(r.skew) * time.Millisecond)
 }
 
-// until converts a time of its clock into a delay.
+// until returns the delay until the router's clock shows t.
 func (r *router) until(t time.Time) Time {
 	return Time((t.Sub(r.now()) + time.Microsecond - 1) / time.Microsecond)
 }
@@ -167,7 +169,7 @@ func (r *router) forget(a *kvpb.TxnAttempt) {
 type machineRun struct {
 	router  *router
 	machine transact.Machine
-	call    *bankCall // nil if it resolves another's transaction
+	call    *bankCall // nil if the run resolves a transaction that another call began
 	respond func(*kvpb.Response)
 	done    func() // optional
 	ended   bool

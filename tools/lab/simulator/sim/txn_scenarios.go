@@ -17,7 +17,7 @@ type bankScenario struct {
 	chaos  bool // random faults follow
 }
 
-// bankScenarios are those with random calls.
+// bankScenarios returns the scenarios in which the bank's clients make random calls.
 func bankScenarios() []bankScenario {
 	return []bankScenario{
 		{name: "transactions in chaos", act: (*bank).openWithFewFaults, chaos: true},
@@ -63,7 +63,8 @@ func (b *bank) openWithFewFaults() {
 	b.open(2 + b.rng.IntN(3))
 }
 
-// openWithManyFaults draws each kind of fault by itself, so that some runs have only one.
+// openWithManyFaults starts the bank with frequent faults of routers. It draws the rate of each kind of fault
+// independently, so that some runs have only one kind.
 func (b *bank) openWithManyFaults() {
 	b.faults = routerFaults{
 		death: pick(b.World, 0, 0.01, 0.04), freeze: pick(b.World, 0, 0.01, 0.03), loss: pick(b.World, 0, 0.02, 0.06), late: pick(b.World, 0, 0.02, 0.06),
@@ -71,7 +72,7 @@ func (b *bank) openWithManyFaults() {
 	b.open(3 + b.rng.IntN(3))
 }
 
-// dyingRouters leaves the stores alone, so that many transactions get far.
+// dyingRouters injects faults into routers but not into stores, so that many transactions reach their later steps.
 func dyingRouters(b *bank) {
 	b.openWithManyFaults()
 	b.advance(b.shape.faultDuration)
@@ -83,8 +84,8 @@ func transactionsAcrossSplits(b *bank) {
 	b.advance(b.shape.faultDuration)
 }
 
-// transactionsWithSkewedClocks sets the stores' clocks apart as far as they may be, and the routers'
-// much further. Leaders change, and with them the time by which attempts end and records expire.
+// transactionsWithSkewedClocks skews the stores' clocks as far as is allowed, and the routers' clocks much further.
+// Each change of leader then also changes the clock by which transactions time out and records expire.
 func transactionsWithSkewedClocks(b *bank) {
 	b.routerSkews = []int64{-2000, -150, 0, 150, 2000, 40_000}
 	unevenClocks(b.World)

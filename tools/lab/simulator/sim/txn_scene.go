@@ -66,13 +66,13 @@ func (b *bank) moveInto(key string, id ident.ShardID) string {
 	return extendInto(b.pd.records[id-1].Range, key)
 }
 
-// gate holds flights back before their next try.
+// gate holds back the matching requests of routers before their next try.
 type gate struct {
 	matches func(*flight) bool
 	held    []*flight
 }
 
-// holds reports whether a gate has taken the flight.
+// holds passes a router's request to the first gate that matches it, and reports whether there was such a gate.
 func (b *bank) holds(f *flight) bool {
 	i := slices.IndexFunc(b.gates, func(g *gate) bool { return g.matches(f) })
 	if i >= 0 {
@@ -91,7 +91,7 @@ func (s bankScene) hold(kinds ...request.Kind) *gate {
 	return s.holdIf(func(f *flight) bool { return slices.Contains(kinds, f.kind()) })
 }
 
-// release removes gates. Another may take their flights.
+// release removes gates, and lets the requests that they held go on. A remaining gate may hold those requests again.
 func (s bankScene) release(gates ...*gate) {
 	for _, g := range slices.Clone(gates) {
 		s.gates = slices.DeleteFunc(s.gates, func(other *gate) bool { return other == g })
@@ -149,7 +149,7 @@ func (s bankScene) set(keys ...string) *bankCall {
 	return c
 }
 
-// pay returns a transfer of a fixed amount. It closes the first account if that empties it.
+// pay returns a transfer of a fixed amount. The transfer deletes the paying account if its balance becomes zero.
 func (s bankScene) pay(from, to string) *bankCall {
 	const amount = 5
 	c := s.newCall(transaction)

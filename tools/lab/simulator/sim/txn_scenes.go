@@ -32,7 +32,7 @@ func bankScenes() []bankScenario {
 	}
 }
 
-// powerScene gives each shard its own machines, so that one can lose what the other keeps.
+// powerScene gives each shard its own machines, so that a power failure can hit one shard and spare the other.
 func powerScene(name string, act func(s bankScene)) bankScenario {
 	p := directed(name, act)
 	p.shape = func(w *World, s *shape) {
@@ -62,14 +62,16 @@ func splitScene(name string, act func(s bankScene)) bankScenario {
 	return p
 }
 
-// powerFailureAfterPrepare strikes the other shard once the transfer has committed (X22).
+// powerFailureAfterPrepare cuts the power of otherShard after a transfer has committed, while its part there is only
+// prepared (X22).
 func powerFailureAfterPrepare(s bankScene) {
 	s.hold(request.TxnFinish)
 	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.failPower(s.storesOf(otherShard)...)
 }
 
-// powerFailureAfterDecision strikes the home once the other part is finished.
+// powerFailureAfterDecision cuts the power of the shard that decided a transfer, once the other shard has finished
+// its part.
 func powerFailureAfterDecision(s bankScene) {
 	forgets := s.hold(request.TxnForget)
 	s.begin(s.pay(s.accounts[0], s.accounts[1]))
@@ -77,8 +79,8 @@ func powerFailureAfterDecision(s bankScene) {
 	s.failPower(s.storesOf(homeShard)...)
 }
 
-// powerFailureAfterAbort strikes the home after a reader has had the transfer aborted and its part
-// dropped. Then its TxnDecide arrives.
+// powerFailureAfterAbort lets a reader abort a transfer and drop its prepared part. It then cuts the power of the
+// deciding shard. Only after that does the transfer's TxnDecide arrive.
 func powerFailureAfterAbort(s bankScene) {
 	decides := s.hold(request.TxnDecide)
 	s.begin(s.pay(s.accounts[0], s.accounts[1]))
@@ -87,7 +89,7 @@ func powerFailureAfterAbort(s bankScene) {
 	s.failPower(s.storesOf(homeShard)...)
 }
 
-// powerFailureAfterRepeat lets a reader ask the home for a commit whose sync has not ended.
+// powerFailureAfterRepeat lets a reader ask the deciding shard about a commit that this shard has not synced yet.
 func powerFailureAfterRepeat(s bankScene) {
 	for _, n := range s.storesOf(homeShard) {
 		n.pause(syncerLoop)
@@ -100,7 +102,7 @@ func powerFailureAfterRepeat(s bankScene) {
 	s.failPower(s.storesOf(homeShard)...)
 }
 
-// powerFailureAfterFinish strikes the other shard once the home has forgotten the commit.
+// powerFailureAfterFinish cuts the power of otherShard once the deciding shard has deleted its record of the commit.
 func powerFailureAfterFinish(s bankScene) {
 	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.advance(forgetEvery + 20*millisecond)
@@ -117,7 +119,8 @@ func readsBeforeFinish(s bankScene) {
 	s.advance(s.between(10*millisecond, 2*lockWait))
 }
 
-// staleReadAfterRestart asks a replica that has recent state, and has applied nothing since its start.
+// staleReadAfterRestart sends a stale read to a restarted replica. The replica's state is recent enough, but it has
+// applied no entry since its start.
 func staleReadAfterRestart(s bankScene) {
 	s.hold(request.TxnFinish)
 	s.run(s.set(s.accounts[0], s.accounts[1]))
@@ -128,8 +131,9 @@ func staleReadAfterRestart(s bankScene) {
 	s.advance(20 * millisecond)
 }
 
-// fetchBehindLock changes two keys while a read of one shard waits for a third. It sees the later
-// change and not the earlier one, which is not finished, so one Fetch must not suffice (X12).
+// fetchBehindLock changes two keys while a read of one shard waits for the lock on a third key. The read sees the
+// later change, but not the earlier change, whose transaction is unfinished. The router must therefore not trust a
+// single Fetch (X12).
 func fetchBehindLock(s bankScene) {
 	first := s.set(s.notes[0], s.accounts[1])
 	awaited := s.holdIf(func(f *flight) bool { return f.kind() == request.TxnFinish && f.call == first })
@@ -143,8 +147,8 @@ func fetchBehindLock(s bankScene) {
 	s.advance(20 * millisecond)
 }
 
-// absentInBothFetches opens an account after its first Fetch, and closes it before its second. The
-// other shard is read twice in between. A restart may then erase the memory of the removal (X12).
+// absentInBothFetches creates an account after a read's first Fetch of it, and deletes it before the second Fetch.
+// The other shard is read twice in between. A restart may then make the shard forget when the key was removed (X12).
 func absentInBothFetches(s bankScene) {
 	fetches := func(id ident.ShardID, second bool) *gate {
 		return s.holdIf(func(f *flight) bool {
@@ -165,8 +169,8 @@ func absentInBothFetches(s bankScene) {
 	}
 }
 
-// expiryUnderSharedLock lets a record expire that an undecided transaction has compared. Another one
-// must not both miss the record and precede that transaction (X3).
+// expiryUnderSharedLock lets a record expire after an undecided transaction has compared it. A second transaction
+// that finds the record expired must not be ordered before the first (X3).
 func expiryUnderSharedLock(s bankScene) {
 	expiring := s.set(s.notes[1])
 	expiring.txn.ThenOps[0].GetWrite().GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 30}}
@@ -181,8 +185,8 @@ func expiryUnderSharedLock(s bankScene) {
 	s.advance(25 * millisecond)
 }
 
-// latePrepare delivers a TxnPrepare again after its part is finished, while the home still has the
-// commit (X10).
+// latePrepare delivers a TxnPrepare again after its part is finished, while the deciding shard still has the record
+// of the commit (X10).
 func latePrepare(s bankScene) {
 	prepares, forgets := s.hold(request.TxnPrepare), s.hold(request.TxnForget)
 	s.begin(s.set(s.notes[0], s.notes[1]))
@@ -199,8 +203,8 @@ func latePrepare(s bankScene) {
 	s.run(s.reading(plainCall, s.notes[1:2]))
 }
 
-// slowFirstAttempt tells a retry that its branch is rolled back, removes the cause, and then lets the
-// first attempt go on (X10).
+// slowFirstAttempt holds back a transaction's first attempt until a retry has been rolled back. It then removes the
+// cause of the rollback, and lets the first attempt go on (X10).
 func slowFirstAttempt(s bankScene) {
 	c := s.set(s.notes[0], s.notes[1])
 	c.guarded(s.bank, c.txn.ThenOps[1])
@@ -216,8 +220,8 @@ func slowFirstAttempt(s bankScene) {
 	s.advance(30 * millisecond)
 }
 
-// forgottenCommit loses the answer to a TxnDecide. Its router asks only when the commit has been
-// listed, finished and forgotten, and then has no time for another attempt (X9, X10).
+// forgottenCommit loses the answer to a TxnDecide. The router asks for the decision only after the transaction has
+// been reported as abandoned, finished and forgotten. By then the router has no time for another attempt (X9, X10).
 func forgottenCommit(s bankScene) {
 	s.limit = 2 * abandonAfter
 	s.routers[0].dead = true // its successor has the new limit
@@ -237,7 +241,8 @@ func forgottenCommit(s bankScene) {
 	s.advance(s.limit)
 }
 
-// homeSplits splits the home of a commit whose router has died. A child must report it (X11).
+// homeSplits splits the shard that has committed a transaction, after the transaction's router has died. One of the
+// children must report the commit (X11).
 func homeSplits(s bankScene) {
 	s.hold(request.TxnAbort, request.TxnFinish)
 	s.run(s.pay(s.accounts[0], s.accounts[1]))

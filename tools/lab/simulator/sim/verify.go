@@ -21,11 +21,11 @@ import (
 type verification struct {
 	records map[ident.ShardID]*pdpb.VerifyRecord // in etcd
 	digests map[digestPlace]*pdpb.VerifyReport
-	// continuous is set while the drivers begin one pass after the other.
+	// continuous is set while the drivers start a new verification as soon as the previous one has ended.
 	continuous bool
-	// planted is the store that has got a wrong record, or zero.
+	// planted is the store to which the run has added a wrong record, or zero.
 	planted ident.StoreID
-	// plantedKey is the key of that record, which a late scan may show.
+	// plantedKey is the key of the wrong record that the run has added. A delayed scan may return it.
 	plantedKey string
 }
 
@@ -52,7 +52,7 @@ func (v *verification) install(d *driver) {
 	d.verifier.Parts, d.verifier.PartBytes = 16, 64<<(d.pd.world.seed%11)
 }
 
-// step advances a driver's passes, and fails the run at a false alarm.
+// step advances a driver's verifications. It fails the run if they report a difference that the run has not planted.
 func (v *verification) step(d *driver) {
 	w := d.pd.world
 	d.verifier.Interval = time.Hour
@@ -136,7 +136,8 @@ func problemsOf(resp *pdpb.VerifyShardsResponse) (text string, done bool) {
 	return strings.Join(problems, ", "), true
 }
 
-// plantDifference adds a record to one replica, which must be named, suspended, and good again after a rebuild.
+// plantDifference adds a record to one replica. The verification must identify that replica and suspend it, and must
+// find it good after its rebuild.
 func (v *verification) plantDifference(n *node, id ident.ShardID) {
 	w := n.world
 	key := pick(w, "!planted", "k1 planted", "~planted")

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// canLoseWindow reports whether the shape suits lostWindow: reads need rounds, and a tiny log would
-// end the stall by a snapshot.
+// canLoseWindow reports whether the run's parameters suit the scenario lostWindow. Leases must be off, so that reads
+// need read rounds. The log must not be tiny, or a snapshot would end the follower's stall.
 func (w *World) canLoseWindow() bool {
 	s := &w.shape
 	return !s.early && !s.leases && !s.tinyLog && !s.largeValues && !s.quorumLoss && s.replicas >= 3
@@ -53,7 +53,8 @@ func lostWindow(w *World) {
 	}
 }
 
-// loadUntil writes and reads at a store several times in each tick, and reports whether holds became true.
+// loadUntil writes and reads at a store several times in each tick. It reports whether the condition became true
+// within the time limit.
 func (w *World) loadUntil(n *node, limit Time, holds func() bool) bool {
 	for end := w.now + limit; w.now < end && w.failure == ""; {
 		if holds() {

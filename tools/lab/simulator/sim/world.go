@@ -44,9 +44,9 @@ type World struct {
 	staged, installed, failedSnapshots int // snapshots
 	departed                           int // stores dropped from a shard
 	recovered                          int // generations after the first
-	localReads                         int // that were served
+	localReads                         int // the number of local reads served
 
-	sessions            uint64 // that clients have
+	sessions            uint64 // the number of client sessions created
 	leastSkew, mostSkew int64  // of any clock, ever
 
 	failure string
@@ -108,8 +108,8 @@ func (w *World) after(d Time, do func()) {
 	w.events.push(event{at: w.now + max(d, 0), order: w.planned, do: do})
 }
 
-// until runs events until holds is true or the limit has passed, and reports whether it became
-// true. A nil holds runs to the limit.
+// until runs events until the condition is true or the time limit has passed. It reports whether the condition became
+// true. With a nil condition it runs to the limit.
 func (w *World) until(limit Time, holds func() bool) bool {
 	end := w.now + limit
 	for w.failure == "" {
@@ -131,8 +131,8 @@ func (w *World) until(limit Time, holds func() bool) bool {
 	return false
 }
 
-// poll is until for a condition that is costly and stays true: it tests it only every
-// pollInterval, not after each event.
+// poll is like World.until, but tests the condition only every pollInterval instead of after each event. Use it for a
+// condition that is costly, and that stays true once it holds.
 func (w *World) poll(limit Time, holds func() bool) bool {
 	const pollInterval = 10 * millisecond
 	end := w.now + limit
@@ -148,7 +148,7 @@ func (w *World) poll(limit Time, holds func() bool) bool {
 	return false
 }
 
-// advance runs the events of the next d.
+// advance moves virtual time forward by d, and runs the events that become due.
 func (w *World) advance(d Time) { w.until(d, nil) }
 
 // runEvent runs an event. A crashSignal crashes its store; any other panic fails the run.

@@ -45,7 +45,7 @@ type Terminal struct{}
 // Warnf prints nothing.
 func (*Terminal) Warnf(string, ...any) {}
 
-// Confirm refuses, with an error that has the words.
+// Confirm always refuses. Its error includes the words that the user was asked to type.
 func (*Terminal) Confirm(words string) error {
 	return exit.Misuse(errors.New("not confirmed: " + words))
 }

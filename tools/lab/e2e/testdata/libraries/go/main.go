@@ -87,7 +87,7 @@ func pubsub() string {
 	return "pubsub"
 }
 
-// events enables them on one router, and listens on the other.
+// events enables keyspace notifications on one router, and subscribes to them on the other.
 func events() string {
 	succeeds(a.ConfigSet(ctx, "notify-keyspace-events", "Ex").Err())
 	subscription := b.Subscribe(ctx, "__keyevent@0__:expired")

@@ -1,5 +1,5 @@
-// Command asynq checks the job queue asynq. It adds tasks through the first port, works on both, and
-// prints the name of each check that passes.
+// Command asynq checks the job queue asynq. It adds tasks through the first port, processes them through both ports,
+// and prints the name of each check that passes.
 //
 //	go run . PORT PORT
 package main

@@ -35,7 +35,8 @@ func main() {
 }
 
 func newGoRedis(replica bool) *redis.Client {
-	// DialTimeout also bounds the search for a Sentinel, so one dial to a frozen one must end sooner.
+	// DialTimeout also bounds the whole search for a Sentinel, so a single dial to an unresponsive Sentinel must time
+	// out sooner.
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 3 * time.Second}, Config: encryption()}
 	return redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: name, SentinelAddrs: sentinels(), ReplicaOnly: replica,
