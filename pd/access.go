@@ -112,7 +112,8 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 	return resp, err
 }
 
-// SetPassword implements pdpb.AccessServer. A token cannot set a password, which would outlive it.
+// SetPassword implements pdpb.AccessServer. A caller that logged in with a token cannot set a password, because the
+// password would outlive the token.
 func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRequest) (*pdpb.SetPasswordResponse, error) {
 	p := principalOf(ctx)
 	if p.identity.Method != access.ByPassword {
@@ -125,7 +126,7 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 		if _, err := current.Resolve(p.identity, time.Now()); err != nil {
 			return nil, meta.Refuse("%v", err)
 		}
-		// Unknown fields escape the limit on the stored record, and could make route updates too large to send.
+		// this field describes only this cluster's keys
 		req.Password.ProtoReflect().SetUnknown(nil)
 		next := proto.CloneOf(current.Record())
 		access.Find(next.Users, p.identity.User).Passwords = []*pdpb.Secret{req.Password}
@@ -189,7 +190,7 @@ func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
 	}
 	t.setPolicy(next)
 	t.routes.notify()
-	t.instructions.notify() // stores stop evicting by the former revision
+	t.instructions.notify() // Tell the stores, so that they stop evicting keys under the previous revision of the policy.
 	return nil
 }
 

@@ -17,7 +17,7 @@ var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has user
 // accessFeed adds the access policy to one stream of routes.
 type accessFeed struct {
 	wanted  bool // the watcher enforces the policy
-	trusted bool // it may read hashes
+	trusted bool // the watcher may read password hashes
 	// knowsNamespaces is set if the watcher's release keeps databases and namespaces apart.
 	knowsNamespaces bool
 	sent            *access.Policy
@@ -47,7 +47,8 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		f.sent, f.sentAt, f.sentDurability = policy, at, durability
 		update.Access = policy.Record()
 		if !f.trusted {
-			// Without users, such a router refuses all requests once authentication is enabled.
+			// A router that may not read password hashes gets no users, so it refuses all requests once
+			// authentication is enabled.
 			update.Access = withoutUsers(update.Access)
 		}
 		update.Access = proto.CloneOf(update.Access)
@@ -57,7 +58,7 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 	return update, nil
 }
 
-// withoutUsers is the policy for a process that may not read hashes.
+// withoutUsers returns the policy for a process that may not read password hashes.
 func withoutUsers(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 	return &pdpb.AccessPolicy{
 		Revision: p.Revision, Nonces: p.Nonces, Enabled: p.Enabled, Quota: p.Quota, KeyspaceEvents: p.KeyspaceEvents,

@@ -14,15 +14,16 @@ import (
 type accessChange struct {
 	from, to *pdpb.AccessPolicy
 	by       principal
-	// local is false for a change that a standby copies from its primary. Clients of release 0.4 do not mark copied
-	// changes. None of their changes counts as local, so that a standby of that release keeps working.
+	// local is false for a change that a standby copies from its primary. It is also false for every change by a
+	// client of release 0.4, which does not mark copied changes. A standby of that release thus keeps working.
 	local bool
 }
 
 const changeThePrimary = ": change them there, or first run miructl standby promote; miructl cluster mode checks the mode"
 
-// modeRules lists the changes of access that a mode refuses. All others are allowed: a read-only cluster can
-// revoke a user, and a standby can turn authentication on, which is not copied.
+// modeRules lists the changes of the access policy that are refused in each cluster mode. All other changes are
+// allowed. For example, a read-only cluster can revoke a user. A standby can turn authentication on, because it does
+// not copy that setting from its primary.
 var modeRules = []struct {
 	mode    string
 	matches func(accessChange) bool
@@ -63,9 +64,10 @@ func (c accessChange) altersCopiedNamespacesOrQuota() bool {
 	})
 }
 
-// altersCopiedUsers reports whether a local change touches users or roles, which a standby copies from its
-// primary. There are two exceptions. The owner may change them, to reset a lost password. An administrator may
-// change its own credentials, because the user that runs the standby is not copied.
+// altersCopiedUsers reports whether a local change touches users or roles, which a standby copies from its primary.
+// There are two exceptions. A caller that acts as the cluster itself (principal.owner) may change them, to reset a
+// lost password. An administrator may change its own credentials, because the user that runs the standby is not
+// copied.
 func (c accessChange) altersCopiedUsers() bool {
 	return c.local && !c.by.owner && c.alters(func(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 		part := proto.CloneOf(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles})

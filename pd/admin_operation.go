@@ -94,7 +94,9 @@ func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequ
 			case ended || shard == 0:
 				return meta.Refuse("operation %d is not running: miructl op ls shows those that are", req.Number)
 			case op != nil && op.By != "admin":
-				op = nil // this is another operation: a new leader continues only those of administrators
+				// This is not the operation that the caller means. A new leader continues only the operations that
+				// administrators requested.
+				op = nil
 			}
 		}
 		if err := c.dropRequests(ctx, shard); err != nil || op == nil {

@@ -159,7 +159,8 @@ func (c *coordinator) warn(voters int) []string {
 	return nil
 }
 
-// warnOfLocality says that a leader which is taken away from its traffic will return.
+// warnOfLocality warns that the locality scheduler will undo a transfer which takes a leader away from the source of
+// its traffic.
 func warnOfLocality(in schedule.Input, sh *cluster.ShardInfo, to ident.StoreID) []string {
 	if in.Paused(schedule.LocalityScheduler) || !in.Locality.Holds(sh, to, in.Snapshot.At) {
 		return nil
@@ -194,7 +195,7 @@ func chooseHost(pc *placement.PlanContext, sh *cluster.ShardInfo, from, to ident
 
 // refusals gives the reasons of the verdicts, such as "stores 1, 2: it has a replica of the shard".
 func refusals(verdicts []placement.Verdict) string {
-	const most = 8 // reasons, and stores for each
+	const most = 8 // limits the reasons, and the stores listed for each reason
 	var reasons []string
 	stores := map[string][]string{}
 	for _, v := range verdicts {
@@ -251,11 +252,12 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 		if req.Supposed != nil {
 			in, err = c.inputWithSetting(req.Supposed)
 		}
-		if why := in.Snapshot.Obstacle; err == nil && why != "" { // nothing is planned, whatever would move
+		// While the cluster snapshot has an obstacle, nothing is planned, however unbalanced the cluster is.
+		if why := in.Snapshot.Obstacle; err == nil && why != "" {
 			return meta.Refuse("no plan is available yet: %s", why)
 		}
 		if err == nil && req.Supposed != nil {
-			splits = plannedSplits(in) // here, because the coordinator owns the history
+			splits = plannedSplits(in) // This must run on the coordinator, which owns the history that plannedSplits reads.
 		}
 		return err
 	}); err != nil {

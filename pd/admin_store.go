@@ -63,7 +63,7 @@ func (c *coordinator) changeStore(ctx context.Context, id ident.StoreID, change 
 	defer release()
 	store, err := c.metaTerm.ChangeStore(ctx, id, change)
 	if err != nil {
-		c.stale = true // its outcome may be unknown
+		c.stale = true // the write to etcd may have taken effect
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.ApplyStore(store.Store, uint64(store.Revision)) })
@@ -123,13 +123,13 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 		return nil, nil, meta.Refuse("store %v keeps %s that may hold writes which the cluster lacks: see `miructl kept ls`, and discard what it lists first",
 			info.ID, plural.Choose(info.KeptCopies, "copy", "copies"))
 	}
-	// A driver that has just taken over knows nothing of a store that runs.
+	// A placement driver that has just become leader may not have heard from a running store yet.
 	if why := c.placing.snapshot.Obstacle; why != "" && !left.Empty {
 		return nil, nil, meta.Refuse("store %v may have replicas, and it is not known yet whether it is running or they are needed: %s", info.ID, why)
 	}
 	for i := range c.placing.snapshot.Shards {
-		// Only a shard's leader reports its members. Without such a report in this term, every allowed
-		// store counts.
+		// Only a shard's leader reports its members. Without such a report in this term, every store that the shard's
+		// record allows counts as a member.
 		sh := &c.placing.snapshot.Shards[i]
 		if sh.Generation == 0 {
 			continue // never formed, so it has no data

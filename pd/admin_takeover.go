@@ -21,8 +21,9 @@ func (t *term) deferRefusal(err error) error {
 	return err
 }
 
-// checkRemoval makes a removal safe to retry, and must be called before it. If the target exists, it records the
-// call in etcd. If not, it returns refusal, unless an earlier attempt of the same call found the target.
+// checkRemoval makes a removal safe to retry, and must be called before the removal. If the target exists, it records
+// the call in etcd. Otherwise it returns the given refusal, unless an earlier attempt of the same call found the
+// target.
 func (c *coordinator) checkRemoval(ctx context.Context, exists bool, refusal error) error {
 	if exists {
 		return c.metaTerm.WriteCallTarget(ctx, client.CallID(ctx), 0)

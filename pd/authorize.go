@@ -24,7 +24,8 @@ type principal struct {
 	client.Origin
 	method   string
 	identity access.Identity
-	user     *access.User // nil for the owner, and for unknown senders in an open cluster
+	// user is nil if the sender acts as the cluster itself, or is unknown while authentication is off.
+	user *access.User
 	// owner is set if the sender acts as the cluster itself, with all rights. Such a sender could also edit etcd.
 	owner bool
 }
@@ -43,13 +44,15 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 		return nil, err
 	}
 	resp, err := handle(context.WithValue(ctx, principalKey{}, p), req)
-	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName { // frequent, and no action for the audit log
+	// Backup reports are frequent and are not administrative actions, so they stay out of the audit log.
+	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName {
 		return resp, err
 	}
 	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok { // log it without the cursor, which holds a key and differs for each page
 		req = &pdpb.ReadKeptCopyRequest{Store: read.Store, Name: read.Name}
 	}
-	// Requests of the Access service hold hashes. It records its changes itself.
+	// Requests of the Access service hold password hashes, so they are not logged here. That service writes its own
+	// audit records.
 	if _, secret := info.Server.(*accessService); !secret && client.AudienceOf(info.FullMethod) == client.ForAdministrators {
 		s.record(p, prototext.MarshalOptions{}.Format(req.(proto.Message)), err)
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A continuous backup reports each delta. The leader stores the reports, so that a backup which has fallen
-// silent stays an issue after a change of the leader.
+// A continuous backup sends a report after each delta that it writes. The leader stores the reports in etcd, so that
+// the next leader also raises a health issue for a backup that has stopped reporting.
 
 const (
 	maxBackups         = 16
@@ -26,13 +26,13 @@ const (
 	maxBackupInterval  = 24 * time.Hour
 	// A backup is late after three intervals and backupGrace, which outlasts an election or a takeover.
 	backupGrace = 30 * time.Second
-	// brokenChainNotice is how long health says that a chain has ended, or was damaged.
+	// brokenChainNotice is how long cluster health reports that a backup's chain of deltas has ended or was damaged.
 	brokenChainNotice = 24 * time.Hour
 )
 
 // backupReports are the last reports of the continuous backups.
 type backupReports struct {
-	// all are those in etcd. The coordinator changes them.
+	// all holds the reports that are stored in etcd. Only the coordinator changes it.
 	all       atomic.Pointer[[]meta.Backup]
 	processes backupProcesses
 }

@@ -33,7 +33,8 @@ func (b *backupProcesses) note(p *pdpb.BackupProcess, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.all = slices.DeleteFunc(b.all, func(known *pdpb.BackupProcess) bool {
-		// Containers can share a process ID and a host name, and one must not hide the keys of another.
+		// Compare the encryption key IDs too. Two containers can share a process ID and a host name, and the report
+		// of one must not hide the keys of the other.
 		return known.Location == p.Location && known.Name == p.Name && slices.Equal(known.KeyIds, p.KeyIds) && known.WrittenMs <= p.WrittenMs
 	})
 	b.all = append(b.all, p)

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-// Check makes the checks of a start that need no port or data directory.
+// Check runs those startup checks that need no port or data directory.
 func (c Config) Check() error {
 	c = c.withDefaults()
 	errs := []error{c.validate(), c.checkPorts(), c.checkFirstPassword()}

@@ -49,8 +49,8 @@ type Config struct {
 	// Join are the etcd client addresses of running drivers. The driver joins them, replacing a
 	// dead member of its name. Ignored unless the directory is empty.
 	Join []string
-	// Alone removes all other drivers, which must be permanently lost. It applies once, until a
-	// start without it.
+	// Alone removes all other drivers, which must be permanently lost. It takes effect only once: further starts
+	// ignore it until the driver has been started without it.
 	Alone bool
 	// EtcdEndpoints name an etcd that runs elsewhere, to be used instead of an
 	// embedded one.
@@ -60,26 +60,27 @@ type Config struct {
 	// only at cluster creation; splits add shards later.
 	InitialStores, Shards int
 
-	// RaftLog is where the replicas of a new cluster keep their logs: memory (default) or disk. WALSync
-	// is when they sync applied state: always (default), never, or interval (default with a log on disk),
-	// which means every WALSyncInterval, 200 ms.
-	// These stay unset if they were not given, so that health can tell a flag
-	// that an existing cluster ignores.
+	// RaftLog is where the replicas of a new cluster keep their logs: memory (default) or disk.
+	//
+	// WALSync is when they sync applied state: always, never, or interval. The default is always, or interval with a
+	// log on disk. The interval is WALSyncInterval, by default 200 ms.
+	//
+	// These fields stay unset if their flags were not given, so that cluster health can report a given flag that an
+	// existing cluster ignores.
 	RaftLog, WALSync string
 	WALSyncInterval  time.Duration
 
 	// ReadsLease is the setting reads.lease of a new cluster.
 	ReadsLease bool
 
-	// LeaseTTL is how long the others wait before they replace a leader that
-	// fell silent, at least 1 s. Default 3 s. Shorter is quicker, and deposes
-	// a leader whose disk is slow for so long.
+	// LeaseTTL is how long the other drivers wait before they replace a silent leader, at least 1 s. Default 3 s. A
+	// shorter time speeds up failover, but also deposes a leader whose disk stalls for that long.
 	LeaseTTL time.Duration
 
 	// AdminPasswordFile makes a new cluster start with authentication, and holds the password of
 	// its first administrator. A missing file is created.
 	AdminPasswordFile string
-	// AuditLog is the file of the audit log. Default Log.
+	// AuditLog is the file of the audit log. By default, audit records go to Log.
 	AuditLog string
 	// Insecure declares the network trusted: there are no security warnings, and users work
 	// without certificate roles.
@@ -164,7 +165,7 @@ func (c Config) number() int {
 	return n
 }
 
-// portAfter returns addr with its port moved by n. Port 0, any free one, stays.
+// portAfter returns addr with n added to its port. Port 0, which means any free port, stays 0.
 func portAfter(addr string, n int) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -54,7 +54,7 @@ type coordinator struct {
 	placing placing
 	// durability is the record as last read or written.
 	durability meta.DurabilityPlan
-	// replacedSplits are records with a void split that a later attempt has replaced.
+	// replacedSplits keeps the records of abandoned splits that a later attempt has overwritten in etcd.
 	replacedSplits []*metapb.Shard
 	// roster is the list of routers in etcd, unless the last write of it failed.
 	roster        []meta.Router

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Some flags apply only when a cluster is created. Each placement driver lists them in its candidacy,
-// so that health can name those that differ from the cluster's settings.
+// Some flags apply only when a cluster is created. Each placement driver publishes them in its election record, so
+// that cluster health can name the flags that differ from the cluster's settings.
 
 // creationFlags returns the flags that apply only to a new cluster, by name. It omits those that were not given,
 // except --reads-lease: an administrator who removes that flag expects the leases to end.
@@ -38,7 +38,8 @@ func (c Config) creationFlags() map[string]string {
 // durability returns the durability that the flags give a new cluster, and an error for each invalid flag.
 func (c Config) durability() (d *metapb.Durability, errs []error) {
 	d = pdpb.DefaultDurability()
-	if c.RaftLog == "disk" { // such a log survives a power failure alone, and a second sync would delay every write
+	// A log on disk survives a power failure by itself. Syncing the applied state too would delay every write.
+	if c.RaftLog == "disk" {
 		d.WalSync = metapb.WalSync_WAL_SYNC_INTERVAL
 	}
 	flags := c.creationFlags()

@@ -26,7 +26,7 @@ func (s *Server) watchDisk(ctx context.Context) error {
 		if space, err := diskspace.Of(s.config.DataDir); err == nil && space.Below(diskFullBytes) {
 			err := fmt.Errorf("%w: %s has %d MiB free: make room on its file system, then start again",
 				etcd.ErrDiskFull, s.config.DataDir, space.FreeBytes>>20)
-			s.log.Error("stopping", "cause", err) // now, because etcd may not survive its last writes
+			s.log.Error("stopping", "cause", err) // Log the cause at once, because etcd may panic during its last writes.
 			return err
 		}
 	}

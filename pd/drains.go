@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// noteDrains remembers how much each drained store had when that was first seen.
+// noteDrains remembers how much each draining store held when this driver first saw it draining.
 func (c *coordinator) noteDrains(now time.Time) {
 	for i := range c.placing.snapshot.Stores {
 		s := &c.placing.snapshot.Stores[i]
@@ -32,7 +32,8 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 			d.ReplicasLeft++
 			d.BytesLeft += sh.Bytes
 		}
-		// An allowed store still counts in a recovery of the shard.
+		// The store is not empty while a shard's record lists it, because it still counts in a recovery of that
+		// shard.
 		for _, host := range sh.Hosts {
 			d.Empty = d.Empty && host != store
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// etcd forgets a removed member, so a replacement that fails halfway would leave a smaller cluster
-// that looks complete. The leader therefore stores how many drivers there should be. The number
-// rises with each larger odd number of members; only an administrator lowers it, or makes it even.
+// etcd forgets a removed member, so a replacement that fails halfway would leave a smaller cluster that looks
+// complete. The leader therefore stores how many drivers there should be. It raises that number whenever etcd has
+// more members and their count is odd. Only an administrator can lower the number, or make it even.
 
 // driverCount caches the expected number of placement drivers, which etcd stores. The coordinator writes it.
 type driverCount struct{ latest atomic.Pointer[countOfTerm] }
@@ -24,7 +24,7 @@ type countOfTerm struct {
 	n    int
 }
 
-// of returns the number that a term has read, or zero.
+// of returns the expected number of drivers if it was read during term t, and otherwise zero.
 func (d *driverCount) of(t *term) int {
 	if latest := d.latest.Load(); latest != nil && latest.term == t {
 		return latest.n
@@ -89,8 +89,8 @@ func (a *admin) AcceptDrivers(ctx context.Context, req *pdpb.AcceptDriversReques
 	})
 }
 
-// findDrivers finds placement drivers that do not run or are no members any more: the loss of another
-// one may leave the rest without a quorum.
+// findDrivers reports placement drivers that do not run, or are no longer members of etcd. The loss of a further
+// driver could leave the rest without a quorum.
 func (s *Server) findDrivers() (issues []health.Issue) {
 	e := s.election.Load()
 	if s.member.Load() == nil || e == nil {

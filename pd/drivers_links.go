@@ -28,9 +28,10 @@ import (
 type driverLinks struct {
 	// states belongs to the goroutine of watchLinks.
 	states map[link]*linkState
-	// report is nil while a link has neither passed nor failed for long enough.
+	// report holds the results. It is nil while any link is undecided: it has not passed its test, but has not been
+	// failing for linkFailedAfter either.
 	report atomic.Pointer[pdpb.DriverLinks]
-	// silent names the drivers whose reports do not reach this one, while it leads.
+	// silent names the drivers whose reports do not reach this driver. It applies only while this driver leads.
 	silent atomic.Pointer[[]string]
 }
 
@@ -39,7 +40,8 @@ type link struct {
 	name string
 	kind linkKind
 	port etcd.Port
-	// candidacy differs after that driver's restart, so that no old result counts.
+	// candidacy identifies the other driver's entry in the election. It changes when that driver restarts, so that
+	// results from before the restart do not count.
 	candidacy uint64
 }
 
@@ -62,7 +64,8 @@ type linkState struct {
 func (s *Server) watchLinks(ctx context.Context) error {
 	member := s.member.Load()
 	if member == nil {
-		s.links.report.Store(&pdpb.DriverLinks{}) // the quorum is that of the external etcd
+		// With an external etcd, the quorum does not depend on the links between drivers.
+		s.links.report.Store(&pdpb.DriverLinks{})
 		return nil
 	}
 	for tick := time.Tick(linkRetryInterval); ; {

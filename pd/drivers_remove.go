@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// RemoveDriver implements pdpb.PlacementServer. It runs on the coordinator, so two removals cannot
-// each count on the other's member.
+// RemoveDriver implements pdpb.PlacementServer. It runs on the coordinator, which serialises removals. Two concurrent
+// removals could each assume that the other driver stays.
 func (a *admin) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest) (*pdpb.RemoveDriverResponse, error) {
 	s, resp := a.service.server, &pdpb.RemoveDriverResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
@@ -40,7 +40,7 @@ func (a *admin) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest)
 			}
 		}
 		if req.Replace || len(resp.Remaining)%2 == 0 {
-			return nil // health asks for another driver
+			return nil // cluster health will ask the administrator to add a driver
 		}
 		return s.drivers.write(c.term, len(resp.Remaining))
 	})

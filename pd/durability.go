@@ -96,7 +96,7 @@ func (c *coordinator) advanceDurability(ctx context.Context) error {
 func (c *coordinator) writeDurability(ctx context.Context, next *metapb.DurabilityPlan) error {
 	written, err := c.metaTerm.WriteDurability(ctx, c.durability, next)
 	if err != nil {
-		c.stale = true // its outcome may be unknown
+		c.stale = true // the write to etcd may have taken effect
 		return err
 	}
 	c.applyDurability(written)

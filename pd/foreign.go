@@ -32,7 +32,7 @@ func (s *Server) checkStream(srv any, in grpc.ServerStream, info *grpc.StreamSer
 
 func (s *Server) checkCall(ctx context.Context, method string) error {
 	if method == pdpb.PD_OfferRecords_FullMethodName {
-		return nil // it is meant for a driver that has lost its cluster
+		return nil // this call is meant for a driver that has lost its cluster's records
 	}
 	if t := s.leading(); t != nil {
 		return t.checkCaller(s.memberOf(ctx))
@@ -71,8 +71,8 @@ func (t *term) checkCaller(c client.Caller) error {
 	return (&client.ForeignError{Driver: t.cluster.ID, Caller: c.Cluster}).Refusal()
 }
 
-// checkNotLost sends a router that does not know its cluster yet on to its next
-// placement driver, instead of letting it wait here for shards that may never come.
+// checkNotLost fails if this driver may have lost its data. A router that does not know its cluster yet then tries
+// its next placement driver, instead of waiting here for shards that may never come.
 func (t *term) checkNotLost() error {
 	var lost bool
 	t.withView(func(v *cluster.View) { lost = v.MayHaveLostData() })

@@ -22,8 +22,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A follower forwards calls to the leader, so a client may call any driver. A client that
-// follows hints gets one instead, so that its streams depend on one driver only.
+// A follower forwards calls to the leader, so a client may call any driver. A client that can follow leader hints
+// gets the leader's address instead, so that its streams depend on one driver only.
 
 // forwarder passes calls on to the leader.
 type forwarder struct {
@@ -31,7 +31,7 @@ type forwarder struct {
 	credentials credentials.TransportCredentials
 
 	mu   sync.Mutex
-	addr string // of the leader, "" if another need not be called
+	addr string // the leader's address; empty if it is unknown or this driver leads
 	conn *grpc.ClientConn
 }
 
@@ -52,7 +52,7 @@ func (f *forwarder) setLeader(addr string) {
 	}
 }
 
-// leader is the connection to the leader, nil if there is none elsewhere.
+// leader returns the connection to the leader, or nil if no other driver leads.
 func (f *forwarder) leader() (*grpc.ClientConn, error) {
 	if f.server.withoutQuorum() {
 		return nil, nil // the known leader is gone, and a call to it would wait until its timeout
@@ -147,8 +147,8 @@ func (f *forwarder) stream(srv any, in grpc.ServerStream, info *grpc.StreamServe
 	}
 }
 
-// pass forwards the client's messages. If the client fails, it ends the stream to the leader.
-// If that stream fails, its receiver reports the error.
+// pass forwards the client's messages to the leader. If the client's stream fails, pass ends the stream to the
+// leader. If the stream to the leader fails, the goroutine that receives from it reports the error.
 func pass(in grpc.ServerStream, out grpc.ClientStream, newRequest func() proto.Message, cancel func()) {
 	for {
 		m := newRequest()

@@ -61,7 +61,9 @@ func actionRequired(status *pdpb.ClusterStatusResponse) (n int) {
 // many requests come, this takes a tenth of the coordinator's time at most.
 func (c *coordinator) refresh() {
 	if snap := c.placing.snapshot; snap == nil || !snap.Settled {
-		return // the first reports are arriving: a request would act on a part of them
+		// The stores' first reports are still arriving, and a new snapshot would let the request act on incomplete
+		// data.
+		return
 	}
 	if now := time.Now(); now.After(c.placing.nextRefresh) {
 		c.updateSnapshot(now)
@@ -69,8 +71,8 @@ func (c *coordinator) refresh() {
 	}
 }
 
-// updateSnapshot takes a new cluster snapshot and reviews it. Every change that a user asks for
-// ends with it, so that the next query shows the effect.
+// updateSnapshot takes a new cluster snapshot and updates the issues. It is called after every change that a user
+// asks for, so that the next query shows the effect.
 func (c *coordinator) updateSnapshot(now time.Time) {
 	if c.placing.snapshot == nil {
 		return // the records have not been read yet

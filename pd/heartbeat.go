@@ -10,14 +10,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// heartbeatStream is one store's stream in a term. One goroutine receives reports, another
-// responds; they share the view and heard.
+// heartbeatStream is one store's stream in a term. One goroutine receives reports, and another responds. They share
+// the view and the channel named heard.
 type heartbeatStream struct {
 	*term
 	stream  pdpb.PD_HeartbeatServer
 	session cluster.Session
-	// heard carries the version of the store list that the latest report knew.
-	// A report that comes before the last was answered replaces it.
+	// heard signals each report to the responding goroutine, and carries the version of the store list that the store
+	// has. A new report replaces one that has not been answered yet.
 	heard chan uint64
 	feed  *copyFeed
 }
@@ -46,7 +46,7 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	defer t.withView(func(v *cluster.View) { v.Hangup(h.session) })
-	// The store must ignore earlier drivers before it reports anything to act on.
+	// Send the term first. The store must ignore earlier drivers before it reports anything that this driver acts on.
 	if err := stream.Send(&pdpb.Orders{Term: t.metaTerm.Number(), Copy: &pdpb.RecordsCopy{}, Readiness: &pdpb.StoreReadiness{}}); err != nil {
 		return err
 	}

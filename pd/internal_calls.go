@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/pd/client"
 )
 
-// The calls of stores and routers share a port with the admin API, so the certificate is checked
-// for each call. That must precede forwarding, which uses this driver's certificate.
+// The calls of stores and routers share a port with the admin API, so the caller's certificate is checked for each
+// call. The check must come before a call is forwarded, because the forwarded call uses this driver's certificate.
 
 func (s *Server) internalUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if err := s.checkInternal(ctx, info.FullMethod); err != nil {

@@ -22,9 +22,10 @@ const (
 	keptCallTimeout = 30 * time.Second
 )
 
-// keptCalls passes an administrator's calls for kept copies to the stores (R65). The driver never dials
-// a store, so a call travels on the heartbeat stream, and the store answers with a call of its own. Nothing is
-// stored or repeated: both kinds of calls are idempotent, and the administrator's client retries them.
+// keptCalls passes on an administrator's calls to read or discard the replica data that a store has set aside (R65).
+// The driver never dials a store, so a call travels on the heartbeat stream, and the store answers with a call of its
+// own. Nothing is stored or repeated: both kinds of calls are idempotent, and the administrator's client retries
+// them.
 type keptCalls struct {
 	mu      sync.Mutex
 	waiting []*keptCall

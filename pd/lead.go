@@ -30,7 +30,7 @@ func (s *Server) candidate() meta.Candidate {
 	return meta.Candidate{Name: s.config.Name, Addr: s.Addr(), Newest: level.Newest, KnowsStorageQuotas: true, Flags: s.config.creationFlags()}
 }
 
-// leadOnce returns when the term that it won is over.
+// leadOnce campaigns, leads for one term, and returns when that term is over.
 func (s *Server) leadOnce(ctx context.Context) error {
 	metaTerm, err := meta.Campaign(ctx, s.etcd, s.candidate(), s.config.LeaseTTL)
 	if err != nil {
@@ -69,7 +69,7 @@ func (s *Server) leadOnce(ctx context.Context) error {
 	return err
 }
 
-// follow keeps the election current until ctx ends.
+// follow keeps s.election, this server's view of the drivers' election, up to date until ctx ends.
 func (s *Server) follow(ctx context.Context) error {
 	if !s.waitForMember(ctx) {
 		return nil
@@ -92,8 +92,7 @@ func (s *Server) publish(e meta.Election) {
 	}
 }
 
-// waitForMember returns whether the embedded etcd, if any, came to serve before
-// ctx ended.
+// waitForMember waits until the embedded etcd, if there is one, serves. It returns false if ctx ends first.
 func (s *Server) waitForMember(ctx context.Context) bool {
 	if s.member.Load() == nil {
 		return true
@@ -106,7 +105,8 @@ func (s *Server) waitForMember(ctx context.Context) bool {
 	}
 }
 
-// retryLoop reruns a function, backs off while it fails at once, and logs each new cause.
+// retryLoop runs a function again and again. It backs off while the function keeps failing quickly, and logs each new
+// cause of failure.
 func (s *Server) retryLoop(ctx context.Context, what string, do func(context.Context) error) error {
 	pause := &backoff.ExponentialBackOff{
 		InitialInterval:     50 * time.Millisecond,

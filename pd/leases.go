@@ -54,7 +54,7 @@ func (s leaseSetting) set(ctx context.Context, value string) ([]string, error) {
 func (s leaseSetting) plan(value string) (next *metapb.DurabilityPlan, err error) {
 	var on bool
 	switch value {
-	case "true", "on": // the status shows on and off
+	case "true", "on": // "on" is accepted because the status prints "on" and "off"
 		on = true
 	case "false", "off", "":
 	default:

@@ -30,9 +30,8 @@ func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdp
 	})
 }
 
-// raiseLevel raises the cluster to the level that target chooses. It holds the
-// registry from the decision to the write, so no older store registers between
-// the two (L8).
+// raiseLevel raises the cluster to the feature level that the callback returns. It holds term.registry from the
+// decision to the write, so that no store of an older release can register in between (L8).
 func (c *coordinator) raiseLevel(ctx context.Context, target func(*cluster.View, time.Time) level.Level) error {
 	release, err := c.holdRegistry(ctx)
 	if err != nil {

@@ -4,7 +4,8 @@ import "time"
 
 // For access.go.
 const (
-	// maxNonces is how many changes may pass between a change and its retry. A later retry is a conflict.
+	// maxNonces is how many recent changes of the access policy are remembered, to recognise their retries. The retry
+	// of an older change is treated as a conflict.
 	maxNonces = 64
 )
 
@@ -91,8 +92,7 @@ const (
 
 // For placing.go.
 const (
-	// passInterval is the time between scheduling passes, stride between checks of running
-	// operations.
+	// passInterval is the time between scheduling passes. stride is the time between checks of running operations.
 	passInterval = time.Second
 	stride       = 200 * time.Millisecond
 )
@@ -117,8 +117,8 @@ const (
 
 // For watch.go.
 const (
-	// minUpdateGap lets the changes of a moment, such as a failed store's many new
-	// leaders, travel together.
+	// minUpdateGap is the shortest time between two route updates. It lets a burst of changes, such as the many new
+	// leaders after a store has failed, travel in one update.
 	minUpdateGap = 20 * time.Millisecond
 )
 

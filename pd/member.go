@@ -50,8 +50,8 @@ func (s *Server) startMember(ctx context.Context) error {
 	return nil
 }
 
-// useEtcd runs everything that needs etcd until ctx ends. The embedded etcd reads its authorities
-// only when it starts, so it is restarted when they change. The driver's own ports stay open.
+// useEtcd runs everything that needs etcd until ctx ends. The embedded etcd reads its CA certificates only when it
+// starts, so it is restarted when they change. The driver's own ports stay open.
 func (s *Server) useEtcd(ctx context.Context) error {
 	for {
 		if err := s.dropFormerCandidates(ctx); err != nil && ctx.Err() == nil {
@@ -111,7 +111,8 @@ func (s *Server) restartMember(ctx context.Context) error {
 	defer cancel()
 	last := s.member.Load().Close(ctx)
 	if last == nil {
-		_, _ = backoff.Retry(ctx, func() (any, error) { // its error would hide the cause behind the timeout
+		// Ignore the error of Retry, which would report the timeout instead of the cause.
+		_, _ = backoff.Retry(ctx, func() (any, error) {
 			last = s.startMember(ctx)
 			return nil, last
 		})

@@ -10,8 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reportedMode is the newest mode that routers have seen in the answers of shards. The shards own and enforce
-// the mode. This copy serves health and modeRules, and is stored so that it outlasts the routers.
+// reportedMode is the newest cluster mode, such as read-only or standby, that routers have seen in the answers of
+// shards. The shards own and enforce the mode. The driver needs this copy for cluster health and modeRules, and
+// stores it in etcd so that it is known even without routers.
 type reportedMode struct {
 	mu     sync.Mutex
 	newest meta.Mode // under mu
@@ -41,8 +42,8 @@ func (m *reportedMode) get() meta.Mode {
 	return m.newest
 }
 
-// store writes the newest mode to etcd if it has changed. While the cluster stays a standby it writes nothing,
-// because a standby raises the mode's epoch with each delta that it applies.
+// store writes the newest mode to etcd if it has changed. It skips the write while the cluster stays a standby. A
+// standby raises the mode's epoch with each backup delta that it applies, and each would otherwise cause a write.
 func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	newest := m.get()
 	if newest == m.stored || newest.Name == pdpb.ModeStandby && m.stored.Name == pdpb.ModeStandby {
@@ -67,7 +68,7 @@ func (t *term) modeName() string {
 	return pdpb.ModeReadWrite
 }
 
-// addMode adds the mode and its issue to a status that has the backups.
+// addMode adds the cluster's mode, and any issue about it, to a status. The backups must have been added already.
 func addMode(status *pdpb.ClusterStatusResponse, mode string) {
 	status.Mode = mode
 	switch {

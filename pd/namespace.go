@@ -46,7 +46,7 @@ func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespac
 	return resp, nil
 }
 
-// checkNamespaces returns why the namespaces of next cannot replace the stored ones.
+// checkNamespaces returns why the namespaces of a new policy cannot replace the stored ones, or nil.
 func (t *term) checkNamespaces(next *pdpb.AccessPolicy) error {
 	var obstacle string
 	t.withView(func(v *cluster.View) { obstacle = v.KeyspaceObstacle(func([]byte) bool { return true }) })

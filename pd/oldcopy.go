@@ -59,7 +59,8 @@ func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 		t.withView(func(v *cluster.View) { err = v.RefuseUnknownRecords(caller, time.Now()) })
 		return err
 	}
-	// The write fails if this driver is merely deposed. The next term begins with the mark.
+	// Marking the records as outdated fails if this driver has merely been deposed. If it succeeds, the next term
+	// finds the mark.
 	err = errors.Join(errors.New("a store has newer records than this placement driver"), t.metaTerm.MarkOutdated(t.ctx))
 	t.end(err)
 	return err

@@ -24,7 +24,8 @@ func (s *Server) originOf(ctx context.Context) client.Origin {
 		return client.Origin{Remote: direct.Remote}
 	}
 	o.Node = o.Node && direct.Node
-	if s.config.TLS.RequireRole && !o.Node { // the follower's flags may be laxer
+	// The follower that forwarded the call may run with less strict flags than this driver.
+	if s.config.TLS.RequireRole && !o.Node {
 		o.Trusted, o.User = false, ""
 	}
 	return o
@@ -36,7 +37,8 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 		return client.Origin{}
 	}
 	sender, o := tlsconfig.PeerFrom(ctx), client.PeerOrigin(ctx)
-	// Without required roles, a sender that passes this test can also read and write etcd.
+	// Trusting such a sender adds no risk: without --tls-require-role, a sender that passes this test can also read
+	// and write etcd.
 	o.Trusted = sender.Node || s.config.TLS.AdmitsAsNode(sender) && (s.config.Insecure || isLoopback(from.Addr))
 	if users := metadata.ValueFromIncomingContext(ctx, client.UserKey); o.Trusted && len(users) > 0 {
 		// A router's client does not get the router's rights, even if it has no name.
@@ -45,7 +47,7 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 	return o
 }
 
-// noUser is not a valid name.
+// noUser stands for a router's client that has no user name. No real user can have this name.
 const noUser = "-"
 
 // memberOf is client.CallerOf, but a client cannot pose as a store or router in cluster health.

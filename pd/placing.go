@@ -26,19 +26,20 @@ type placing struct {
 	ignored map[string]error
 	// snapshot is the latest snapshot of the cluster.
 	snapshot *cluster.Snapshot
-	// looked and cost are the start and duration of the last check. Checks take at most a tenth of
-	// the coordinator's time.
+	// looked and cost are the start time and the duration of the last call of coordinator.place. These calls take at
+	// most a tenth of the coordinator's time.
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
 	// nextRefresh is the earliest time at which a query takes a new cluster snapshot.
 	nextRefresh time.Time
-	// pendingRemovals are the fences under which stores leave shards.
+	// pendingRemovals holds, by shard, the stores that are leaving it and the fence that it must apply first.
 	pendingRemovals map[ident.ShardID]pendingRemoval
 	// drains is what each drained store had when its drain was first seen.
 	drains map[ident.StoreID]drain
-	// hostsChanged says that the streams have yet to hear of changed records. They hear once per
-	// round, because each time every store's stream goes through all its replicas.
+	// hostsChanged says that the heartbeat streams have yet to be notified of changed shard records. They are
+	// notified only once per coordinator round, because each notification makes every stream scan all replicas of its
+	// store.
 	hostsChanged bool
 	// splitting says that a split is under way.
 	splitting bool
@@ -127,7 +128,7 @@ func (c *coordinator) act(ctx context.Context, acts []*operation.Act) (map[ident
 	return instructions, nil
 }
 
-// changeHosts adds or drops an allowed store of a shard.
+// changeHosts adds a store to a shard's record, or drops it from the record.
 func (c *coordinator) changeHosts(ctx context.Context, id ident.ShardID, store ident.StoreID,
 	change func(context.Context, meta.Shard, ident.StoreID) (meta.Shard, error),
 ) error {
@@ -140,9 +141,9 @@ func (c *coordinator) changeHosts(ctx context.Context, id ident.ShardID, store i
 	return nil
 }
 
-// advanceRemovals drops allowed stores that are neither members nor targets. It first raises a
-// fence, so that no instruction in flight adds them back, then changes the record. The data is
-// discarded last.
+// advanceRemovals drops from each shard's record the stores that are neither members nor targets of an operation. It
+// first raises the shard's fence, so that no instruction in flight adds them back, and then changes the record. Their
+// data is discarded last.
 func (c *coordinator) advanceRemovals(ctx context.Context, instructions map[ident.StoreID][]*pdpb.Order) error {
 	for i := range c.placing.snapshot.Shards {
 		sh := &c.placing.snapshot.Shards[i]
@@ -173,7 +174,7 @@ func (c *coordinator) advanceRemovals(ctx context.Context, instructions map[iden
 	return nil
 }
 
-// leavers are the allowed stores that a shard no longer needs.
+// leavers returns the stores that a shard's record still lists, but that the shard no longer needs.
 func (c *coordinator) leavers(sh *cluster.ShardInfo) []ident.StoreID {
 	if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || len(sh.Hosts) == len(sh.Peers) {
 		return nil

@@ -28,7 +28,7 @@ type processKey struct{ name, machine string }
 
 type processReport struct {
 	at      time.Time
-	aheadMs int64 // by this report alone
+	aheadMs int64 // how far the process's clock is ahead, judged by this report alone
 	status  *pdpb.ProcessStatus
 }
 
@@ -121,7 +121,7 @@ func (s *Server) fromProcess(ctx context.Context) bool {
 	return s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) && s.memberOf(ctx).Member != ""
 }
 
-// driverPrefix and its address name a driver in a report.
+// driverPrefix, followed by the driver's address, is the name of a driver in a report.
 const driverPrefix = "placement driver at "
 
 // ownReport describes this driver.
@@ -143,8 +143,8 @@ func (s *Server) reportToLeader(ctx context.Context) error {
 		if conn == nil {
 			continue
 		}
-		// The cluster's ID changes when the drivers are recovered, and a report with the former one
-		// would count as a call from another cluster.
+		// Ask the leader for the cluster's ID each time. The ID changes when the drivers are recovered, and a report
+		// with the former ID would count as a call from another cluster.
 		leader := pdpb.NewDiscoveryClient(conn)
 		call, cancel := context.WithTimeout(ctx, followerReportTimeout)
 		if resp, err := leader.Discover(call, &pdpb.DiscoverRequest{}); err == nil {

@@ -10,12 +10,13 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// roleMarker is an empty file in the data directory. It says that the embedded etcd last ran with
-// --tls-require-role. It cannot be a record in etcd, which is open to clients by the time that it is read.
+// roleMarker is an empty file in the data directory. It says that the embedded etcd last ran with --tls-require-role.
+// A record in etcd would not do: reading it requires starting etcd, which would already be open to clients by then.
 const roleMarker = "tls-require-role"
 
-// checkRoleKept refuses a start that would open etcd to the certificates of clients while everything
-// else goes on working. A start without any TLS is not refused, because it cannot go unnoticed.
+// checkRoleKept refuses a start that drops --tls-require-role. Such a start would open etcd to the certificates of
+// clients, and go unnoticed because everything else keeps working. A start without any TLS is allowed, because it
+// cannot go unnoticed.
 func (c Config) checkRoleKept() error {
 	if !c.TLS.Enabled() || c.TLS.RequireRole || c.Insecure {
 		return nil

@@ -22,8 +22,8 @@ import (
 
 var (
 	errRebuilt = errors.New("the records are being rebuilt from the stores")
-	// Only the owner may rebuild the records, because users cannot be checked: an empty driver knows none, and an
-	// outdated one would accept revoked ones.
+	// Only a caller that acts as the cluster itself may rebuild the records. Users cannot be authenticated here: an
+	// empty driver knows no users, and an outdated driver would accept revoked ones.
 	errNotOwner = status.Error(codes.PermissionDenied, "only the cluster's owner may recover the placement drivers: "+
 		"call a placement driver with a node certificate (--tls-cert, --tls-key), or over loopback if the cluster has none")
 )
@@ -80,7 +80,7 @@ func nothingToRecover(t *term) *pdpb.RecoverDriversResponse {
 		"if that is a new cluster by mistake, stop its stores, and start the drivers with empty directories", t.cluster.ID)}}
 }
 
-// plannedRebuild is the newest copy, and what a rebuild changes in it.
+// plannedRebuild is the newest copy of the records that any store has, and the changes that a rebuild makes to it.
 type plannedRebuild struct {
 	meta.Contents
 	image  meta.Image
@@ -109,7 +109,8 @@ func planRebuild(from *storeOffers, dead []uint64) (*plannedRebuild, error) {
 	return r, r.separateFromOriginal()
 }
 
-// separateFromOriginal adapts the records if the stores run on copies of the recorded ones, or may do so.
+// separateFromOriginal adapts the records if this cluster is, or may be, a clone: one whose stores run on copies of
+// the recorded stores' directories.
 func (r *plannedRebuild) separateFromOriginal() error {
 	if restored := ident.ClusterID(r.offers[0].Identity.Cluster); restored != r.Cluster.ID {
 		r.plan.Notes = append(r.plan.Notes, fmt.Sprintf("it is restored from volumes of cluster %v, and needs a backup location of its own", r.Cluster.ID))

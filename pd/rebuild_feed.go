@@ -21,21 +21,24 @@ var outdatedIssue = health.Issue{
 	Todo: "`miructl pd recover` takes the records from the stores (docs/operations/placement-driver.md)",
 }
 
-// storeCopies follows the copies of the records that stores keep, in one term (R51).
+// storeCopies tracks, for one term, the copies of etcd's records that the stores keep (R51).
 type storeCopies struct {
 	// history and outdated do not change during the term. outdated is set if an earlier term has met a store with
 	// newer records than etcd.
 	history  meta.History
 	outdated bool
-	// vouched is when enough stores had reported in this term without a newer copy, nil before.
+	// vouched is when enough stores had confirmed that their copies are no newer than etcd's records. It is nil until
+	// then.
 	vouched atomic.Pointer[time.Time]
 
 	mu sync.Mutex
-	// saved has the version that the store of each stream has synced, if it keeps a copy.
+	// saved has, for each heartbeat stream, the version of the records that its store has synced. Stores that keep no
+	// copy are left out.
 	saved   map[*copyFeed]uint64
 	changed notifier
 	// checked lists the stores whose copy was found to be no newer than etcd. The value is false if a store had no
-	// copy that could confirm the records. Their later copies come from this term, and need no check.
+	// copy that could confirm the records. A listed store needs no further check, because its later copies come from
+	// this term.
 	checked map[uint64]bool
 }
 
@@ -48,7 +51,8 @@ func (c *storeCopies) load(ctx context.Context, from *meta.Term) (err error) {
 	return err
 }
 
-// checkCurrent turns stores and routers away from outdated records. They keep serving, and try again.
+// checkCurrent refuses the call of a store or router if this driver's records are outdated. The caller keeps serving,
+// and tries again.
 func (c *storeCopies) checkCurrent() error {
 	if c.outdated {
 		return status.Error(codes.Unavailable, outdatedIssue.String())
@@ -56,8 +60,9 @@ func (c *storeCopies) checkCurrent() error {
 	return nil
 }
 
-// awaitVouched holds the policy back from a router until enough stores have reported. The records may be
-// from before authentication was enabled or a password was revoked, and only a store's copy can show that.
+// awaitVouched waits until enough stores have confirmed that etcd's records are current. A router must not get the
+// access policy earlier. The records may date from before authentication was enabled or a password was revoked, and
+// only a store's copy can show that.
 func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 	for {
 		changed := t.routes.listen()
@@ -149,8 +154,8 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 type copyFeed struct {
 	store   *pdpb.RegisterRequest
 	term    *term
-	trusted bool        // the store may read hashes
-	sent    uint64      // the responding goroutine owns it
+	trusted bool        // the store may read password hashes
+	sent    uint64      // sent is the version of the records that was last sent. The responding goroutine owns it.
 	wanted  atomic.Bool // the store keeps a copy
 }
 
@@ -176,8 +181,8 @@ func (f *copyFeed) close() {
 	c.changed.notify()
 }
 
-// next returns what the store's copy lacks, which may be empty. Call it after the instructions are
-// chosen, so that it covers their records.
+// next returns the records that the store's copy lacks, which may be none. Call it after choosing the store's
+// instructions, so that the result includes the records from which these derive.
 func (f *copyFeed) next() (*pdpb.RecordsCopy, error) {
 	if !f.wanted.Load() {
 		return &pdpb.RecordsCopy{}, nil

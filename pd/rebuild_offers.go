@@ -38,7 +38,8 @@ func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsReques
 	return &pdpb.OfferRecordsResponse{WantsRecords: wanted}, err
 }
 
-// needsRecords reports whether a rebuild would replace nothing of value.
+// needsRecords reports whether this driver's records are empty or outdated, so that a rebuild would replace nothing
+// of value.
 func (t *term) needsRecords() bool {
 	var empty bool
 	t.withView(func(v *cluster.View) { empty = v.StoresVersion() == 0 })

@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// resolve ends generations that cannot go on, and begins the next ones.
+// resolve advances the recovery of shards: it ends the generations that cannot elect a leader, and begins the next
+// ones.
 func (c *coordinator) resolve(ctx context.Context) error {
 	for {
 		due := c.resolutions()
@@ -99,7 +100,8 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 	if !req.Commit || resp.Obstacle != "" {
 		return resp, nil
 	}
-	if req.Generation != resp.Generation || req.Attempt != resp.Attempt { // a retry cannot succeed
+	// If the shard has changed since the caller's dry run, repeating this request cannot succeed.
+	if req.Generation != resp.Generation || req.Attempt != resp.Attempt {
 		return nil, status.Errorf(codes.FailedPrecondition, "shard %d is in generation %d, attempt %d by now, not %d, %d: review the possible loss again",
 			req.Shard, resp.Generation, resp.Attempt, req.Generation, req.Attempt)
 	}
@@ -124,7 +126,7 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 	return resp, nil
 }
 
-// forceRecovery records an administrator's acceptance of the loss.
+// forceRecovery records that an administrator has forced a shard's recovery, and accepts that writes may be lost.
 func (c *coordinator) forceRecovery(ctx context.Context, forced recovery) error {
 	var next *metapb.Shard
 	var obstacle string

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Drivers that start at new addresses cannot tell whether they have moved or are a clone (R69). They assume a
-// clone: they give out a store's address only once it has registered again, and they name the cluster
-// differently in backups. A store that calls from its recorded address shows that they have only moved.
+// Drivers that start at new addresses cannot tell whether they have moved or are a clone (R69). They assume a clone:
+// they give out a store's address only once that store has registered again, and they give the cluster another ID in
+// backups. If a store calls from its recorded address, the drivers have only moved.
 
 // pendingRelocation returns nil unless the embedded etcd has found a relocation that is not recorded yet.
 func (s *Server) pendingRelocation() *etcd.Relocation {

@@ -42,7 +42,7 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 	})
 }
 
-// approveReplacement lifts the pause between two replacements for one store (R67).
+// approveReplacement lets one store be replaced without the usual waiting time after the previous replacement (R67).
 func (c *coordinator) approveReplacement(id ident.StoreID, dryRun bool) (statement []string, err error) {
 	c.withView(func(v *cluster.View) { err = v.Replacements().Approve(id, dryRun) })
 	if err != nil {

@@ -58,7 +58,9 @@ func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster
 			return err
 		}
 		state := report.State
-		report.State = nil // the rest is public, and each change of it goes to all routers
+		// Remove the state, because the rest of the report is published, and each change of it is sent to all
+		// routers.
+		report.State = nil
 		t.handleRouter(attached, report, state)
 		if state.GetStopping() {
 			// Store the list of routers at once, because this driver may be the next process to stop. If that fails, the
@@ -86,8 +88,9 @@ func (t *term) handleRouter(attached cluster.Attachment, report *pdpb.RouterRepo
 	}
 }
 
-// awaitRouters returns the routers that do not confirm the current access policy in time. It
-// leaves the caller half of its deadline: the change is made, and must not look like a failure.
+// awaitRouters returns the routers that do not confirm the current access policy in time. It waits for at most half
+// of the caller's remaining time. The policy has already changed, so the call must not time out and look like a
+// failure.
 func (t *term) awaitRouters(ctx context.Context) (unconfirmed []*pdpb.UnconfirmedRouter) {
 	revision, wait := t.policy.Load().Record().Revision, confirmTimeout
 	if deadline, ok := ctx.Deadline(); ok {

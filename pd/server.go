@@ -56,7 +56,7 @@ type Server struct {
 
 	certificates certificateReports
 	processes    processReports
-	// Run sets these before the server answers, for its own report.
+	// share and started go into the driver's report about itself. Run sets them before the server answers calls.
 	share   memory.Share
 	started time.Time
 	drivers driverCount
@@ -154,8 +154,8 @@ func (s *Server) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// stop takes at most 4.5 s: leadership first, so that another driver takes over
-// at once, then the calls, then etcd, on which both rest.
+// stop shuts the server down in at most 4.5 s. It gives up the leadership first, so that another driver takes over at
+// once. It then ends the calls, and stops etcd last, because the first two steps need it.
 func (s *Server) stop(atEtcd *sync.WaitGroup) {
 	within(1500*time.Millisecond, atEtcd.Wait)
 	s.closePorts()
@@ -175,7 +175,7 @@ func (s *Server) closePorts() {
 	_ = s.telemetry.Close(ctx)
 }
 
-// within reports whether do returned in time. If not, do keeps running.
+// within runs the function, and reports whether it returned within d. If not, the function keeps running.
 func within(d time.Duration, do func()) bool {
 	done := make(chan struct{})
 	go func() {

@@ -85,7 +85,9 @@ func (s *service) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdp
 	t.withView(func(v *cluster.View) {
 		_, resp.Stores = v.Stores()
 		resp.Stores = t.relocation.Confirmed(resp.Stores)
-		resp.Durability = v.Durability().Stored() // the view has the store by now, so any later step waits for it
+		// The view already has the store, so any later step of a durability change waits for this store's
+		// confirmation.
+		resp.Durability = v.Durability().Stored()
 	})
 	return resp, nil
 }

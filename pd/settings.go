@@ -73,7 +73,7 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 // rules returns the rules in effect.
 func (c *coordinator) rules() placement.Rules { return c.placing.rules.For(c.placing.snapshot) }
 
-// checkConfirmed refuses a risky change from a client that has not shown its consequence.
+// checkConfirmed refuses a risky change unless the client has had the administrator confirm its consequence.
 func (c *coordinator) checkConfirmed(req *pdpb.SetConfigRequest) error {
 	var consequence string
 	switch {
@@ -88,7 +88,7 @@ func (c *coordinator) checkConfirmed(req *pdpb.SetConfigRequest) error {
 	return meta.Refuse("%s=%s needs a confirmation, which the miructl of this release asks for. %s", req.Name, req.Value, consequence)
 }
 
-// describeChange confirms a changed setting and says if shards now survive less.
+// describeChange returns the message for a changed setting. It warns if shards now survive fewer failures.
 func (c *coordinator) describeChange(name string, before placement.Rules) []string {
 	s, known := placement.Lookup(name)
 	if !known {
@@ -124,7 +124,7 @@ func survival(voters int) string {
 func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Input, error) {
 	in := c.input()
 	in.Paused = func(name string) bool { return name == "admin" }
-	if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok { // it moves no replica
+	if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok { // such a setting moves no replica
 		_, err := c.planDurability(s, req)
 		return in, err
 	}
@@ -138,7 +138,8 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 	}
 	rules, _ := placement.RulesOf(settings)
 	in.Rules = rules.For(in.Snapshot)
-	c.withView(func(v *cluster.View) { // which stores count as lost follows from settings too
+	// The view needs the changed settings too, because they decide which stores count as lost.
+	c.withView(func(v *cluster.View) {
 		c.applyRules(v, settings)
 		in.Snapshot = v.Snapshot(in.Snapshot.At)
 		c.applyRules(v, c.placing.config.GetSettings())
@@ -154,7 +155,7 @@ func (c *coordinator) updateConfig(ctx context.Context, change func(*pdpb.Schedu
 	}
 	written, err := c.metaTerm.WriteSchedulerConfig(ctx, c.placing.config, next)
 	if err != nil {
-		c.stale = true // its outcome may be unknown
+		c.stale = true // the write to etcd may have taken effect
 		return err
 	}
 	c.applyConfig(written)

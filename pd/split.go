@@ -121,7 +121,7 @@ func (c *coordinator) logSplit(was, is *metapb.Shard) {
 	}
 }
 
-// splitOutcome describes a split that is done or void.
+// splitOutcome describes a split that was completed or abandoned.
 func splitOutcome(split *metapb.Split) operation.Record {
 	switch {
 	case split.Ended():

@@ -82,8 +82,8 @@ func copyTime(bytes uint64) time.Duration {
 
 func hashesInWords(r *metapb.HashRange) string { return fmt.Sprintf("%08x-%08x", r.First, r.Last) }
 
-// describedSplit converts the split in a parent's record for the API. One without a number is a
-// dry run.
+// describedSplit converts the split in a parent's record for the API. A split without an operation number is a dry
+// run.
 func (c *coordinator) describedSplit(parent *metapb.Shard) *pdpb.Operator {
 	split := parent.Split
 	o := &pdpb.Operator{
@@ -112,8 +112,8 @@ func (c *coordinator) splitRecords() (all []*metapb.Shard) {
 	return append(all, c.replacedSplits...)
 }
 
-// addSplits adds the splits to a list of operations. They are in etcd, so unlike the others they
-// are listed after a failover too.
+// addSplits adds the splits to a list of operations. Splits are stored in etcd, so unlike other operations they are
+// still listed after a failover.
 func (c *coordinator) addSplits(resp *pdpb.ListOperatorsResponse, history int) {
 	for _, parent := range c.splitRecords() {
 		if parent.Split.EndedMs == 0 {

@@ -11,13 +11,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// splitAutomatically begins the splits that the scheduler wants. It observes the load even while
-// split.auto is off, so that turning it on needs no waiting, and sees the last day's scans.
+// splitAutomatically begins the splits that the scheduler wants. It observes the load even while split.auto is off.
+// When that setting is turned on, the scheduler thus need not wait, and already knows the last day's scans.
 func (c *coordinator) splitAutomatically(ctx context.Context) error {
 	c.placing.history.Observe(c.placing.snapshot, c.placing.rules)
 	for _, s := range schedule.Splits(c.input()) {
 		_, err := c.beginSplit(ctx, s.Shard, cluster.SplitOrigin{By: schedule.SplitScheduler, Why: s.Why, Cut: s.Cut})
-		if err != nil && !errors.As(err, new(meta.Refusal)) { // a report came in between: the next pass decides again
+		// A refusal means that a store's report has changed the view since the decision. The next pass decides again.
+		if err != nil && !errors.As(err, new(meta.Refusal)) {
 			return err
 		}
 	}

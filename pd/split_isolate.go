@@ -59,7 +59,8 @@ func checkIsolable(req *pdpb.IsolateNamespaceRequest, policy *access.Policy, mod
 	return nil
 }
 
-// checkCreatable refuses splits for a namespace that the policy would not take afterwards.
+// checkCreatable returns an error if the access policy would not accept a new namespace of this name. No shard should
+// be split for such a namespace.
 func checkCreatable(name string, policy *access.Policy) error {
 	next := proto.CloneOf(policy.Record())
 	next.Namespaces = append(next.Namespaces, &pdpb.Namespace{Name: name, Id: max(1, rand.Uint64())})
@@ -97,7 +98,7 @@ func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceReq
 	}
 	record, err := c.beginSplit(ctx, id, cluster.SplitOrigin{By: "admin", Why: "to isolate namespace " + req.Name, Cut: plan.Cuts[0]})
 	switch {
-	case errors.As(err, new(meta.Refusal)): // a report came in between
+	case errors.As(err, new(meta.Refusal)): // A store's report has changed the view since the check.
 		resp.Waits = err.Error()
 	case err != nil:
 		return err

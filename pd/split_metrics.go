@@ -68,7 +68,7 @@ func (m *splitMetrics) count(split *metapb.Split, now time.Time) {
 			reason = voidCancelled
 		}
 		m.void.WithLabelValues(reason).Inc()
-	default: // the other states are no outcome
+	default: // the other states have no counter
 	}
 }
 

@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// completeSuccessions removes the stores that have a successor, once no shard needs them (R75). They
-// count as replaced, so a directory that returns later is set aside, and its process joins again (R48).
+// completeSuccessions removes the stores whose address another store has taken, once no shard needs them (R75). They
+// are marked as replaced. If a process later starts on the directory of such a store, it sets the files aside and
+// joins as a new store (R48).
 func (c *coordinator) completeSuccessions(ctx context.Context) error {
 	var completed []ident.StoreID
 	c.withView(func(v *cluster.View) { completed = v.CompletedSuccessions(time.Now()) })

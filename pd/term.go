@@ -59,8 +59,8 @@ type term struct {
 	routerStates notifier
 }
 
-// openTerm reads the records. The soft state starts empty, so instructions and formations rest
-// on reports of this term.
+// openTerm reads the records from etcd. The view starts without any store reports, so instructions and new
+// generations rest only on reports from this term.
 func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaTerm *meta.Term) (*term, error) {
 	if err := metaTerm.Prepare(ctx); err != nil {
 		return nil, err
@@ -107,7 +107,8 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	t.verifier = cluster.NewVerifier(t.view, verifications)
 	t.timing = s.config.timing
 	t.view.SetTiming(t.timing)
-	// Stores register before the coordinator has read the records, and a new one must get the plan.
+	// Read the durability plan now. A new store needs it when it registers, which may be before the coordinator has
+	// read the records.
 	durability, err := metaTerm.ReadDurability(ctx)
 	if err != nil {
 		return nil, err
@@ -126,7 +127,7 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	return t, nil
 }
 
-// withView runs do on the view.
+// withView calls the function with the view, under the view's lock.
 func (t *term) withView(do func(*cluster.View)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -173,8 +174,8 @@ func (t *term) runOnCoordinator(ctx context.Context, do func(*coordinator) error
 	}
 }
 
-// holdRegistry waits for its turn to change recorded stores. The caller must
-// call release if it gets it.
+// holdRegistry takes the lock t.registry, which is needed to change store records. Unless it fails, the caller must
+// call release.
 func (t *term) holdRegistry(ctx context.Context) (release func(), err error) {
 	select {
 	case t.registry <- struct{}{}:

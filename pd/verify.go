@@ -24,7 +24,7 @@ func (a *admin) VerifyShards(ctx context.Context, req *pdpb.VerifyShardsRequest)
 // present one is chosen and recorded, so that a retry does not rebuild the new copy again.
 func (a *admin) RebuildReplica(ctx context.Context, req *pdpb.RebuildReplicaRequest) (*pdpb.RebuildReplicaResponse, error) {
 	if req.Copy == 0 {
-		req = proto.CloneOf(req) // the coordinator may outlast the call
+		req = proto.CloneOf(req) // Copy the request, because the coordinator may still use it after this call has returned.
 		if err := a.do(ctx, func(c *coordinator) error { return c.chooseCopy(ctx, req) }); err != nil {
 			return nil, err
 		}
@@ -40,7 +40,7 @@ func (c *coordinator) chooseCopy(ctx context.Context, req *pdpb.RebuildReplicaRe
 	}
 	c.withVerifier(func(x *cluster.Verifier) { req.Copy = x.CopyOf(ident.ShardID(req.Shard), ident.StoreID(req.Store)) })
 	if req.Copy == 0 {
-		return nil // the verifier says why
+		return nil // the verifier refuses the request, and gives the reason
 	}
 	return c.metaTerm.WriteCallTarget(ctx, client.CallID(ctx), uint64(req.Copy))
 }
@@ -65,7 +65,8 @@ func (t *term) withVerifier(do func(*cluster.Verifier)) {
 	t.withView(func(*cluster.View) { do(t.verifier) })
 }
 
-// advanceVerification runs on the coordinator. If its write is lost, the next leader repeats a few ranges.
+// advanceVerification advances the verification of replicas, and saves the progress in etcd. It runs on the
+// coordinator. If that write is lost, the next leader only verifies a few ranges again.
 func (t *term) advanceVerification(ctx context.Context) error {
 	var instructs bool
 	var unsaved map[ident.ShardID]*pdpb.VerifyRecord

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// WatchRoutes implements pdpb.PDServer. It keeps no queue: a watcher that is
-// slow hears the latest state of each shard when it is ready to.
+// WatchRoutes implements pdpb.PDServer. It keeps no queue of updates: a slow watcher gets the latest state of each
+// shard once it can receive again.
 func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRoutesServer) error {
 	t, err := s.leading()
 	if err != nil {
@@ -37,7 +37,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		}
 		update := t.routesSince(seen)
 		if update == nil && first {
-			// Confirm the stream to the watcher.
+			// Send an empty update, so that the watcher knows that the stream works.
 			update = &pdpb.RouteUpdate{Version: seen, Cluster: uint64(t.cluster.ID)}
 		}
 		if update != nil {

@@ -14,10 +14,10 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// ceiling keeps the router within its memory, and reports how that is used.
+// ceiling keeps the router within its memory limit, and reports how the memory is used.
 //
-// The budgets count what clients make the router hold, but their charges are estimates, and leave out small
-// things. So the ceiling also follows the live heap, and lets no budget grow while that is too large.
+// The budgets count what clients make the router hold, but their charges are estimates, and leave out small things.
+// So the ceiling also watches the live heap, and lets no budget grow while the heap is too large.
 type ceiling struct {
 	*budget.Ceiling
 
@@ -59,7 +59,7 @@ func (r *Router) registerCeiling(registry *prometheus.Registry) error {
 
 func asFloat(value func() int64) func() float64 { return func() float64 { return float64(value()) } }
 
-// run looks at the heap after each garbage collection, until stopping is closed.
+// run looks at the heap after each garbage collection, until the given channel is closed.
 func (c *ceiling) run(stopping <-chan struct{}) {
 	var denials int64
 	var warned time.Time

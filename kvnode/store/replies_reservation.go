@@ -40,7 +40,8 @@ var (
 // reserveReply reserves memory for bytes that are about to be added to the reply. If it returns false, the request
 // must wait for a reservation, or end its page early.
 func (r *Request) reserveReply(bytes int) bool {
-	total, ahead := r.reservation.used+bytes, r.reservation.used/8 // reserving ahead lets a page take the lock seldom
+	// Reserving an eighth more than needed means that a growing page seldom takes the budget's lock.
+	total, ahead := r.reservation.used+bytes, r.reservation.used/8
 	if !r.hasReserved(total) && !r.store.replies.tryGrow(&r.reservation, total+ahead) {
 		r.reservation.target = reservationGrowth*r.reservation.used + bytes
 		return false
@@ -93,8 +94,8 @@ type opMeter struct {
 	id uint32
 }
 
-// Allow reserves memory for an op that now needs so many bytes, or fails with errReplyBudgetFull. A small op needs no
-// reservation, because each reader runs only one at a time.
+// Allow reserves memory for an op whose total need has grown to the given size, or fails with errReplyBudgetFull. A
+// small op needs no reservation, because each reader runs only one op at a time.
 func (m *opMeter) Allow(bytes int) error {
 	if bytes <= max(m.peak, budget.FreeBytes) {
 		return nil
@@ -121,9 +122,9 @@ func (m *opMeter) Allow(bytes int) error {
 	return errReplyBudgetFull
 }
 
-// estimateOpSize returns the reservation to wait for after an op has failed to reserve so many bytes. A large op asks
-// for the largest possible reply and its nodes at once. With smaller steps, many such ops would run together, and all
-// would have to start over.
+// estimateOpSize returns the reservation to wait for after an op has failed to reserve the given size. A large op
+// asks at once for enough to hold the largest possible reply and the collection nodes that it is built from. If
+// reservations grew in smaller steps, many large ops would run together, and all would have to start over.
 func estimateOpSize(bytes int) int {
 	if bytes <= smallReplyBytes {
 		return reservationGrowth * bytes
@@ -131,7 +132,8 @@ func estimateOpSize(bytes int) int {
 	return max(reservationGrowth*bytes, 2*collection.MaxReply)
 }
 
-// reserve reports whether the op may use so many bytes. If it must enlarge the reservation, it asks for ahead more.
+// reserve reports whether the op may use the given number of bytes. If the reservation must grow, the parameter ahead
+// says how many extra bytes to ask for.
 func (m *opMeter) reserve(bytes, ahead int) bool {
 	if m.limit > 0 {
 		return bytes <= m.limit

@@ -28,7 +28,7 @@ type Request struct {
 
 	replica  *replicaHandle
 	bytes    int64
-	work     int64  // of the ops that a reader has run
+	work     int64  // work is the total work of the collection ops that a reader has run for this request.
 	deadline uint64 // in ms of the store's Elapsed; 0: none
 	store    *Store
 	proposal *fsm.Proposal // a pointer, so that reads do not pay for its size
@@ -39,15 +39,17 @@ type Request struct {
 	page    *feed.Page
 	merged  *mergedPage
 	txnRead *txnRead
-	reaps   *command.Command // see noteExpiry
-	wait    *lockWait        // nil until it has met a lock
-	pin     *cuts.Pin        // the backup's snapshot that is read instead of read.View
+	// reaps is the command that removes the expired hash fields which a read has met (see noteExpiry).
+	reaps *command.Command
+	wait  *lockWait // nil until it has met a lock
+	pin   *cuts.Pin // the backup's snapshot that is read instead of read.View
 	// reserved is set if its bytes count against the store's reserve.
 	reserved bool
-	// expected is set while the response syncer counts the write as coming. The steps of transactions are always
-	// counted, and do not use this flag.
+	// expected is set while the write is counted in responseSyncer.coming, so that the next sync waits for it. The
+	// steps of transactions are always counted, and do not use this flag.
 	expected bool
-	// long is set once a read has proved to take many nodes of a collection.
+	// long is set once a read has turned out to need many nodes of a collection. The read is then scheduled like a
+	// page (see isPage).
 	long bool
 	// sawExpired is set once a read has met an expired record. Its result then depends on the shard's
 	// time, which any entry may have advanced.
@@ -93,7 +95,9 @@ func (r *Request) send(response *kvpb.Response) {
 	} else {
 		r.releaseReservation()
 	}
-	if r.proposal != nil { // free the outcome now: the request stays reachable as long as the others of its message
+	// Free the outcome now. The request itself cannot be garbage collected while other requests from the same message
+	// are in use.
+	if r.proposal != nil {
 		r.proposal.Outcome = effect.Outcome{}
 	}
 	r.Respond(r, response)
@@ -157,7 +161,8 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 	if err := c.Validate(); err != nil {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "%v", err)
 	}
-	if s := &c.Session; s.AnsweredBelow > s.Sequence { // not in Validate, which old log entries must pass too
+	// This check is not part of Validate, because old log entries must pass Validate too.
+	if s := &c.Session; s.AnsweredBelow > s.Sequence {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(),
 			"write %d of the session says that those below %d are answered, itself included", s.Sequence, s.AnsweredBelow)
 	}
@@ -198,8 +203,8 @@ func writeDone(p *fsm.Proposal) {
 	r.respond(responseOf(r, &p.Command, &p.Outcome))
 }
 
-// readFailed answers a read that its replica refused. The others come back in
-// Outbox.Reads, see worker.confirm.
+// readFailed answers a read that its replica refused. Accepted reads come back in Outbox.Reads instead (see
+// worker.confirm).
 func readFailed(q *shard.Read) { q.Owner.(*Request).refuse(q.Failure) }
 
 func refused(reason kvpb.Reason, shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {

@@ -40,12 +40,13 @@ type responseSyncer struct {
 	// coming counts the admitted writes that will need a sync, and are neither applied nor failed.
 	coming     atomic.Int64
 	noneComing signal
-	// txnSyncOff is the setting txn.sync. A store that has not heard it syncs.
+	// txnSyncOff is true if the setting txn.sync is off. A store that has not received the setting yet syncs.
 	txnSyncOff atomic.Bool
 	syncing    inFlightTimer
 	disk       *iowait.Detector
 
-	// awaitsTick is set while responses wait for a sync that has another cause.
+	// awaitsTick is set while some responses wait for a sync without causing one. Each tick then wakes the loop to
+	// check them.
 	awaitsTick atomic.Bool
 
 	// Owned by the loop.
@@ -79,7 +80,7 @@ func (t *responseSyncer) arrive() {
 	}
 }
 
-// respondToStep sends the response to an applied step, once that is durable.
+// respondToStep sends the response to an applied step of a transaction, once the step is durable.
 func (t *responseSyncer) respondToStep(r *Request, response *kvpb.Response) {
 	if t.store.Durability.rules.Load().allLogsOnDisk || t.txnSyncOff.Load() || !request.NeedsSync(r.Call) {
 		r.respond(response)
@@ -147,7 +148,7 @@ func (t *responseSyncer) gather(limit <-chan time.Time) {
 // runOnce is one turn of the loop.
 func (t *responseSyncer) runOnce() { t.respondBy(t.store.config.Raft.Elapsed()) }
 
-// flush answers all that waits, after the loop has ended.
+// flush syncs and sends all waiting responses. It is called after the loop has ended.
 func (t *responseSyncer) flush() { t.respondBy(math.MaxUint64) }
 
 // respondBy syncs if any response is due at nowMs, and sends all responses that are then durable.
@@ -187,8 +188,8 @@ func sendSynced(held []heldResponse) []heldResponse {
 	return waiting
 }
 
-// sync makes all committed batches durable, by committing an empty batch with a sync. Engine.Sync would cost a
-// second fsync, for the mark by which a start detects lost data (R39).
+// sync makes all committed batches durable, by committing an empty batch with a sync. It avoids Engine.Sync, which
+// spends a second fsync on the mark that lets a starting store detect lost data (R39).
 func (t *responseSyncer) sync() bool {
 	s := t.store
 	if s.faulted.Load() {

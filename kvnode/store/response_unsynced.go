@@ -110,7 +110,7 @@ func (r *Request) syncPoint() syncPoint {
 	return syncPoint{u, last}
 }
 
-// syncPointOfAll is for a read of the shards of several appliers.
+// syncPointOfAll returns the syncPoint of a read whose shards belong to several appliers.
 func syncPointOfAll(appliers []*applier) (p syncPoint) {
 	for _, a := range appliers {
 		p = syncPoint{&a.unsynced, a.unsynced.latest.Load()}

@@ -61,7 +61,7 @@ func (s *Store) diskRoom() peerpb.DiskRoom {
 type shardRoom struct {
 	outOfSpace bool
 	fullest    ident.StoreID
-	least      peerpb.DiskRoom // that of fullest
+	least      peerpb.DiskRoom // the disk room of the fullest store
 }
 
 func (wr *workerRoom) of(h *replicaHandle) (s shardRoom) {
@@ -116,9 +116,9 @@ func (wr *workerRoom) checkWrite(h *replicaHandle, r *Request) *kvpb.ErrorDetail
 	return nil
 }
 
-// admitAppend reports whether a follower takes the entries of m. With scarce space it takes only
-// those of a shard that is out of space, because they are deletions. That does not hold for the
-// older entries which a lagging follower lacks.
+// admitAppend reports whether a follower accepts the entries of m. A follower with scarce disk space accepts entries
+// only if the whole shard is out of space, because the leader then refuses new data and the new entries are
+// deletions. The older entries that a lagging follower lacks may add data, so this exception does not cover them.
 func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 	current := m.Commit < m.Index+uint64(len(m.Entries))
 	switch {
@@ -134,8 +134,8 @@ func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 	return h.room.keepsUp
 }
 
-// review drops the entries that a follower with scarce space has not taken since the last review,
-// so that Raft offers it a snapshot. A shard whose snapshot cannot fit keeps them.
+// review drops the log entries that a follower with scarce disk space has not accepted since the last review, so that
+// Raft offers that follower a snapshot. The entries stay if the shard's snapshot cannot fit.
 func (wr *workerRoom) review() {
 	w := wr.worker
 	if w.ticks%roomReviewTicks != 0 {

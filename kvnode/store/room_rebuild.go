@@ -51,7 +51,8 @@ func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
 	return l.shortage.bytes
 }
 
-// checkShortage refuses a snapshot that would fill the disk in vain again, which harms the store's other replicas.
+// checkShortage refuses a snapshot that would run out of disk space as an earlier one did. Filling the disk again
+// would harm the store's other replicas.
 func (r *incomingSnapshot) checkShortage() (err error) {
 	s, now := r.store, r.store.config.Raft.Elapsed()
 	s.update(r.header.Shard, func(l *lifecycle) { r.shortage.space = l.copySpace() })
@@ -123,7 +124,8 @@ func (s *Store) makeRoom(l *lifecycle, promised *metapb.Shard, instr *pdpb.MakeR
 	row := proto.CloneOf(promised)
 	s.beginForming(&creation{
 		row: row, writeState: true, state: fsm.State{Generation: promised.Generation},
-		// A formation may list the sealed ID as a member, and no member may start below the base (R20).
+		// The empty replica gets a new ID. A recovered generation may list the sealed ID as a member, and no member
+		// may start below that generation's base (R20).
 		catalogue: &localpb.Replica{Shard: row, Peer: uint64(s.newReplicaID()), State: localpb.ReplicaState_REPLICA_STATE_RUNNING},
 		former:    engine.Space(d.row.Space), heldIndex: instr.HeldIndex,
 		damage: d.damage, maxVote: d.row.Seal.GetMaxTerm(),

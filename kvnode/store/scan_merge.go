@@ -52,7 +52,7 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 		}
 	}
 	heap.Init(h)
-	var owners []*pageShard // of the records
+	var owners []*pageShard // the shard of each record
 	for len(h.cursors) > 0 && !b.full() {
 		c := h.cursors[0]
 		if !b.reserveRow(c.key, c.it.Value()) {

@@ -20,7 +20,7 @@ import (
 // wait for a lock or an expiry. The router then asks it singly, so each of these rules has one
 // implementation.
 type mergedPage struct {
-	// Until workers is zero, each shard belongs to its worker.
+	// Until the counter workers reaches zero, each element of shards is owned by that shard's worker.
 	shards  []pageShard
 	workers atomic.Int32
 }
@@ -37,14 +37,15 @@ type pageShard struct {
 	view    engine.View // nil until it is confirmed, and if it is left out
 	locks   *fsm.Txns   // those of view
 	at      readTime
-	term    uint64 // in which it was confirmed; 0 if it may be stale
+	term    uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.
 }
 
 // workerScans admits and confirms one worker's shards of merged pages.
 type workerScans struct{ feature }
 
-// beginMergedPage takes an admitted request if it names other shards and can be served with them.
-// Otherwise the request is a page of its target, whose refusal tells the router where to go.
+// beginMergedPage starts a merged page, if the admitted request lists further shards and can be served together with
+// them. Otherwise it returns false, and the request reads only its target shard. If that shard refuses the request,
+// the refusal tells the router where to go.
 func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	ask := r.Call.GetScanPage()
 	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || !h.raft.Leads() && !ws.isFresh(h, ask.Stale) {
@@ -134,7 +135,8 @@ func (ws *workerScans) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
 	return stale != nil && h.locks.Loaded() && ws.worker.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
 }
 
-// confirmShards retains the views of the shards whose read points hold, at the end of the page's round.
+// confirmShards runs when the page's round of term checks has ended. It retains the view of each shard whose read
+// point is confirmed by a majority and applied.
 func (ws *workerScans) confirmShards(r *Request) {
 	ask := r.Call.GetScanPage()
 	for one := range r.merged.shardsOf(ws.worker) {

@@ -31,7 +31,7 @@ type termChecks struct {
 	queued   []*Request
 	inFlight []*Request
 	round    uint64           // the number of the newest round
-	open     []*replicaHandle // their read points are undecided
+	open     []*replicaHandle // the replicas whose read points are undecided
 	endTick  uint64           // at which the round times out
 }
 
@@ -42,7 +42,7 @@ type confirmation struct {
 	awaited []ident.StoreID // the stores that were asked and have not answered
 	missing int             // the confirmations that a majority still needs
 	holds   bool
-	at      readTime // when it began to hold
+	at      readTime // when the read point became confirmed and applied
 }
 
 // advance ends the round if it is decided, and starts the next. It runs once in a turn.
@@ -126,7 +126,8 @@ func (tc *termChecks) send(store ident.StoreID, id ident.ShardID, check *peerpb.
 	})
 }
 
-// isTermQuestion reports whether all workers must get the envelope.
+// isTermQuestion reports whether the envelope holds the question of a term check. All workers must get such an
+// envelope.
 func isTermQuestion(m *transport.Envelope) bool { return len(m.TermCheck.GetShards()) > 0 }
 
 func (tc *termChecks) receive(m *transport.Envelope) {
@@ -186,7 +187,8 @@ func (tc *termChecks) endRound() (ended bool) {
 	return true
 }
 
-// decideReadPoint reports whether the read point holds, or no longer can.
+// decideReadPoint reports whether the outcome of the replica's read point is final: either it is confirmed and
+// applied, or it no longer can be.
 func (h *replicaHandle) decideReadPoint() (decided bool) {
 	c := &h.confirmation
 	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.ReadPoint)

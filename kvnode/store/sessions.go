@@ -15,8 +15,8 @@ func sessionOf(s *kvpb.Session) command.Session {
 	}
 }
 
-// checkStamp refuses a write of a session that was stamped by a wrong clock,
-// before it is in any log (R36).
+// checkStamp refuses a write whose session timestamp comes from a wrong clock. The check runs before the write enters
+// any log (R36).
 func (h *replicaHandle) checkStamp(r *Request) *kvpb.ErrorDetail {
 	s := r.Call.Session
 	if s.GetClient() == 0 || !h.raft.Leads() {

@@ -54,7 +54,7 @@ func (w *worker) startSnapshot(h *replicaHandle, header snapshot.Header) {
 		w.inbox.post(sent)
 	}
 	if !w.store.beginSending(h, j) {
-		return // Raft learns the outcome of the one in transit
+		return // Raft will learn the outcome of the snapshot that is already in transit.
 	}
 	h.view.Retain()
 	if h.raft.Ended() {
@@ -192,7 +192,9 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 			h.To, h.Generation, s.config.Store, id.Peer, id.Generation, h.Shard)
 	}
 	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at < own || at == own && !rebuilds {
-		if !rebuilds { // for a rebuild any member may be the sender, and Raft would take it for the leader
+		// Skip this for a snapshot that rebuilds the replica. Any member may send such a snapshot, and Raft would
+		// mistake the sender for the leader.
+		if !rebuilds {
 			s.workerOf(h.Shard).inbox.post(snapshotObsolete{running, *h})
 		}
 		return fmt.Errorf("the snapshot ends at %d, and store %v has applied %d of shard %v", at, s.config.Store, own, h.Shard)
@@ -313,7 +315,7 @@ func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.
 		return nil, err
 	}
 	former := h.machine
-	view.Retain() // one holder is the machine, the other h
+	view.Retain() // The view has two holders: the state machine and the replica's handle.
 	h.machine = fsm.NewMachine(h.shard, r.header.To, view, state, conf)
 	former.Close()
 	// Reads that retained the former state finish on it.
@@ -378,7 +380,7 @@ type snapshotInstalled struct {
 func (e *snapshotInstalled) handle(w *worker) {
 	h := e.replica
 	if w.replicas[h.shard] != h {
-		// It was sealed meanwhile, and the seal reports the snapshot's state.
+		// The replica was sealed meanwhile, and its seal reports the snapshot's state.
 		e.view.Release()
 		e.incoming.releaseSlot()
 		e.incoming.done(true)
@@ -391,7 +393,8 @@ func (e *snapshotInstalled) handle(w *worker) {
 	w.store.mu.Unlock()
 	former.Release()
 	h.feed.ForgetHistory()
-	h.publishApplied(e.state, e.nextDue) // no race: the replica has no runs to apply before Installed
+	// This cannot race with the applier, because the replica has no entries to apply before Installed is called.
+	h.publishApplied(e.state, e.nextDue)
 	h.upkeep.NoteGarbage()
 	h.publishEnd(e.conf.End)
 	h.raft.Installed(e.conf, &w.out)

@@ -79,7 +79,8 @@ func (w *worker) reviewSpills() {
 		switch {
 		case w.store.diskLow.Load():
 			h.raft.Spilling().Abandon()
-		case h.raft.CatchUps().FeedsFollower(): // it needs the newest entries, whatever became of older ones
+		// A follower is catching up. It needs the newest entries, even if older ones were lost.
+		case h.raft.CatchUps().FeedsFollower():
 			h.raft.Spilling().Trim()
 		case failed || h.spillExceedsShard():
 			h.raft.Spilling().Abandon()

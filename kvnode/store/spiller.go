@@ -22,13 +22,13 @@ type spiller struct {
 	step  watchdog.Step
 	// queuedBytes counts the entries that wait to be written. They use the log's reserve of memory.
 	queuedBytes atomic.Int64
-	// awaitsTick asks the ticker to raise the allowance.
+	// awaitsTick asks the store's ticker to raise allowanceBytes.
 	awaitsTick atomic.Bool
 
 	// Owned by the loop.
 	reads []*spillRead // oldest first, one for each lagging follower
-	// allowanceBytes may be read before the next tick. A follower applies entries more slowly than a
-	// disk reads them, so catching up has the rate limit of snapshots.
+	// allowanceBytes is how much the spiller may still read before the next tick. Reads are limited to the rate of
+	// snapshots, because a follower applies entries more slowly than a disk reads them.
 	allowanceBytes int64
 
 	sentBytes, failures prometheus.Counter

@@ -48,7 +48,8 @@ type split struct {
 	parent *metapb.Shard // the record with which it was prepared
 
 	// Owned by the applier.
-	track                   *fsm.Track // nil before the mark, and after a failure
+	// track collects the parent's writes during the copy. It is nil before the Mark entry, and after a failure.
+	track                   *fsm.Track
 	trackSpace, parentSpace engine.Space
 	children                [fsm.Children]splitChild
 	reviewQueued            atomic.Bool // set by whichever loop posts the review
@@ -59,17 +60,20 @@ type split struct {
 	record  *localpb.Split
 	copying *copyJob
 
-	backlog atomic.Uint64 // of the track
+	// backlog is the size of the parent's tracked writes that have not been replayed into the children yet.
+	backlog atomic.Uint64
 }
 
 // splitChild is a child that a split builds.
 type splitChild struct {
-	space engine.Space // zero before the copy is complete, and once it is given away or dropped
+	// space is zero before the copy is complete, and again once the space is handed to the child or dropped.
+	space engine.Space
 	// begun is set by the child's worker: the catalogue has given the space to the child.
 	begun atomic.Bool
 }
 
-// splitSpaces is how many spaces a split needs: one for each child, and the track.
+// splitSpaces is how many spaces a split needs: one for each child, and one for the writes that the parent applies
+// during the copy.
 const splitSpaces = fsm.Children + 1
 
 func (x *split) id() ident.ShardID { return ident.ShardID(x.parent.Id) }
@@ -164,12 +168,15 @@ func (a *applier) review(x *split) error {
 		return nil
 	}
 	if x.stage != pdpb.SplitStage_SPLIT_STAGE_COPIED && a.store.diskLow.Load() {
-		// The placement driver may be unreachable, and the copy would fill the disk until the store stops.
+		// Give up without waiting for the placement driver, which may be unreachable. The copy would otherwise fill
+		// the disk until the store stops.
 		return a.failSplit(x, "its disk is almost full")
 	}
 	view, err := a.store.config.Engine.View(x.parentSpace)
 	if errors.Is(err, engine.ErrNoSpace) {
-		return a.failSplit(x, "a snapshot replaced its replica") // also before the Mark entry, which the snapshot may have skipped
+		// The split fails even if it has not seen its Mark entry yet, because the snapshot may have skipped that
+		// entry.
+		return a.failSplit(x, "a snapshot replaced its replica")
 	}
 	if err != nil {
 		return err
@@ -231,7 +238,8 @@ func (a *applier) failSplit(x *split, reason string) error {
 	return nil
 }
 
-// stopTracking drops the track, and the copies that no child is about to take.
+// stopTracking stops collecting the parent's writes and drops those collected. It also drops each child's copy,
+// unless the child is about to start on it.
 func (a *applier) stopTracking(x *split) error {
 	if x.copying != nil {
 		x.copying.cancelled.Store(true)

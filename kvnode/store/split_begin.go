@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// beginChildren starts the building children of a parent that has ended (S14). Each is then created
-// like any replica. The sync that makes it running also covers the parent's end and its own space,
-// because batches are recovered in order.
+// beginChildren starts the children that are still in phaseBuilding, once their parent has applied EndShard (S14).
+// Each child is created like any replica. The sync that records a child as running also makes the parent's end and
+// the child's data durable, because the engine recovers batches in order.
 func (a *applier) beginChildren(x *split, parent *fsm.Machine) error {
 	end := parent.Configuration().End
 	ended, err := parseSplit(end.Split)
@@ -89,9 +89,9 @@ type copyHold struct {
 	begun   bool
 }
 
-// holdsCopy reports whether a building child should ignore the instruction to begin without its
-// copy (S17). Its parent is most likely about to end, and a snapshot would take minutes. The caller
-// holds s.mu.
+// holdsCopy reports whether a child that a split is building should ignore the instruction to start without its copy
+// of the parent's data (S17). Waiting pays because the parent is most likely about to apply EndShard, whereas a
+// snapshot would take minutes. The caller holds s.mu.
 func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 	id := ident.ShardID(promised.Parent)
 	x, parent := s.splits[id], s.lifecycleOf(id)

@@ -107,8 +107,8 @@ func (j *copyJob) step(limit int) (bytes int, done bool) {
 	return bytes, done || j.err != nil
 }
 
-// finish turns the imports into spaces. A crash leaves them to the next start, which drops them. An
-// error, such as a full disk, costs only the copy.
+// finish turns the job's imports into spaces. After a crash, the next start drops these spaces. An error, such as a
+// full disk, fails only the copy and does not stop the store.
 func (c *copier) finish(j *copyJob) {
 	j.copy.Export.Close() // it holds memtables and tables of the parent
 	for i, importer := range j.copy.To {

@@ -25,7 +25,7 @@ func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *met
 	if kind == command.EndShard && !ws.store.hasCopy(h, record) {
 		return errors.New("this store has no copy of the shard")
 	}
-	// The entry holds only what the children derive from.
+	// The entry holds only the fields from which the children's records are derived.
 	split := &metapb.Split{Attempt: record.Split.Attempt, Children: record.Split.Children}
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metapb.Shard{
 		Id: record.Id, Version: record.Version, Generation: record.Generation, Split: split,
@@ -94,8 +94,8 @@ func decodeEnd(end *fsm.End) *shardEnd {
 	return e
 }
 
-// publishEnd makes the replica refuse all requests if its shard has ended. It must precede the
-// responses to that batch and the start of the children (S13).
+// publishEnd makes the replica refuse all requests if its shard has ended in a split. It must be called before the
+// batch that applied the end is answered, and before the children start (S13).
 func (h *replicaHandle) publishEnd(end *fsm.End) {
 	if end != nil && h.end.Load() == nil {
 		h.end.Store(decodeEnd(end))
@@ -115,8 +115,8 @@ func hasSplit(id ident.ShardID, successors []*kvpb.Successor) *kvpb.ErrorDetail 
 	return d
 }
 
-// splitOrNoReplica refuses a request for a shard that does not run here. If both its children do, it
-// names them, so that a router needs no placement driver to follow a split that is done (S22).
+// splitOrNoReplica refuses a request for a shard that does not run here. If both children of the shard run here, the
+// refusal names them. A router can thus follow a completed split without the placement driver (S22).
 func (s *Store) splitOrNoReplica(id ident.ShardID, routed *metapb.Epoch) *kvpb.ErrorDetail {
 	children := s.runningChildren(id)
 	// A request with the children's range version or a higher one is for a parent that has returned (S18).

@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// flush adds a machine's writes to the batch, and to the track if its shard is being split (S7).
+// flush adds a state machine's writes to the batch. If the shard is being split, flush also records them for replay
+// into the children (S7).
 func (a *applier) flush(m *fsm.Machine) error {
 	batch := a.unsynced.track(a.batch)
 	for _, x := range a.splits {
@@ -88,7 +89,8 @@ func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	return a.store.openTrack(x)
 }
 
-// recordCopy makes a complete copy durable (S8). The sync covers the track so far.
+// recordCopy makes a complete copy durable (S8). The same sync covers the parent's writes that have been tracked so
+// far.
 func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	if !slices.Contains(a.splits, x) || x.track == nil {
 		return nil
@@ -118,7 +120,8 @@ func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	return nil
 }
 
-// follow replays about limit bytes of the track into the children (S10).
+// follow replays the parent's tracked writes into the children (S10). limit is the approximate number of bytes to
+// replay.
 func (a *applier) follow(x *split, limit uint64) error {
 	goal := x.track.Backlog() - min(limit, x.track.Backlog())
 	for x.track.Backlog() > goal {

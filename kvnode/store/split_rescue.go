@@ -151,7 +151,7 @@ func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) erro
 	return err
 }
 
-// reserve makes the child busy, if it is still the sealed replica that the rescue began with.
+// reserve marks the child as busy, if it is still the same sealed replica as when the copy from its parent began.
 func (t *rescue) reserve(s *Store) (reserved bool) {
 	s.update(t.id(), func(l *lifecycle) {
 		reserved = l.phase == phaseSealed && l.sealed == t.sealed && !s.stopping

@@ -37,7 +37,7 @@ func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, er
 	return spaces, nil
 }
 
-// whyCopyLost returns "" if the copy of a split can go on.
+// whyCopyLost returns the reason why a split's copy is unusable after a restart, or "" if the split can go on.
 func (s *Store) whyCopyLost(x *split, rows []*localpb.Replica) string {
 	exists := func(space uint32) bool { return slices.Contains(s.config.Engine.Spaces(), engine.Space(space)) }
 	switch {

@@ -22,13 +22,15 @@ func (h StepDriver) Tick() {
 	h.s.tick()
 }
 
-// HangSync shows the watchdog a sync that lasts until resume is called, or the state syncer is stepped.
+// HangSync makes the watchdog see a sync that hangs. The hang ends when resume is called or the state syncer is
+// stepped.
 func (h StepDriver) HangSync() (resume func()) {
 	h.s.stateSync.Begin()
 	return h.s.stateSync.End
 }
 
-// HangWorker shows the watchdog a turn of worker i that lasts until resume is called, or the worker is stepped.
+// HangWorker makes the watchdog see worker i hang in a turn. The hang ends when resume is called or the worker is
+// stepped.
 func (h StepDriver) HangWorker(i int) (resume func()) {
 	h.s.workers[i].turn.Begin()
 	return h.s.workers[i].turn.End

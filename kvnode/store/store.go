@@ -62,7 +62,8 @@ type Store struct {
 	Durability *Durability
 	// EvictionFence follows the placement driver's revision of the access policy.
 	EvictionFence EvictionFence
-	// Kept has the copies that wait for an administrator.
+	// Kept holds the copies of replica data that were set aside instead of deleted, until an administrator decides on
+	// them.
 	Kept *KeptCopies
 	// LocalReads serves a router in this process.
 	LocalReads *LocalReads
@@ -82,7 +83,7 @@ type Store struct {
 	services services
 
 	responseSyncer *responseSyncer
-	partBytes      atomic.Int64 // of the prepared parts of all replicas
+	partBytes      atomic.Int64 // partBytes is the memory that prepared transactions take, over all replicas.
 	reserved       atomic.Int64 // bytes of the requests that were admitted despite a full queue; see useReserve
 
 	inFlight      atomic.Int64   // bytes of requests not answered
@@ -92,8 +93,8 @@ type Store struct {
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
 	runs          atomic.Uint64 // counts applied batches
-	// syncedRuns is the value of runs at the last sync; the state syncer owns it. It starts
-	// behind, because resumed state may not be synced.
+	// syncedRuns is the value of the counter runs at the last sync. The state syncer owns it. At first it differs
+	// from that counter, which forces a sync: the state from the previous boot may not be synced.
 	syncedRuns   uint64
 	stateSync    watchdog.Step // shows the state syncer's progress to the watchdog
 	stalledTicks atomic.Int64  // for how long the engine has held writes back
@@ -111,11 +112,12 @@ type Store struct {
 	mu            sync.Mutex
 	lastSequence  uint64 // of the replica IDs of this boot
 	replicas      map[ident.ShardID]*lifecycle
-	requestCount  int    // records with a snapshot request, so that a tick need not search
-	incomingCount int    // records with an incoming snapshot
+	requestCount  int    // requestCount counts the replicas with a snapshot request, so that a tick need not search for them.
+	incomingCount int    // the number of replicas with an incoming snapshot
 	driverTerm    uint64 // the highest term of a placement driver that this boot has seen
 	stopping      bool
-	// splits are by parent. RefusedSplits holds the report of an attempt that was not prepared.
+	// splits holds the splits in progress, and refusedSplits the reports of the attempts that this store refused to
+	// prepare. Both are keyed by the parent shard.
 	splits        map[ident.ShardID]*split
 	refusedSplits map[ident.ShardID]*pdpb.SplitReport
 
@@ -160,7 +162,7 @@ func Open(c Config) (*Store, error) {
 		w.applier = newApplier(s, w)
 		w.logSyncer = &logSyncer{store: s, worker: w, jobs: newMailbox[*logSync]()}
 		w.logs.disk = c.Segments.Disk()
-		w.leaderships.Store(1) // until it has counted
+		w.leaderships.Store(1) // nonzero until the worker has counted its leaderships
 		s.workers = append(s.workers, w)
 		s.appliers = append(s.appliers, w.applier)
 	}
@@ -279,8 +281,8 @@ func (s *Store) fault(doing string, err error) {
 	}
 }
 
-// syncLoop is the state syncer. It syncs at intervals and on request. A change of the
-// durability is such a request, so that its interval applies at once.
+// syncLoop is the state syncer. It syncs at intervals and on request. A change of the durability settings also
+// requests a sync, so that a new interval applies at once.
 func (s *Store) syncLoop(ctx context.Context) {
 	var every time.Duration
 	var due <-chan time.Time
@@ -326,7 +328,9 @@ func (s *Store) halt() {
 // release frees the resources of the loops after they have ended.
 func (s *Store) release() {
 	s.LocalReads.close()
-	s.replies.close() // before the workers, or it would pass the reservations of refused requests to others
+	// Close the reply budget before the workers. Otherwise it would grant the memory of the requests that they refuse
+	// to waiting requests.
+	s.replies.close()
 	for _, w := range s.workers {
 		w.close()
 		w.applier.close()
@@ -362,7 +366,7 @@ func (w *worker) close() {
 	w.waits.Close()
 	w.termChecks.close()
 	w.cuts.Close()  // before the applier closes, which releases the pins
-	w.submitReads() // release refuses them
+	w.submitReads() // Store.release refuses these reads
 	w.logs.close()
 }
 

@@ -28,8 +28,8 @@ func (s *Store) FirstScanPages() uint64 { return s.load.firstPages.Load() }
 // OverloadRefusals counts the requests that were refused because they would wait too long.
 func (s *Store) OverloadRefusals() uint64 { return s.load.overloads.Load() }
 
-// latencyAverage is the moving average of one kind of disk write. The placement driver detects
-// slow stores by the highest.
+// latencyAverage is the moving average of the latency of one kind of disk write. A store reports the highest of its
+// averages, from which the placement driver detects slow stores.
 type latencyAverage struct {
 	micros atomic.Uint64
 	// observed is set if there was a write since the last call of recent.

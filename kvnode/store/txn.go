@@ -27,13 +27,14 @@ import (
 // run, every tick and the end of a leadership.
 type replicaTxns struct {
 	// Owned by the worker.
-	queues []*lockQueue   // one for each part that requests wait for
-	held   map[string]int // by key: the writes that have met a lock and are not answered
+	queues []*lockQueue   // one for each prepared transaction that requests wait for
+	held   map[string]int // held counts, for each key, the unanswered writes that have met a lock.
 	drains drains
 	ending bool // a drain for EndShard is in progress
 	// partBytes is what the replica has added to Store.partBytes.
 	partBytes int64
-	// announced counts the listed transactions, so that each list continues the last.
+	// announced counts the transactions that were announced to routers as abandoned, so that each announcement
+	// continues where the last one ended.
 	announced uint32
 
 	// preparing counts the TxnPrepare that are admitted and neither applied nor failed.
@@ -70,7 +71,7 @@ func (wt *workerTxns) closeReplica(h *replicaHandle, why *kvpb.ErrorDetail) {
 	wt.setPartBytes(h, 0)
 }
 
-// countParts updates the store's total of the memory of parts.
+// countParts updates this replica's share of Store.partBytes, the memory of prepared transactions.
 func (wt *workerTxns) countParts(h *replicaHandle) {
 	if h.txns.partBytes != 0 || h.locks.Locked() {
 		wt.setPartBytes(h, int64(h.locks.Counts().PartBytes))
@@ -86,7 +87,8 @@ func (wt *workerTxns) setPartBytes(h *replicaHandle, bytes int64) {
 // forget (X2). The request must have a proposal.
 func (r *Request) isStep() bool { return r.proposal.Command.Step != nil }
 
-// admitStep is the last check of a step. The caller must propose a step that passes.
+// admitStep is the last check before a step of a transaction is proposed. If it returns nil, the caller must propose
+// the step.
 func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	c := &r.proposal.Command
 	if d := h.checkStepHashes(c); d != nil {
@@ -131,7 +133,8 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.E
 	case s.partBytes.Load() > limit: // prepared parts stay in memory until they are finished (X3)
 		s.metrics.txns.refusedForMemory.Inc()
 		return busy(h.shard, 50, "open transactions take more than %d MiB on store %v, its maximum", limit>>20, s.config.Store)
-	case wt.worker.drains.draining(h): // a split or a backup waits for a moment without parts (X11)
+	// A split or a backup is waiting for a moment at which no transaction is prepared (X11).
+	case wt.worker.drains.draining(h):
 		s.metrics.txns.refusedForDrain.Inc()
 		return busy(h.shard, 10, "shard %v takes no new transactions for a moment, because of a split or a backup", h.shard)
 	case h.txns.holdsKeyOf(c): // new locks must not starve a write that already waits (X6)
@@ -141,8 +144,8 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.E
 	return nil
 }
 
-// stepDone answers a step. One that meets a lock does not wait for it, because its transaction may
-// hold locks in other shards (X3).
+// stepDone answers a step of a transaction. A step that meets a lock does not wait for that lock, because its own
+// transaction may hold locks in other shards (X3).
 func stepDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	s, h := r.store, r.replica
@@ -159,7 +162,8 @@ func stepDone(p *fsm.Proposal) {
 		s.metrics.txns.conflicts.Inc()
 	}
 	response := responseOf(r, &p.Command, &p.Outcome)
-	if p.Outcome.Refusal != 0 { // no later step relies on it, so it waits no longer than any write
+	// No later step relies on a refused step, so its response needs no more syncing than that of an ordinary write.
+	if p.Outcome.Refusal != 0 {
 		r.respond(response)
 		return
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// drain makes a leader refuse to prepare new parts of transactions, so that soon none is prepared (X11).
-// A split needs such a moment to end the shard, and a backup to take its snapshot. Under load there would
-// otherwise be none.
+// drain makes a leader refuse to prepare new transactions, so that the shard soon has no prepared transaction (X11).
+// A split needs such a moment to end the shard, and a backup to take its snapshot. Without a drain, that moment would
+// never come under load.
 //
-// Safety does not depend on the drain. A part from an earlier leader may still be in the log, so splits and
+// Safety does not depend on the drain. A TxnPrepare from an earlier leader may still be in the log, so splits and
 // backups check the applied state again.
 type drain struct {
 	replica *replicaHandle
@@ -33,9 +33,11 @@ type drains struct {
 // workerDrains begins and ends the drains of one worker's replicas.
 type workerDrains struct{ feature }
 
-// begin refuses TxnPrepare until end, and for at most MaxDrain. It calls done once,
-// perhaps before it returns: with nil when the shard is drained, or with the reason why the drain has
-// ended before that. If that is a part, the refusal has its lock, which a router can resolve (X7).
+// begin starts a drain: the replica refuses TxnPrepare until the caller calls end, but for at most MaxDrain.
+//
+// done is called once, perhaps before begin returns. It gets nil when the shard has no prepared transaction left, and
+// otherwise the reason why the drain failed. If a prepared transaction is the reason, the refusal carries its lock,
+// which a router can resolve (X7).
 func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *drain {
 	d, all := &drain{replica: h, done: done}, &h.txns.drains
 	wd.review(h)
@@ -58,7 +60,8 @@ func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
 	}
-	// An old part will not finish soon, because the shard that decides its transaction is probably down.
+	// A transaction that has been prepared for this long will not finish soon, because the shard that decides it is
+	// probably down.
 	if oldest := h.oldestPart(); oldest != nil && oldest.PreparedMs+uint64(wd.store.config.AbandonedAfter.Milliseconds()) <= h.raft.Now() {
 		return h.lockedBy(oldest)
 	}
@@ -69,7 +72,7 @@ func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	return nil
 }
 
-// end lets the shard take parts again, unless it has another drain. It does not call done.
+// end lets the shard prepare transactions again, unless another drain is open. It does not call d.done.
 func (wd *workerDrains) end(d *drain) {
 	if d == nil {
 		return
@@ -91,13 +94,14 @@ func (wd *workerDrains) deadline(h *replicaHandle) uint64 {
 	return h.txns.drains.beganMs + uint64(wd.store.config.MaxDrain.Milliseconds())
 }
 
-// draining reports whether the replica refuses new parts.
+// draining reports whether the replica refuses to prepare new transactions.
 func (wd *workerDrains) draining(h *replicaHandle) bool {
 	return len(h.txns.drains.open) > 0 && wd.store.config.Raft.Elapsed() < wd.deadline(h)
 }
 
-// drained reports whether the shard has no prepared part, and this leader has proposed none. The order of the
-// two checks matters: the applier publishes a part's locks before the part stops counting as preparing.
+// drained reports whether the shard has no prepared transaction, and this leader has no TxnPrepare in flight. The
+// order of the two checks matters: the applier publishes a transaction's locks before it decrements the counter
+// preparing.
 func (h *replicaHandle) drained() bool { return h.txns.preparing.Load() == 0 && !h.locks.Locked() }
 
 // review completes the open drains, or ends them at their deadline.

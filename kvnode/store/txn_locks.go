@@ -57,7 +57,7 @@ func (wl *workerLocks) holdRead(r *Request) bool {
 	return true
 }
 
-// blockers lists the parts that a read must wait for.
+// blockers lists the prepared transactions whose locks a read must wait for.
 func (r *Request) blockers() (found []fsm.Blocker) {
 	locks, now := r.replica.locks, r.at.shard
 	switch call := r.Call.Call.(type) {
@@ -79,8 +79,8 @@ func (r *Request) blockers() (found []fsm.Blocker) {
 	return found
 }
 
-// loadLocks makes a machine read its locks for a stale read. After a start or a snapshot it would
-// otherwise wait for an entry, which an idle shard does not get.
+// loadLocks makes a state machine load its transaction locks, which a stale read needs. After a start or a snapshot,
+// the machine would otherwise load them only with its next log entry, and an idle shard gets no entries.
 type loadLocks struct{ request *Request }
 
 func (t loadLocks) execute(a *applier) bool {
@@ -144,9 +144,9 @@ func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
 	return keys
 }
 
-// heldWriteDone is the Done of a write that was proposed again after it met a lock. Its keys stay held until it
-// is answered, because it can meet a further lock: that of a TxnPrepare which was admitted before the keys were
-// held.
+// heldWriteDone is the Done callback of a write that was proposed again after it met a lock. New transactions may not
+// lock the write's keys until the write is answered. That protection must last so long because the write can meet a
+// further lock, from a TxnPrepare that was admitted before the protection began.
 func heldWriteDone(p *fsm.Proposal) {
 	if r := p.Owner.(*Request); p.Outcome.Refusal != effect.Locked {
 		r.store.workerOf(r.shard()).inbox.post(heldWriteEnded{r.replica, r.wait.held})
@@ -154,7 +154,7 @@ func heldWriteDone(p *fsm.Proposal) {
 	writeDone(p)
 }
 
-// heldWriteEnded lets transactions have the keys of a write again.
+// heldWriteEnded reports that a write which had met a lock is answered, so that transactions may lock its keys again.
 type heldWriteEnded struct {
 	replica *replicaHandle
 	keys    []string
@@ -183,7 +183,7 @@ func (t *replicaTxns) unhold(keys []string) {
 	}
 }
 
-// holdsKeyOf reports whether a held write has a key of the command.
+// holdsKeyOf reports whether the command shares a key with an unanswered write that has met a lock.
 func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 	if len(t.held) == 0 {
 		return false
@@ -210,8 +210,8 @@ func (wl *workerLocks) beginWait(r *Request, blockers []fsm.Blocker) {
 	wl.advanceWaiter(r)
 }
 
-// advanceWaiter queues a request for the first of its parts that is not released. If there is none,
-// the request goes on. A read keeps the time and the version of its confirmation.
+// advanceWaiter queues a request behind the first of its blocking transactions that still holds its locks. If there
+// is none, the request goes on. A read keeps the shard time and version that worker.confirm noted for it.
 func (wl *workerLocks) advanceWaiter(r *Request) {
 	h, wait := r.replica, r.wait
 	for len(wait.blockers) > 0 && wait.blockers[0].Part.Released() {
@@ -242,7 +242,8 @@ func (wl *workerLocks) queueOf(h *replicaHandle, part *fsm.Part) *lockQueue {
 	return q
 }
 
-// reviewQueues ends the queues whose part is released or has blocked them for too long.
+// reviewQueues ends each queue whose blocking transaction has released its locks, or has blocked the queue for too
+// long.
 func (wl *workerLocks) reviewQueues(h *replicaHandle) {
 	now, limit := wl.store.config.Raft.Elapsed(), uint64(wl.store.config.LockWait.Milliseconds())
 	var ended []*lockQueue

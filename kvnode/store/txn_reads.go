@@ -17,7 +17,8 @@ type txnRead struct {
 	locks   *fsm.Txns
 }
 
-// readAtLeader starts a read that only a leader serves. An unconfirmed one sees what is applied now (X23).
+// readAtLeader starts a read that only a leader serves. A read that skips the confirmation of leadership sees what is
+// applied now (X23).
 func (w *worker) readAtLeader(h *replicaHandle, r *Request) {
 	if local := w.store.LocalReads; local.wanted.Load() {
 		local.leaders.publish(w, h)
@@ -102,7 +103,9 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	response.Stamps, response.Version = f.stamps, r.txnRead.version
 	for i := range f.records {
 		response.Records[i] = &f.records[i]
-		if f.stamps[i] == 0 { // looked up after the record, because the applier notes a removal before reads can see it
+		// Look for a removal only after reading the record. The applier notes a removal before reads can see it, so
+		// this order misses none.
+		if f.stamps[i] == 0 {
 			response.Stamps[i] = r.txnRead.locks.LastRemoval(ask.Keys[i])
 		}
 	}
@@ -113,7 +116,7 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 type fetcher struct {
 	request    *Request
 	omitValues bool
-	room       int // for values
+	room       int // the bytes that further values may take
 
 	records []kvpb.GetResponse
 	stamps  []uint64 // zero for a key without a record
@@ -135,7 +138,8 @@ func (f *fetcher) readNext(ask *kvpb.FetchRequest, first int) (n int) {
 	return n
 }
 
-// runOp sets the reply of an op, and the stamp of the head that it has read.
+// runOp runs an op on a collection. It stores the op's reply, and the version of the collection's head record as the
+// key's stamp.
 func (f *fetcher) runOp(i int, key, op []byte) {
 	got, work := &f.records[i], 0
 	f.err = f.request.readKey(key, func(k *keyReader) (err error) {
@@ -157,7 +161,7 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	}
 }
 
-// read reads the keys from position first on.
+// read reads userKeys, which begin at the index given by the parameter first in the Fetch's list of keys.
 func (f *fetcher) read(first int, userKeys [][]byte) {
 	engineKeys := make([][]byte, len(userKeys))
 	named := make([]byte, 0, 32*len(userKeys)) // one buffer for all keys

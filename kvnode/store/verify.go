@@ -72,7 +72,8 @@ func proposeVerify(h *replicaHandle, request *pdpb.Verify) error {
 	return nil
 }
 
-// observe runs on an applier after each batch. A Verify ends its batch (L5), so the space is exactly at that entry.
+// observe looks for Verify entries after each batch, on the applier. A Verify is the last entry of its batch (L5), so
+// the replica's data is exactly as of that entry.
 func (v *Verifier) observe(runs []job) {
 	for i := range runs {
 		if runs[i].run.Verify == nil {
@@ -140,8 +141,8 @@ func (v *Verifier) runOnce() {
 	v.store.changed()
 }
 
-// read computes the digest, and closes the export. It then checks the table files, because the export may have
-// read blocks from the cache, and skips the blocks of overwritten values.
+// read computes the digest, and closes the export. It then checks the table files separately, because the export does
+// not prove them intact: it may read blocks from the cache, and it skips the blocks of overwritten values.
 func (j *verifyJob) read(report *pdpb.VerifyReport) error {
 	digest, err := fsm.ReadDigest(j.export, j.request.Start, int(j.request.Parts), int(j.request.PartBytes))
 	j.export.Close()

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/localpb"
 )
 
-// replicaRecords holds the store's votes, and damage records of possible data loss. Recovering
-// a shard without one of its stores depends on both (R22).
+// replicaRecords holds two kinds of records by shard: the store's Raft votes, and notes that it may have lost data.
+// Recovering a shard without one of its stores depends on both (R22).
 type replicaRecords struct {
 	votes   map[ident.ShardID]*localpb.Vote
 	damages map[ident.ShardID]*localpb.Damage
@@ -28,8 +28,8 @@ func (s *Store) readRecords() (k replicaRecords, err error) {
 	return k, nil
 }
 
-// notePossibleLoss records possible data loss after a lost log or on a suspect disk. It goes by
-// the policy with which the previous boot ended, not by one that the cluster has chosen since (R53).
+// notePossibleLoss records that a replica may have lost data, after a lost log or on a suspect disk. It judges by the
+// sync policy with which the previous boot ended, even if the cluster has changed that policy since (R53).
 func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 	l, was := s.config.Local, k.damages[id]
 	powerLost := s.config.Sync != SyncAlways && l.Former.GetOsBootId() != l.Boot.OsBootId
@@ -43,8 +43,8 @@ func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 	k.damages[id] = d
 }
 
-// restoreVote loads the votes of earlier boots. A vote that reached the log but not its record
-// may be resent by Raft, so it is recorded before any message is sent (R4).
+// restoreVote loads the votes of earlier boots. A vote may be in the Raft log but missing from the store's vote
+// records. Raft may resend such a vote, so it is recorded before any message is sent (R4).
 func (h *replicaHandle) restoreVote(k replicaRecords, hard raftpb.HardState) {
 	was := k.votes[h.shard]
 	h.maxVote = max(was.GetMaxTerm(), was.GetTerm())

@@ -27,7 +27,7 @@ type worker struct {
 
 	// Owned by the loop.
 	replicas   map[ident.ShardID]*replicaHandle
-	byShard    []*replicaHandle // the same, in the order of shard ids
+	byShard    []*replicaHandle // the replicas, in the order of shard IDs
 	touched    []*replicaHandle
 	collecting []*replicaHandle // the touched replicas of the current pass
 	applyQueue applyQueue
@@ -35,7 +35,7 @@ type worker struct {
 	out        shard.Outbox
 	quickest   shard.QuickestStores
 	sends      map[ident.StoreID]*outgoing
-	bySend     []*outgoing // the same, in the order of first use
+	bySend     []*outgoing // the messages for each store, in the order of first use
 	// confirmed are the reads of this turn that may be served.
 	confirmed []*Request
 	logs      logs
@@ -244,8 +244,8 @@ func (w *worker) touch(h *replicaHandle) {
 	}
 }
 
-// collect gathers the output of the touched replicas and reports whether there is any. It
-// stops before the log is full, because output cannot be returned to a replica.
+// collect gathers the output of the replicas in w.touched, and reports whether there is any. It stops before that
+// output would fill the log, because output that was taken from a replica cannot be put back.
 func (w *worker) collect() bool {
 	if len(w.touched) == 0 || w.logs.stuck {
 		return false
@@ -363,12 +363,14 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 // checks for locks that the read must wait for (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
-	if r.isOfCut() { // the round was all that cutStep.RespondIfLeader needed
+	// A step of a backup's snapshot reads no data here. It only needed the leadership confirmed (see
+	// cutStep.RespondIfLeader).
+	if r.isOfCut() {
 		r.respond(r.found)
 		return
 	}
 	h := r.replica
-	if h.end.Load() != nil { // the children may have newer values (S13)
+	if h.end.Load() != nil { // If the shard has split, its children may have newer values than this replica (S13).
 		r.refuse(h.ended())
 		return
 	}

@@ -47,14 +47,14 @@ type Config struct {
 	// Synced returns the last sequence number that this store has synced. It may be nil.
 	Synced func() uint64
 
-	// Newest is the highest feature level that this store reports: level.Newest.
+	// Newest is the highest feature level that this store reports. The default is level.Newest.
 	Newest level.Level
 	// ClusterLevel returns the level that other stores must support (L10).
 	// Nil accepts all stores.
 	ClusterLevel func() level.Level
 
-	// QueueMessages and QueueBytes bound what waits for one store: 8192 and
-	// 32 MiB. More is dropped.
+	// QueueMessages and QueueBytes bound the queue of messages for one store. The defaults are 8192 and 32 MiB.
+	// Messages that do not fit are dropped.
 	QueueMessages int
 	QueueBytes    int
 	// FrameBytes is the target size of a frame: 4 MiB. A larger message is sent alone.
@@ -68,7 +68,7 @@ type Config struct {
 
 	// Credentials protect the streams that this store opens; nil is plain TCP.
 	Credentials credentials.TransportCredentials
-	// Dial replaces TCP.
+	// Dial, if set, opens connections in place of the TCP dialer.
 	Dial dial.Func
 	// Log may be nil.
 	Log *slog.Logger

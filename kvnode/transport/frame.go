@@ -45,10 +45,11 @@ func sendable(e *Envelope) bool {
 	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || e.Journal != nil || sendableType(e.Message.Type)
 }
 
-// sendableType tells which messages cross the wire. The rest is local to a store or
-// must not be forwarded: proposals would be applied twice (R11), read
-// rounds answer a deposed leader (R12), and a snapshot may reach Raft only
-// together with the state that it stands for (R25).
+// sendableType reports whether a type of Raft message may be sent to another store. The other types are local to a
+// store, or unsafe to send:
+//   - A forwarded proposal could be applied twice (R11).
+//   - A forwarded read round could answer a deposed leader (R12).
+//   - A snapshot message may reach Raft only together with the snapshot's data (R25).
 func sendableType(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.MsgApp, raftpb.MsgAppResp,
@@ -87,7 +88,7 @@ func (f *outbound) MarshalToSizedBufferVT(to []byte) (int, error) {
 	return len(to) - at, nil
 }
 
-// putEnvelope writes e so that it ends at end, and returns where it starts.
+// putEnvelope encodes e into the bytes just before to[end], and returns the offset of its first byte.
 func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
 	at := putNumber(to, end, envelopeDisk, uint64(e.Disk))
 	at = putNumber(to, at, envelopeSynced, e.Synced)

@@ -23,7 +23,8 @@ type Refused struct {
 	Text   string
 	// OldCopy is set if the refused process runs on an old copy of its data directory.
 	OldCopy *metapb.OldCopy
-	// Mutual says that this store takes the refusing process for an old copy too.
+	// Mutual says that this store, in turn, believes that the refusing process runs on an old copy of its data
+	// directory.
 	Mutual bool
 
 	// witness is the refusing process. Releases up to 0.5 do not describe it.

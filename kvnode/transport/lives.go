@@ -65,8 +65,9 @@ func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Cl
 	return l.known[store], nil
 }
 
-// persist saves what an admitted store has synced. It is called when a stream ends, which happens
-// before the store's directory can be replaced. For a power failure, the host saves Witnessed.
+// persist saves the highest sequence number that a peer has reported as synced. It is called when the peer's stream
+// ends, which happens before the peer's directory can be replaced by an old copy. A power failure skips this call, so
+// the host also saves the result of Witnessed.
 func (l *lives) persist(store ident.StoreID) error {
 	<-l.lock
 	defer func() { l.lock <- struct{}{} }()

@@ -15,7 +15,7 @@ const (
 	dropNoAddress        // the store's address is unknown
 	dropTooLarge         // larger than any frame
 	dropType             // a kind of message that does not cross the wire
-	dropAddress          // it does not come from the store that sent it, or is not for us
+	dropAddress          // the envelope names the wrong sender or recipient
 	dropReasons
 )
 

@@ -17,7 +17,8 @@ type queue struct {
 	shut         bool // the store cannot be reached: drop at once
 	waiting      []outgoing
 	count, bytes int
-	// idle says that the sender has a stream and is not writing, so it needs only a processor to go on.
+	// idle says that the sender has a stream and is not writing. It can send new messages as soon as its goroutine is
+	// scheduled.
 	idle bool
 	// idleEnds counts how often the sender has stopped being idle, and idleEnded signals each time.
 	idleEnds  uint64
@@ -89,7 +90,8 @@ func (q *queue) popAll(spare []outgoing) []outgoing {
 	return taken
 }
 
-// setIdle is called by the sender. It must not be idle in any call that can wait for its peer.
+// setIdle records whether the sender is idle. The sender must clear the flag before any call that can wait for its
+// peer.
 func (q *queue) setIdle(idle bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

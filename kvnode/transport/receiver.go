@@ -30,8 +30,8 @@ type incoming struct {
 	known  *knownLife
 	frames atomic.Uint64
 
-	// cut is closed when a newer stream of the store takes over, done when the
-	// reader delivers no more.
+	// cut is closed when a newer stream from the same store replaces this stream. done is closed when the reader has
+	// stopped delivering messages.
 	cut, done chan struct{}
 }
 
@@ -145,7 +145,7 @@ func (t *Transport) checkAddress(h *peerpb.Hello) error {
 	from := ident.StoreID(h.GetStore())
 	s := (*t.senders.Load())[from]
 	if s == nil {
-		return nil // a new store, which the next list of the placement driver has
+		return nil // The store is new, and will be in the placement driver's next list of stores.
 	}
 	if h.GetAddr() != "" && h.GetAddr() != s.address {
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE,
@@ -181,9 +181,8 @@ func (t *Transport) noteRefusal(from ident.StoreID, err error) {
 	t.config.Log.Warn("stream of a store refused", "peer", uint64(from), "error", err)
 }
 
-// replaceStream makes in the only stream from its store, and waits until the previous one
-// stops delivering. It checks the boot again: a later one may have connected since
-// lives.admit.
+// replaceStream makes the given stream the only one from its store, and waits until the previous stream stops
+// delivering. It checks the peer's boot again, because a later boot may have connected since lives.admit.
 func (t *Transport) replaceStream(in *incoming) error {
 	t.mu.Lock()
 	former := t.inbound[in.from]

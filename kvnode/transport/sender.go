@@ -77,7 +77,8 @@ func (s *sender) run() {
 	}
 }
 
-// retryNow is called when the store has connected to this one, so it has probably just started.
+// retryNow ends the pause before the next attempt to connect. It is called when the peer has connected to this store,
+// which suggests that the peer has just started.
 func (s *sender) retryNow() {
 	select {
 	case s.retry <- struct{}{}:
@@ -85,8 +86,8 @@ func (s *sender) retryNow() {
 	}
 }
 
-// markConnected publishes that the store welcomed this one. The session undoes the
-// count of connected stores when it ends.
+// markConnected publishes that the peer has accepted the handshake, and counts the peer as connected. The session
+// decrements that count when it ends.
 func (s *sender) markConnected(life Life, newest level.Level) {
 	t := s.transport
 	t.mu.Lock()

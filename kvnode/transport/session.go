@@ -83,12 +83,13 @@ func (s *sender) exchange(ctx context.Context) (stream, *peerpb.Welcome, error) 
 		return nil, nil, fmt.Errorf("open a stream: %w", err)
 	}
 	hello := &peerpb.Frame{Hello: s.transport.config.hello(s.store)}
-	// No heartbeat can overtake this hello, unlike that of a snapshot: heartbeats follow it on the stream.
+	// This hello can carry the synced sequence number, because heartbeats with higher numbers follow it on the same
+	// stream. The hello of a snapshot has its own connection, so a heartbeat could overtake it.
 	hello.Hello.SyncedSequence = s.transport.config.Synced()
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, nil, fmt.Errorf("send the handshake: %w", err)
 	}
-	welcome, err := stream.Recv() // also says why a Send met the end
+	welcome, err := stream.Recv() // if Send returned io.EOF, this returns the cause
 	if err != nil {
 		return nil, nil, ended(err)
 	}
@@ -131,7 +132,7 @@ func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 		s.queue.setIdle(false)
 		err := s.write(stream, taken)
 		if errors.Is(err, io.EOF) {
-			<-broken // and the watcher knows why
+			<-broken // wait until the watching goroutine has the cause
 			return nil
 		}
 		if err != nil {

@@ -74,7 +74,8 @@ func (s *SnapshotStream) Send(c *peerpb.SnapshotChunk) error {
 
 // Finish waits for the receiver's response.
 func (s *SnapshotStream) Finish() (*peerpb.SnapshotReceived, error) {
-	// Cancelling closes the connection asynchronously, so a clean end could overtake it.
+	// Check for cancellation first. It closes the connection asynchronously, so the receiver could otherwise see a
+	// clean end of a cancelled stream.
 	if err := s.ctx.Err(); err != nil {
 		return nil, err
 	}

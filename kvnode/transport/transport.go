@@ -26,8 +26,8 @@ type Envelope struct {
 	Message    raftpb.Message
 	// Join says that From asks to join the group, and that there is no message.
 	Join bool
-	// Quiesce means that the leader From quiesces the group. To quiesces too if it matches the term,
-	// index and commit of Message.
+	// Quiesce means that the sender, a leader, quiesces the group. The recipient quiesces too if its term, index and
+	// commit index match those of Message.
 	Quiesce bool
 	// Dead lists the members' stores that were unresponsive when the group quiesced.
 	Dead []ident.StoreID
@@ -43,8 +43,9 @@ type Envelope struct {
 	Room peerpb.DiskRoom
 	// Want means that From needs an initial snapshot of the generation. There is no message.
 	Want bool
-	// Journal together with Want asks for the entries after Message's index instead of a snapshot. Without Want it
-	// marks the answer, whose Message holds those entries (R61) and must not change after Send.
+	// Journal marks a request for journal entries, or the answer. If Want is set too, the sender asks for the entries
+	// after Message's index instead of a snapshot. Otherwise the envelope is the answer: Message holds those entries
+	// (R61), and must not change after Send.
 	Journal *peerpb.Journal
 	// ChecksTerms says that the sender of a heartbeat can answer a TermCheck.
 	ChecksTerms bool

@@ -56,7 +56,7 @@ func (c *Client) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) e
 	return resp.GetRevision(), err
 }
 
-// ChangeAccess is EditAccess with the routers that have not confirmed the change.
+// ChangeAccess is like EditAccess, but also returns the routers that have not confirmed the change.
 func (c *Client) ChangeAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	return c.changeAccess(ctx, true, edit)
 }
@@ -92,8 +92,8 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 			return nil, err
 		}
 		policy := read.GetPolicy()
-		// The state is set only from the feature level of namespaces on. An older driver, which would drop the
-		// namespaces, cannot lead then.
+		// The field Keyspaces is set only once the cluster's feature level supports namespaces. From then on, an
+		// older driver, which would drop the namespaces, cannot lead.
 		atLevel := policy.GetKeyspaces() != pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 		if err := edit(policy); err != nil {
 			return nil, err

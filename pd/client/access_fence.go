@@ -38,9 +38,10 @@ func (f *accessFence) lastRefusal() string {
 	return f.refusal
 }
 
-// checkSuccessor returns why next must not replace the policy that the router enforces. Only a later revision of
-// that same policy may turn authentication off. The revision alone does not prove this, because edits of a
-// restored policy can reach any number. So next must also list the nonce of the last change that the router saw.
+// checkSuccessor returns an error if the new policy must not replace the policy that the router enforces. Only a
+// later revision of the enforced policy may turn authentication off. A higher revision number does not prove that
+// descent, because edits of a restored policy can reach any number. So the new policy must also list the nonce of the
+// last change that the router saw.
 func checkSuccessor(enforced, next *pdpb.AccessPolicy) error {
 	switch {
 	case !enforced.GetEnabled():

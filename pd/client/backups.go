@@ -18,7 +18,7 @@ func (p Placement) ReportBackupProcess(ctx context.Context, process *pdpb.Backup
 	return err
 }
 
-// ForgetBackup ends the issue of a continuous backup that was stopped for good.
+// ForgetBackup clears the health issue of a continuous backup that was stopped for good.
 func (p Placement) ForgetBackup(ctx context.Context, location string) error {
 	_, err := placement(ctx, p, "forget backup", pdpb.PlacementClient.ForgetBackup, &pdpb.ForgetBackupRequest{Location: location})
 	return err

@@ -10,9 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Register gives a new data directory its store id, or checks a known one. It
-// tries until ctx ends: a store without an id can do nothing else. An error for
-// which Refused is true will not pass by itself.
+// Register gives a new data directory its store ID, or checks a known one. It tries until ctx ends, because a store
+// without an ID can do nothing else. If Refused is true for the error, a retry will not help.
 func (c *Client) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdpb.RegisterResponse, error) {
 	return unary(ctx, c, "register", pdpb.PDClient.Register, req)
 }

@@ -25,7 +25,7 @@ import (
 type Options struct {
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
-	// Dial replaces TCP.
+	// Dial, if set, opens connections in place of the TCP dialer.
 	Dial dial.Func
 	// User and Secret, a password or a token, identify the user of a tool.
 	User, Secret string
@@ -35,7 +35,8 @@ type Options struct {
 	// 10.0.0.1:7610", for cluster health. Tools leave it empty. A member keeps
 	// trying while it finds only drivers of another cluster; a tool gets an error.
 	Member string
-	// TLS are the files of a member, whose issues the client reports for cluster health.
+	// TLS names the certificate files of the store or router that owns the client. The client reports their issues
+	// for cluster health.
 	TLS tlsconfig.Files
 	// Log receives the cause of each outage once. Nil means silence.
 	Log *slog.Logger
@@ -69,7 +70,7 @@ type Client struct {
 	options   Options
 	endpoints []string // as given, without duplicates
 	router    string   // the endpoint that is a router and forwards calls, if any; see Find
-	// connectWait is how long a round waits for one connection.
+	// connectWait is how long the client waits for one connection before it tries the next endpoint.
 	connectWait time.Duration
 	opened      time.Time
 	timeout     time.Duration // see SetTimeout
@@ -85,14 +86,14 @@ type Client struct {
 	leader string
 	// silent is the endpoint that last let a forwarded call run out of time. It is tried last.
 	silent string
-	// conns holds one connection per endpoint, made when first needed. Hints add
-	// to it, up to maxConns.
+	// conns holds one connection per endpoint, made when first needed. Addresses from leader hints are added too, up
+	// to maxConns.
 	conns  map[string]connection
 	closed bool
 	// outages holds the current error of each running activity.
 	outages map[string]error
-	// reached is closed, and replaced, when an activity's outage is over: the
-	// others need not wait out their pauses.
+	// reached is closed, and replaced, when any activity of the client reaches a driver again after an outage. The
+	// other activities then retry without waiting for their backoff.
 	reached chan struct{}
 }
 

@@ -15,11 +15,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A tool may reach the cluster through a tunnel or a published port. The addresses that processes
-// advertise then lead nowhere, or to another cluster. So it prefers the address that it was given.
+// A tool may reach the cluster through a tunnel or a published port. The addresses that processes advertise then lead
+// nowhere, or to another cluster. So the tool prefers the address that its user gave.
 
-// Find opens a client for the placement drivers behind the given routers or placement drivers. It
-// calls the one that answered first, and the drivers' own addresses only if that fails.
+// Find opens a client for the placement drivers behind the given routers or placement drivers. The client sends its
+// calls to the endpoint that answered first. It uses the drivers' advertised addresses only if that endpoint fails.
 func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	var found contact
 	err := explore(ctx, endpoints, o, func(c contact) error {
@@ -37,7 +37,8 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 		return nil, err
 	}
 	if o.Secret != "" {
-		c.options.CallTimeout = cmp.Or(o.CallTimeout, loginTimeout) // the wait for a connection stays short
+		// Allow the server time to hash the password. The wait for a connection stays short.
+		c.options.CallTimeout = cmp.Or(o.CallTimeout, loginTimeout)
 	}
 	if found.isRouter {
 		c.router = found.addr
@@ -52,12 +53,13 @@ func (c *Client) Endpoints() []string { return slices.Clone(c.endpoints) }
 // ErrNoRouter means that the endpoints which answered are placement drivers and list no router.
 var ErrNoRouter = errors.New("it lists no router")
 
-// ClusterIDs name a cluster. They differ if it may be a clone; see pdpb.DiscoverResponse.
+// ClusterIDs identify a cluster. The two IDs differ if the cluster may be a clone of another; see
+// pdpb.DiscoverResponse.
 type ClusterIDs struct{ Cluster, Backup ident.ClusterID }
 
-// FindRouters returns the cluster and its routers for a tool: those among the endpoints if a router
-// answers first, else those that a placement driver lists. It asks until ctx ends, because routers
-// need a moment to reach a new leader.
+// FindRouters returns the cluster's IDs and the routers that a tool should use. If a router answers first, these are
+// the routers among the given endpoints. Otherwise they are the routers that a placement driver lists. FindRouters
+// keeps asking until ctx ends, because routers need a moment to attach to a new leader.
 func FindRouters(ctx context.Context, endpoints []string, o Options) (ids ClusterIDs, addrs []string, err error) {
 	answered := false
 	err = explore(ctx, endpoints, o, func(found contact) error {

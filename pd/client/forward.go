@@ -18,7 +18,7 @@ import (
 
 // Metadata keys of a forwarded call.
 const (
-	// ForwardedByKey marks the call. It gets none of the forwarder's own rights, and it is not
+	// ForwardedByKey marks a call as forwarded. Such a call gets none of the forwarder's own rights. It is also not
 	// forwarded again, which prevents a loop between two drivers that take each other for the leader.
 	ForwardedByKey   = "miruvor-forwarded-by"
 	OriginKey        = "miruvor-origin-bin"
@@ -70,7 +70,8 @@ func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Mes
 	err := c.round(PeerOrigin(ctx).Forwarded(ctx, "router"), func(ctx context.Context, at endpoint) error {
 		err := at.conn.Invoke(ctx, method, req, resp)
 		if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Canceled {
-			// The connection to a dead machine stays open until a keepalive fails.
+			// Try this endpoint last from now on. Its machine may be dead, and the connection would stay open until a
+			// keepalive fails.
 			c.mu.Lock()
 			c.silent = at.addr
 			c.mu.Unlock()

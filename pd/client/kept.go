@@ -6,18 +6,19 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ReadKeptCopy returns one page of the keys of a copy that a store keeps.
+// ReadKeptCopy returns one page of keys from a kept copy: replica data that a store has set aside for an
+// administrator.
 func (p Placement) ReadKeptCopy(ctx context.Context, req *pdpb.ReadKeptCopyRequest) (*pdpb.ReadKeptCopyResponse, error) {
 	return placement(ctx, p, "read kept copy", pdpb.PlacementClient.ReadKeptCopy, req)
 }
 
-// DiscardKeptCopy deletes a copy that a store keeps.
+// DiscardKeptCopy deletes replica data that a store has set aside for an administrator.
 func (p Placement) DiscardKeptCopy(ctx context.Context, req *pdpb.DiscardKeptCopyRequest) error {
 	_, err := placement(ctx, p, "discard kept copy", pdpb.PlacementClient.DiscardKeptCopy, req)
 	return err
 }
 
-// AnswerKeptCall delivers a store's answer to one of these calls.
+// AnswerKeptCall delivers a store's answer to ReadKeptCopy or DiscardKeptCopy.
 func (c *Client) AnswerKeptCall(ctx context.Context, req *pdpb.AnswerKeptCallRequest) error {
 	_, err := unary(ctx, c, "answer kept call", pdpb.PDClient.AnswerKeptCall, req)
 	return err

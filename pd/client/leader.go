@@ -30,8 +30,8 @@ type endpoint struct {
 // its call forwarded.
 const FollowsLeader = "miruvor-follows-leader"
 
-// stop is one endpoint of a round. An endpoint whose hint was unreachable is tried again and
-// asked to forward the call.
+// stop is one endpoint to try in a round over the endpoints. If an endpoint names a leader that the client cannot
+// reach, the endpoint is tried again and asked to forward the call.
 type stop struct {
 	addr    string
 	passing bool
@@ -88,8 +88,7 @@ type roundFailed struct {
 	foreign   bool // some belong to another cluster
 }
 
-// Answered reports whether a call failed because no placement driver leads,
-// though one that was asked answered.
+// Answered reports whether a failed call reached at least one placement driver, but found no leader.
 func Answered(err error) bool {
 	var failed roundFailed
 	return errors.As(err, &failed) && failed.responded

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// discoverLoop discovers the other drivers while a stream is open, and reports foreign ones.
-// It returns early if the stream itself leads to a foreign driver, which can happen to a
-// stream that began before Bind.
+// discoverLoop discovers the other drivers while a stream is open, and reports those that belong to another cluster.
+// It returns early if the stream itself leads to a driver of another cluster, which can happen to a stream that began
+// before Bind.
 func (c *Client) discoverLoop(ctx context.Context, at endpoint) {
 	var foreign []*pdpb.ForeignDriver
 	for pause := firstLearnPause; ctx.Err() == nil; pause = min(2*pause, maxLearnPause) {
@@ -62,8 +62,8 @@ func (c *Client) logForeign(foreign []*pdpb.ForeignDriver) {
 	}
 }
 
-// learn remembers the drivers that one of them has listed, so that a process
-// which was given one address outlives that driver.
+// learn remembers the drivers that a Discover response lists. A process that was given only one driver's address can
+// then go on when that driver fails.
 func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	if len(found.Pds) == 0 || len(found.Pds) > maxConns/2 {
 		return // keep the drivers that are already known
@@ -71,7 +71,8 @@ func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := found.Pds
-	for _, addr := range c.learned { // a driver that is down may be back when this one fails
+	// Also keep drivers that are no longer listed. A driver that is down now may be back when the current one fails.
+	for _, addr := range c.learned {
 		if len(now) < maxRemembered && !slices.Contains(now, addr) {
 			now = append(now, addr)
 		}

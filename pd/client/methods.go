@@ -42,7 +42,7 @@ var audiences = map[string]Audience{
 	reflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName:    ForAll,
 	oldreflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName: ForAll,
 
-	// They need no leader, and the service checks the certificate itself.
+	// These calls need no leader, and the Diagnostics service checks the caller's certificate itself.
 	diagpb.Diagnostics_GetPage_FullMethodName:         ForAll,
 	diagpb.Diagnostics_ListKnownStores_FullMethodName: ForAll,
 

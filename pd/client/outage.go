@@ -27,7 +27,7 @@ func (o *outage) recordFailure(err error) {
 	cause := err.Error()
 	limit := maxCauses
 	if failed, ok := errors.AsType[roundFailed](err); ok && failed.foreign {
-		limit *= 2 // log a foreign driver even if the errors during its restart have used up the limit
+		limit *= 2 // Log a driver of another cluster even if the errors during that driver's restart have used up the limit.
 	}
 	if len(o.causes) >= limit || slices.Contains(o.causes, cause) {
 		return

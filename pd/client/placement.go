@@ -45,12 +45,12 @@ func (p Placement) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamesp
 	return placement(ctx, p, "isolate namespace", pdpb.PlacementClient.IsolateNamespace, req)
 }
 
-// PlanBalance tells what balancing would do, or what a setting would.
+// PlanBalance is a dry run of balancing, with the current settings or with a proposed change to them.
 func (p Placement) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (*pdpb.PlanBalanceResponse, error) {
 	return placement(ctx, p, "plan balance", pdpb.PlacementClient.PlanBalance, req)
 }
 
-// ListOperators lists running operations and at most history finished ones.
+// ListOperators lists running and finished operations. The parameter history limits the number of finished ones.
 func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error) {
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
@@ -89,13 +89,13 @@ func (p Placement) ReleaseStop(ctx context.Context, store uint64) error {
 	return err
 }
 
-// ForgetRouter ends the issue of a router that left without stopping.
+// ForgetRouter clears the health issue of a router that disappeared without announcing its stop.
 func (p Placement) ForgetRouter(ctx context.Context, addr string) error {
 	_, err := placement(ctx, p, "forget router", pdpb.PlacementClient.ForgetRouter, &pdpb.ForgetRouterRequest{Addr: addr})
 	return err
 }
 
-// AcceptDrivers ends the issue of an even or lowered number of placement drivers.
+// AcceptDrivers clears the health issue that the number of placement drivers is even, or lower than before.
 func (p Placement) AcceptDrivers(ctx context.Context, count uint32) error {
 	_, err := placement(ctx, p, "accept drivers", pdpb.PlacementClient.AcceptDrivers, &pdpb.AcceptDriversRequest{Count: count})
 	return err
@@ -138,7 +138,7 @@ func (p Placement) SetConfig(ctx context.Context, name, value string) error {
 	return err
 }
 
-// ChangeSetting is SetConfig with the driver's description of the change.
+// ChangeSetting is like SetConfig, but also returns the driver's description of the change.
 func (p Placement) ChangeSetting(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
 	return placement(ctx, p, "set config", pdpb.PlacementClient.SetConfig, req)
 }

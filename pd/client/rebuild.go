@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// OfferRecords makes one round over the drivers, and sends the whole copy to one that asks for it. It
-// reports no failure: usually no driver needs the offer, and the heartbeat logs why none answers.
+// OfferRecords offers a store's copy of the cluster's records to the drivers, trying each once. It sends the whole
+// copy to a driver that asks for it. It reports no failure: usually no driver needs the copy, and if no driver
+// answers, the heartbeat logs why.
 func (c *Client) OfferRecords(ctx context.Context, offer *pdpb.OfferRecordsRequest, whole *pdpb.RecordsCopy) {
 	_ = c.round(ctx, func(ctx context.Context, at endpoint) error {
 		ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)

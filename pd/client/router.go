@@ -22,7 +22,8 @@ func (c *Client) AttachRouter(ctx context.Context, self *pdpb.RouterReport) erro
 // when ctx ends.
 func (c *Client) ReportRouter(ctx context.Context, self *pdpb.RouterReport, state RouterState) error {
 	return c.runStream(ctx, "attach router", func(attempt context.Context, at endpoint, alive func()) error {
-		// A foreign driver of an older release would list this router for its clients.
+		// Check the driver's cluster first. An older driver of another cluster would accept this router, and list it
+		// for that cluster's clients.
 		if _, err := c.identify(attempt, at, &pdpb.DiscoverRequest{}); isForeign(err) {
 			return err
 		}

@@ -22,9 +22,9 @@ type Heartbeat struct {
 	// Wake asks for a report before the interval is over, for instance when a
 	// leader changed. It may be nil. A capacity of one is enough.
 	Wake <-chan struct{}
-	// Report makes the next report: everything if full, else what changed since
-	// the last one. The client fills in full. What a broken stream lost comes
-	// again in the full report of the next.
+	// Report builds the next report. If its argument is true, the report has everything, and otherwise only the
+	// changes since the last report. The client sets the report's Full field. Changes that a broken stream lost are
+	// covered by the full report that opens the next stream.
 	Report func(full bool) *pdpb.StoreReport
 	// Obey takes each response, in order. One goroutine calls Report and Obey.
 	Obey func(*pdpb.Orders)
@@ -76,9 +76,9 @@ func (in inbound) end() error {
 	}
 }
 
-// runStream sends reports and handles responses until the stream breaks and the receiver has
-// ended. It reports replicas only after the first response, which carries the driver's term:
-// by then the store ignores earlier drivers.
+// runStream sends reports and handles responses until the stream breaks and the receiver has ended. It reports
+// replicas only after the first response. That response carries the driver's term, which makes the store ignore the
+// instructions of earlier drivers.
 func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive func()) error {
 	identity := proto.CloneOf(h.Identity)
 	if h.Copy != nil {
@@ -130,10 +130,12 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 	return c.WatchRoutesAndAccess(ctx, apply, nil)
 }
 
-// WatchRoutesAndAccess is WatchRoutes for a router. It calls enforce before apply, so a router
-// never has routes without their policy. The argument is a new policy, or nil about once per
-// second while the last one is current. A driver of an older release has the empty policy.
-// A driver whose policy would undo changes of the authentication is skipped (access_fence.go).
+// WatchRoutesAndAccess is WatchRoutes for a router, and also passes the access policy to the callback enforce. That
+// callback runs before apply, so a router never has routes without their policy. It gets each new policy, and nil
+// about once per second while the policy is unchanged.
+//
+// A driver of an older release has the empty policy. A driver whose policy would undo changes of the authentication
+// is skipped (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {

@@ -35,8 +35,8 @@ func CallID(ctx context.Context) uint64 {
 	return id
 }
 
-// takeoverText marks the error of a new leader. It is text, because routers of older releases pass
-// nothing else on.
+// takeoverText marks the error of a new leader that cannot decide a call yet. The mark is part of the error's text,
+// because routers of older releases forward only the text.
 const takeoverText = "this placement driver has only just begun to lead"
 
 // NotYet is the error of a leader that cannot decide a call before the stores have reported to it.

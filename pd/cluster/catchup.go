@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// catchUp follows a member that has fallen behind its leader's log in memory, for health. It
-// outlasts changes of the leader, and ends when the member has caught up or left.
+// catchUp tracks, for cluster health, a member that needs entries which its leader no longer has in memory. The
+// record survives changes of the leader, and ends when the member has caught up or left.
 type catchUp struct {
 	peer  ident.PeerID
 	since time.Time
@@ -20,8 +20,8 @@ type catchUp struct {
 	// slowsWrites says that the leader slows the shard's writers for this member.
 	slowsWrites bool
 
-	// left counts the bytes that remain of the running snapshot, or else the missing entries. leftAtStart is its
-	// value at the time started, from which the rate of progress is measured.
+	// left counts the bytes that remain of the running snapshot, or else the missing entries. The rate of progress is
+	// measured from a baseline: started is its time, and leftAtStart the value of left at that time.
 	left, leftAtStart uint64
 	started           time.Time
 }
@@ -87,8 +87,9 @@ func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	}
 }
 
-// noteMissedEntries takes two consecutive reports of a leader, and finds the voters that still lack much of what the
-// first had committed. A store that is away has such voters, so it gets no leaders right after its return (R84).
+// noteMissedEntries compares two consecutive reports of a leader. It marks the stores whose voters still lack many of
+// the entries that were committed at the earlier report. A store that is down gets marked in this way, so it is given
+// no leaders right after its return (R84).
 func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	for _, f := range r.Followers {
 		s := v.stores[ident.PeerID(f.Peer).Store()]
@@ -96,7 +97,8 @@ func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 		if s == nil || !slices.ContainsFunc(r.Peers, votes) {
 			continue
 		}
-		applied := s.replicas[ident.ShardID(r.Shard)].GetApplied() // a new leader does not know its followers yet
+		// Also use the follower's own report, because a new leader does not know the progress of its followers yet.
+		applied := s.replicas[ident.ShardID(r.Shard)].GetApplied()
 		if max(f.Match, applied)+maxMissedEntries < was.GetCommit() {
 			s.laggedAt = now
 		}

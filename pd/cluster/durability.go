@@ -47,8 +47,8 @@ func (d Durability) Plan() *metapb.DurabilityPlan {
 	return metapb.FirstPlan(d.view.settings.GetDurability())
 }
 
-// Certain returns the durability that clients can rely on now. The plan alone would not know of a
-// store that has returned with an old copy of its directory.
+// Certain returns the durability that clients can rely on now. It checks the stores' reports as well as the plan,
+// because a store may have returned with an old copy of its directory, and thus with old settings.
 func (d Durability) Certain() *metapb.Durability {
 	certain := d.Plan().Certain
 	for _, id := range d.view.StoreIDs() {
@@ -78,7 +78,8 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 	next.Change = change
 	next.Target = target
 	if len(d.Leases().lost()) > 0 {
-		next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING // etcd has lost the stores' stage, and turning leases off is always safe
+		// etcd has lost the plan that says whether the stores use leases. Turning leases off is always safe.
+		next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING
 	}
 	next.Certain = d.Certain().Weaker(target)
 	next.Assigned = proto.CloneOf(target)
@@ -109,8 +110,8 @@ func (d Durability) Advance() *metapb.DurabilityPlan {
 	return next
 }
 
-// successor returns a copy of the plan with a revision above its own and those of all stores. A store can have a
-// higher revision than the plan if etcd was restored from an old copy.
+// successor returns a copy of the plan, with a revision higher than that of the plan and of every store. A store can
+// have a higher revision than the plan if etcd was restored from an old copy.
 func (d Durability) successor() *metapb.DurabilityPlan {
 	next := proto.CloneOf(d.Plan())
 	for _, id := range d.view.StoreIDs() {
@@ -134,8 +135,8 @@ func (d Durability) unconfirmed() (ids []ident.StoreID) {
 	return ids
 }
 
-// ahead lists the stores that follow a plan which etcd has lost. They ignore the present one, even if it has
-// reached the same revision.
+// ahead lists the stores that follow a durability plan which etcd has lost. These stores ignore the plan now in etcd,
+// even if its revision has become equal to theirs.
 func (d Durability) ahead() []ident.StoreID {
 	return slices.DeleteFunc(d.view.StoreIDs(), func(id ident.StoreID) bool {
 		revision := d.reportOf(id).GetRevision()

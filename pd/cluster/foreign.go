@@ -44,8 +44,9 @@ func (v *View) noteContact(c Contact, now time.Time) (added bool) {
 	return !known
 }
 
-// contactExpired is never true in a cluster without shards: the warning about
-// lost data must stay even if the old stores have been stopped.
+// contactExpired reports whether a call to or from another cluster is too old to show. Nothing expires while this
+// cluster has no shards: the driver may have lost its data, and that warning must stay even if the old cluster's
+// stores have been stopped.
 func (v *View) contactExpired(at, now time.Time) bool {
 	return v.bootstrapped && now.Sub(at) > contactShown
 }

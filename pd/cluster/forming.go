@@ -52,8 +52,8 @@ func (v *View) NeedsCoordinator(from Session, now time.Time) bool {
 	return len(v.SplitSteps(now)) > 0
 }
 
-// shardsOf lists, by id, the shards for which the store is allowed or has a replica. Its
-// instructions depend on no others, so the cost of a report does not grow with the cluster.
+// shardsOf lists, by ID, the shards whose records list the store or of which it has a replica. The store's
+// instructions depend on no other shards, so the cost of a report does not grow with the cluster.
 func (v *View) shardsOf(s *store) []*shard {
 	all := make([]*shard, 0, len(s.replicas)+len(s.hosts))
 	for _, sh := range s.hosts {
@@ -102,7 +102,7 @@ func (sh *shard) sealInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	}}
 }
 
-// Due lists the unformed shards whose stores have all reserved replica IDs.
+// Due lists the shards whose first generation can begin, because all their stores have reserved replica IDs.
 func (v *View) Due(now time.Time) []*metapb.Shard {
 	var due []*metapb.Shard
 	for _, sh := range v.sortedShards() {
@@ -123,8 +123,9 @@ func (v *View) Formation(id ident.ShardID, now time.Time) *metapb.Formation {
 	return v.formation(v.shards[id], now)
 }
 
-// formation leaves out stores that are gone: they hold no data yet, and repair replaces them.
-// If most are down the shard waits, because the first writes would have too few copies.
+// formation chooses the members of a shard's first generation. It leaves out stores that are down or removed: they
+// hold no data yet, and the repair scheduler replaces them. If most stores are down, the shard waits, because the
+// first writes would have too few copies.
 func (v *View) formation(sh *shard, now time.Time) *metapb.Formation {
 	f := &metapb.Formation{Generation: 1}
 	v.startEmpty(f, now)
@@ -171,8 +172,8 @@ func (sh *shard) reservedID(s *store) ident.PeerID {
 	return 0
 }
 
-// entered reports whether a replica has begun the recorded generation, even if
-// it cannot go on in it.
+// entered reports whether a replica has started in the generation that the shard's record names, even if the replica
+// can no longer run.
 func (sh *shard) entered(r *pdpb.ReplicaReport) bool {
 	return r != nil && r.State != pdpb.ReplicaState_REPLICA_STATE_RESERVED && r.State != pdpb.ReplicaState_REPLICA_STATE_SEALED &&
 		r.GetEpoch().GetGeneration() >= sh.record.Generation
@@ -196,14 +197,14 @@ func (sh *shard) isMember(id ident.StoreID) bool {
 	return false
 }
 
-// begins reports whether a store takes part in the recorded formation, as a member or as the
-// source of the base.
+// begins reports whether a store takes part in the start of the recorded generation, as a member or as the source of
+// its initial state.
 func (sh *shard) begins(id ident.StoreID) bool {
 	return sh.isMember(id) || sh.record.Generation > 1 && ident.StoreID(sh.record.GetFormation().GetSource()) == id
 }
 
-// ahead reports whether stores have gone on to a generation, or split the shard, without a
-// record of it: etcd was restored from an old copy. Nothing may be planned then.
+// ahead reports whether stores have begun a generation, or split the shard, although etcd has no record of that. This
+// means that etcd was restored from an old copy. Nothing may be planned for such a shard.
 func (sh *shard) ahead() bool {
 	return sh.leaderView.leaderTerm.generation > sh.record.Generation || sh.endedUnrecorded()
 }

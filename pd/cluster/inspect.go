@@ -78,7 +78,8 @@ type DurabilityFacts struct {
 	Certain *metapb.Durability
 	// Unconfirmed stores are not known to follow the plan. Unmoved stores must restart to move their logs.
 	Unconfirmed, Unmoved []ident.StoreID
-	// Unrecorded stores have a durability that etcd has lost, and UnrecordedLeases such a value of reads.lease.
+	// Unrecorded lists the stores that run with durability settings of which etcd has lost the record.
+	// UnrecordedLeases does the same for reads.lease.
 	Unrecorded, UnrecordedLeases []ident.StoreID
 	// LeasesChanging is set while reads.lease changes to LeasesTarget.
 	LeasesChanging, LeasesTarget bool

@@ -13,11 +13,11 @@ import (
 type LinkFacts struct {
 	Link // From is zero for a router
 	LinkFault
-	// Witnessed is how long the stores at its ends have reported without a break during the fault. While that is
-	// short, the start, stop or pause of one of them may be the cause.
+	// Witnessed is how long the stores at the link's ends have reported without a break during the fault. While this
+	// time is short, the cause may be that one of these stores has started, stopped or paused.
 	Witnessed time.Duration
-	// For a router's link, Relayed says that another store passes its requests on, and ToLeader that the
-	// unreachable store leads a shard.
+	// Relayed and ToLeader apply to a router's link. Relayed says that another store forwards the router's requests.
+	// ToLeader says that the unreachable store leads a shard.
 	Relayed, ToLeader bool
 }
 
@@ -43,7 +43,8 @@ type RouterFacts struct {
 	Silence time.Duration
 	// Awaited is set while the router may still be trying to reach the previous placement driver.
 	Awaited bool
-	// Replaced is set if a new router has taken its address, or one of a release that reports no state.
+	// Replaced is set if another router has taken this router's address. That includes a router whose release reports
+	// no state.
 	Replaced bool
 	// Refusal is why the router does not accept the driver's records. Like BrokenLinks, it is empty while the
 	// router does not report.
@@ -51,7 +52,7 @@ type RouterFacts struct {
 	BrokenLinks []LinkFacts
 }
 
-// Routers describes the routers on the roster, in its order.
+// Routers describes the routers that may be serving, in the order of View.Roster.
 func (in Inspector) Routers() (all []RouterFacts) {
 	v := in.view
 	rolledBack := v.routersWithoutState()

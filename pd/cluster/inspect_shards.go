@@ -29,7 +29,9 @@ type ShardFacts struct {
 	// AwaitsReports is set while a new placement driver may have yet to hear from one of the shard's stores.
 	AwaitsReports bool
 
-	// ReportedGeneration exceeds that of the record, and SplitUnrecorded is set, only if etcd has lost records.
+	// ReportedGeneration is the generation that the stores report. SplitUnrecorded says that they report a split
+	// which etcd does not know. Such a split, or a generation above that of the record, means that etcd has lost
+	// records.
 	ReportedGeneration uint32
 	SplitUnrecorded    bool
 
@@ -184,7 +186,7 @@ type Shortage struct {
 	Obstacle error
 }
 
-// Shortages lists those replicas, by shard.
+// Shortages lists the replicas that lack the disk space for a snapshot, ordered by shard.
 func (in Inspector) Shortages() (all []Shortage) {
 	for _, sh := range in.view.sortedShards() {
 		m := roomMaker{in.view, sh, in.now}
@@ -209,8 +211,8 @@ type LossFacts struct {
 	Losses []*metapb.Loss
 }
 
-// Losses lists the shards that have such recoveries, by ID. It includes shards that have split since, because
-// losses do not pass to the children.
+// Losses lists the shards whose recent recoveries may have lost writes, ordered by ID. It includes shards that have
+// split since, because children do not inherit the records of losses.
 func (in Inspector) Losses() (all []LossFacts) {
 	shards := maps.Clone(in.view.shards)
 	maps.Copy(shards, in.view.dormant)
@@ -229,7 +231,7 @@ type KeptParent struct {
 	Obstacle string
 }
 
-// KeptParents lists those shards, by ID.
+// KeptParents lists the shards that have split and whose replicas cannot be discarded yet, ordered by ID.
 func (in Inspector) KeptParents() (all []KeptParent) {
 	for _, sh := range in.view.splitting() {
 		if !sh.record.Split.Ended() {

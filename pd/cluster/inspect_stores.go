@@ -24,22 +24,26 @@ type StoreFacts struct {
 
 	// Silence is the time since its last report. Without one, it counts from the registration or the start of the term.
 	Silence time.Duration
-	// Joined and Reported say whether the store has first registered, and whether it has reported, in this term.
+	// Joined says that the store first registered in this driver's term. Reported says that it has reported in this
+	// term.
 	Joined, Reported bool
 	// Connected is set while its last report is recent. HungUp is set once its stream has ended.
 	Connected, HungUp bool
 	// Awaited is set while the store may be running, and still trying to reach the previous placement driver.
 	Awaited bool
 
-	// Placement avoids a running store while it is Slow, and for another UnsteadyFor if it has reconnected often.
+	// Placement avoids a running store that is Slow. It also avoids a store that has reconnected often, and
+	// UnsteadyFor says for how much longer.
 	Slow        bool
 	UnsteadyFor time.Duration
 	// SinceRebuildStep is the time since the rebuild of any of its suspended replicas last advanced.
 	SinceRebuildStep time.Duration
 
-	// OldCopy is why its last registration was refused, or nil.
+	// OldCopy is the error if the store's last registration was refused for an old copy of its data directory, or
+	// else nil.
 	OldCopy error
-	// Replacement is its request to be replaced while that has an obstacle, or nil.
+	// Replacement describes the store's request to be replaced, if something blocks that request. Otherwise it is
+	// nil.
 	Replacement *BlockedReplacement
 }
 
@@ -156,7 +160,8 @@ func (in Inspector) IsSuccession(ids []ident.StoreID) bool {
 	})
 }
 
-// StopGrant returns the store that may stop, or zero. The description is the one with which others are refused.
+// StopGrant returns the store that has permission to stop, or zero. The description is the text with which requests
+// to stop other stores are refused.
 func (in Inspector) StopGrant() (holder ident.StoreID, description string) {
 	return in.view.StopHolder(in.now), in.view.describeGrant(in.now)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// CountKeptCopies counts the copies that stores keep for an administrator (R65). The stores own that state,
-// and each report repeats it.
+// CountKeptCopies counts the copies of replica data that stores have set aside for an administrator (R65). The count
+// comes from the stores, which list their copies in every report.
 func (v *View) CountKeptCopies() (n int) {
 	for _, s := range v.stores {
 		if !s.wasRemoved() {
@@ -45,8 +45,8 @@ func (v *View) heldByChildren(parent *shard) uint64 {
 	return held
 }
 
-// discardInstruction tells a store to remove a replica. The other replicas hold the log up to the index held.
-// The store deletes its data only if it has applied nothing beyond that index (R63).
+// discardInstruction tells a store to remove a replica. The parameter held is the index up to which the other
+// replicas have the log. The store deletes its data only if it has applied nothing beyond that index (R63).
 func discardInstruction(sh *shard, peer, held uint64) *pdpb.Order {
 	return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: peer, HeldIndex: &held}}}
 }

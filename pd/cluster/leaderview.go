@@ -71,9 +71,9 @@ func (lv *leaderView) observeLeader(seen leaderTerm, peer, leader ident.PeerID) 
 	}
 }
 
-// observeNoLeader handles a replica that knows no leader. That proves nothing, however high
-// its term: it may be partitioned or removed, and campaign for ever. The report counts only
-// from the leader itself or from a newer generation.
+// observeNoLeader handles the report of a replica that knows no leader. Such a report usually proves nothing, however
+// high its term: the replica may be partitioned or removed, and campaign for ever. The report counts only if it comes
+// from the known leader itself, or from a later generation than that leader's.
 func (lv *leaderView) observeNoLeader(seen leaderTerm, peer ident.PeerID) {
 	switch {
 	case seen.generation > lv.leaderTerm.generation:

@@ -24,7 +24,7 @@ func (d Durability) Leases() Leases { return Leases{d} }
 // Target returns the value that the administrator has asked for.
 func (l Leases) Target() bool { return l.stage().Next().Used() }
 
-// Change returns the plan that begins a change, or nil if that is the target already.
+// Change returns the plan that begins to turn leases on or off, or nil if the requested value is the target already.
 func (l Leases) Change(on bool) (*metapb.DurabilityPlan, error) {
 	d := l.durability
 	if on == l.Target() && len(d.ahead()) == 0 {
@@ -53,7 +53,8 @@ func (l Leases) mayBeUsed() bool {
 	return l.stage().Honoured() || slices.ContainsFunc(d.view.StoreIDs(), func(id ident.StoreID) bool { return d.reportOf(id).GetLeases().Used() })
 }
 
-// differs reports whether a store has reported another stage than that of the plan. Older releases report none.
+// differs reports whether the lease stage that a store has reported differs from the plan's. Older releases report no
+// stage.
 func (l Leases) differs(id ident.StoreID) bool {
 	reported := l.durability.reportOf(id).GetLeases()
 	return reported != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED && reported != l.stage()

@@ -18,8 +18,8 @@ type levels struct {
 	reported   level.Level // the highest of any replica
 	raiseAfter time.Duration
 	drivers    []Process
-	// seen lists the processes at the last check, and lastStart is when a check last found a new one. To a new
-	// leader of the drivers all processes are new, so it waits the whole of raiseAfter.
+	// seen lists the processes at the last check, and lastStart is when a check last found a new process. A driver
+	// that has just become leader finds all processes new, so it waits the whole of raiseAfter.
 	seen      []Process
 	lastStart time.Time
 }
@@ -41,7 +41,7 @@ func (v *View) Level() level.Level { return level.Of(v.levels.stored) }
 // SetLevel records the level that etcd holds.
 func (v *View) SetLevel(l level.Level) { v.levels.stored = max(v.levels.stored, l) }
 
-// SetRaiseAfter sets how long no process may have started before a raise.
+// SetRaiseAfter sets how long after the last start of any process the feature level may be raised.
 func (v *View) SetRaiseAfter(d time.Duration) { v.levels.raiseAfter = d }
 
 // SetDrivers records the placement drivers that run.

@@ -4,8 +4,8 @@ import "time"
 
 // For foreign.go.
 const (
-	// contactShown is how long a contact with another cluster is reported. Stores
-	// and routers repeat theirs about every 10 s.
+	// contactShown is how long cluster health reports a call to or from another cluster. Stores and routers repeat
+	// such calls about every 10 s.
 	contactShown = 30 * time.Second
 	// maxContacts and maxContactText bound what callers can make the view hold.
 	maxContacts    = 256
@@ -35,9 +35,9 @@ const (
 
 // For replace.go.
 const (
-	// replacementPause is for how long after the replacement of a store the next one needs an approval. It is longer
-	// than the rebuild of a large store, because an administrator who mounts wrong volumes by mistake goes on to the
-	// next store when that rebuild ends.
+	// replacementPause is the time after a store's replacement during which a further replacement needs an
+	// administrator's approval. It is longer than the rebuild of a large store. An administrator who mounts wrong
+	// volumes by mistake would go on to the next store when that rebuild ends, and must still be stopped.
 	replacementPause = 6 * time.Hour
 )
 
@@ -88,15 +88,16 @@ const (
 
 // For storehealth.go.
 const (
-	// A store that connected flapArrivals times within flapTime is unsteady until it has been
-	// stable for that long.
+	// A store that has connected flapArrivals times within flapTime counts as unsteady, until it has been stable for
+	// flapTime.
 	flapArrivals = 3
 	flapTime     = time.Minute
 	// A silence of unresponsiveAfter, twice the report interval, counts as a reconnect: the store
 	// has lost its leaderships although its stream is open.
 	unresponsiveAfter = 2 * time.Second
-	// A store's writes lag if they take longer than slowest, and also more than slowTimes the median of all stores.
-	// The store counts as slow after they have lagged for slowAfter, and as normal after they have not for as long.
+	// A store's writes lag if their latency exceeds both the constant slowest and slowTimes times the median of all
+	// stores. The store counts as slow once its writes have lagged for slowAfter. It counts as normal again after the
+	// same time without lag.
 	slowest   = 20 * time.Millisecond
 	slowTimes = 5
 	slowAfter = 10 * time.Second
@@ -128,7 +129,8 @@ const (
 	DefaultVerifyInterval = 24 * time.Hour
 	// verifyRetryAfter is the time until a shard is verified again if its last pass did not find all replicas good.
 	verifyRetryAfter = time.Hour
-	// A round compares 32 MiB in 64 parts. Four more rounds narrow a difference down to single records.
+	// One round of a verification compares 32 MiB, divided into 64 parts. If a part differs, four more rounds narrow
+	// the difference down to single records.
 	verifyParts     = 64
 	verifyPartBytes = 512 << 10
 	// After a round, a store pauses for verifyRestFactor times the round's duration, so verification takes 2 % of

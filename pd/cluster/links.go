@@ -24,7 +24,8 @@ type LinkFault struct {
 // nothing about them, and neither does the progress of an idle shard.
 type BrokenLinks map[Link]LinkFault
 
-// Between returns a broken link from or to one of the others. Raft needs both directions.
+// Between returns a broken link between the given store and any of the other stores. It checks both directions,
+// because Raft needs both.
 func (b BrokenLinks) Between(store ident.StoreID, others ...ident.StoreID) (Link, bool) {
 	for _, other := range others {
 		for _, l := range [...]Link{{other, store}, {store, other}} {
@@ -42,7 +43,8 @@ func (b BrokenLinks) Separate(store, other ident.StoreID) bool {
 	return broken
 }
 
-// Reached counts the stores of a group that the store from can replicate to, including from itself.
+// Reached counts the stores of a group to which the given store can replicate. That store counts too if it is in the
+// group.
 func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) {
 	for _, to := range group {
 		if !b.Separate(from, to) {
@@ -55,8 +57,8 @@ func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) 
 // String describes a link that is broken.
 func (l Link) String() string { return fmt.Sprintf("store %v cannot reach store %v", l.From, l.To) }
 
-// brokenLinks collects what the running stores report. The sender of a link knows the cause. The
-// receiver also notices a stream that is open and delivers nothing, and covers for a sender whose
+// brokenLinks collects the broken links that running stores report, from both ends of each link. The sender knows the
+// cause. The receiver notices a stream that is open but delivers nothing, and is the only source if the sender's
 // release reports no links.
 func (v *View) brokenLinks(now time.Time) BrokenLinks {
 	all := BrokenLinks{}

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// recentLosses lists the losses of a shard that are still reported, oldest first.
+// recentLosses lists the shard's recoveries that may have lost writes and are still reported, oldest first.
 func recentLosses(record *metapb.Shard, now time.Time) []*metapb.Loss {
 	losses := slices.Clone(record.EarlierLosses)
 	if f := record.Formation; f.GetLoss() != "" {
@@ -21,8 +21,8 @@ func ageOf(l *metapb.Loss, now time.Time) time.Duration {
 	return now.Sub(time.UnixMilli(int64(l.AtMs)))
 }
 
-// carriedLosses returns the losses that the record of the next generation keeps. If there are too many,
-// the oldest stays, because it says how far back to check.
+// carriedLosses returns the notes of possibly lost writes that the record of the next generation keeps. If some must
+// be dropped, the oldest stays, because it tells an administrator how far back to check the data.
 func carriedLosses(record *metapb.Shard, at level.Level, now time.Time) []*metapb.Loss {
 	if at < level.Repair {
 		return nil // a driver of an older release would refuse the field (L12)

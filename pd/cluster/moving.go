@@ -39,10 +39,10 @@ func below(f, fence *metapb.Fence) bool {
 	return f.GetNumber() < fence.GetNumber()
 }
 
-// moveInstruction tells a store that is not a member to create a replica if the record allows the store, and to
-// discard its replica if not. Both may delete data, so it waits until the shard's leader has reported the
-// members. The record alone is not enough: a restored etcd may lack a member, and a member that is about to be
-// sealed briefly reports nothing.
+// moveInstruction returns the instruction for a store that is not a member of the shard: create a replica if the
+// shard's record lists the store, and otherwise discard the replica. Both instructions may delete data, so neither is
+// given until the shard's leader has reported the members. The record alone is not enough: a restored etcd may lack a
+// member, and a member that is about to be sealed briefly reports nothing.
 func (sh *shard) moveInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	leaderTold := sh.leaderView.conf.generation == sh.record.Generation
 	member := peerOn(sh.leaderView.peers, s.id()) != nil
@@ -62,8 +62,8 @@ func Waits(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_WAITING && r.GetEpoch().GetGeneration() == record.Generation
 }
 
-// admission relays a rejoin request to the shard's leader. The replica asks the members that
-// it knows (R7), but all may have left while its store was down.
+// admission relays a replica's request to rejoin to the shard's leader. The replica itself asks only the members that
+// it knows (R7), and they may all have left while its store was down.
 func (v *View) admission(sh *shard, s *store) *pdpb.Order {
 	if sh.sealing() || sh.leaderView.leader.Store() != s.id() {
 		return nil
@@ -102,8 +102,8 @@ func joint(peers []*metapb.Peer) bool {
 // there is none.
 type Reports func(ident.StoreID) *pdpb.ReplicaReport
 
-// MayLeave returns why a store must stay among the shard's allowed stores, or nil. The fence must be of this
-// term, and later than any instruction that could add the store.
+// MayLeave returns why a store must stay in the shard's record, or nil. The fence must come from this driver's term,
+// and be later than any instruction that could add the store.
 func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.Fence) error {
 	sh := v.shards[id]
 	if sh == nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Databases and namespaces are prefixes of keys, which an older cluster may use for its own. The
-// placement driver reads no keys. So it asks the routers to look (CHECKING), and reserves the prefixes
-// for good when one has found them free. A new cluster has no keys and needs no check.
+// Databases and namespaces are key prefixes, and an older cluster may already have ordinary keys with these prefixes.
+// The placement driver reads no keys, so it asks the routers to look for such keys (state CHECKING). It reserves the
+// prefixes for good once a router has found them unused. A new cluster has no keys and needs no check.
 
 // namespaces is the part of the access policy that placement needs.
 type namespaces struct {
@@ -88,7 +88,8 @@ func (v *View) Namespaces(now time.Time) []*pdpb.NamespaceStatus {
 	return all
 }
 
-// namespaceUsage adds up the routers' traffic and takes their latest count, by the ID of each namespace.
+// namespaceUsage returns the usage of each namespace, by ID. Traffic is summed over all routers. The amount of stored
+// data comes from the router that counted it last.
 func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 	all := map[uint64]*pdpb.NamespaceUsage{}
 	for _, n := range v.namespaces.records {
@@ -118,7 +119,7 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 	return all
 }
 
-// hashOf returns the hash of all keys of a namespace that is not spread.
+// hashOf returns the hash that all keys of a namespace share. The namespace must not be spread over shards.
 func hashOf(n *pdpb.Namespace) uint32 { return uint32(partition.Of(access.NamespaceOf(n).Prefix())) }
 
 // shardWith returns the shard that serves a hash, or zero.

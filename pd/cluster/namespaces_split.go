@@ -20,7 +20,7 @@ type NamespaceInfo struct {
 	Heat float64
 }
 
-// namespacesByHash lists the namespaces that are neither spread nor being removed.
+// namespacesByHash lists the namespaces whose keys share one hash, except those that are being removed.
 func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	usage := v.namespaceUsage(now)
 	for _, n := range v.namespaces.records {
@@ -41,7 +41,7 @@ func namespacesIn(byHash []NamespaceInfo, r partition.Range) (found []NamespaceI
 	return found
 }
 
-// markIsolated finds the namespaces that splits have left alone in a shard which cannot split again (S30).
+// markIsolated marks each namespace that has a shard to itself, if that shard cannot split again (S30).
 func markIsolated(all []*pdpb.NamespaceStatus, recordOf func(shard uint64) *metapb.Shard) {
 	residents := map[uint64][]*pdpb.NamespaceStatus{}
 	for _, n := range all {

@@ -21,7 +21,7 @@ type Synced struct {
 	Sequence uint64
 }
 
-// Synced returns what the next term must know to refuse old copies.
+// Synced returns how far each store has synced. The next leader needs that to refuse old copies of data directories.
 func (v *View) Synced() (all []Synced) {
 	for _, s := range v.sortedStores() {
 		if s.synced != 0 {
@@ -31,7 +31,7 @@ func (v *View) Synced() (all []Synced) {
 	return all
 }
 
-// RestoreSynced applies what an earlier term knew.
+// RestoreSynced records how far a store had synced according to an earlier leader.
 func (v *View) RestoreSynced(earlier Synced) {
 	if s := v.stores[earlier.Store]; s != nil && s.record.Boot == earlier.Boot {
 		s.synced = max(s.synced, earlier.Sequence)
@@ -46,10 +46,12 @@ func (v *View) RecordOf(caller *pdpb.RegisterRequest) *metapb.Store {
 	return nil
 }
 
-// Vouched reports whether enough stores of some shard have confirmed that the driver's records are current (R51). Each
-// store keeps a copy of the records, and reported lists those whose copy was not newer than etcd. The value is false for
-// a store without a copy. Such a store proves nothing, but once all stores of a shard have reported, no other is left to
-// ask. Stores without replicas do not count, because their copies may come from this very driver.
+// Vouched reports whether enough stores of some shard have confirmed that the driver's records are current (R51).
+//
+// Each store keeps a copy of the records. The map has an entry for each store that has reported no copy newer than
+// etcd's records: true if the store has a copy, and false if not. A store without a copy proves nothing, but once all
+// stores of a shard have reported, no other is left to ask. Stores without replicas do not count, because their
+// copies may come from this very driver.
 func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 	for _, sh := range v.shards {
 		var stores, heard, vouching int

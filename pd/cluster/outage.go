@@ -37,7 +37,7 @@ type Timing struct {
 	// Grace is how long a recovery waits after the last seal before it goes on without one of the shard's stores. It
 	// exceeds two election timeouts, so that any lease of the missing store has expired.
 	Grace time.Duration
-	// AbandonAfter is how long a minority stays sealed before the attempt is retired.
+	// AbandonAfter is how long a recovery attempt may have sealed only a minority before it is abandoned.
 	AbandonAfter time.Duration
 }
 
@@ -154,9 +154,9 @@ func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	return known
 }
 
-// mayCampaign reports whether any replica could campaign in the configuration that r has applied. That is r
-// itself if it votes there, or a silent voter, which may have applied the same configuration. The caller judges
-// the other reporting replicas by their own configurations.
+// mayCampaign reports whether any replica could campaign in the configuration of the report r. The possible
+// candidates are the reporting replica, if it is a voter, and silent voters, which may have applied the same
+// configuration. The caller judges the other reporting replicas by their own configurations.
 func (v *View) mayCampaign(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool {
 		votes := p.Role != metapb.PeerRole_PEER_ROLE_LEARNER
@@ -173,9 +173,9 @@ func acts(r *pdpb.ReplicaReport) bool {
 	}
 }
 
-// mayElect reports whether both halves of a replica's applied configuration have a majority
-// that may still vote in it. Reports describe the outgoing half only in part: an outgoing
-// replica ID stands in for its store.
+// mayElect reports whether a majority of a replica's applied configuration may still vote. A joint configuration
+// needs a majority in both halves. Reports describe the outgoing half only in part, so a store that has an outgoing
+// replica ID is represented by that ID there.
 func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	leaving := map[uint64]bool{}
 	for _, p := range r.Peers {
@@ -212,9 +212,9 @@ func (t *tally) count(alive bool) {
 
 func (t *tally) majority() bool { return 2*t.alive > t.all }
 
-// ahead reports whether the peer p has applied a later configuration than the replica r, which then cannot count
-// on its vote. Strictly, p refuses the vote only if its log is longer, which reports do not show. But otherwise
-// r would have won during the five election timeouts that have passed.
+// ahead reports whether the peer p has applied a later configuration than the replica r. If so, r cannot count on p's
+// vote. Strictly, p refuses its vote only if its log is longer than r's, which reports do not show. But if p were
+// willing to vote, r would have won during the five election timeouts that have passed.
 func (v *View) ahead(sh *shard, p *metapb.Peer, r *pdpb.ReplicaReport, now time.Time) bool {
 	return v.peerReport(sh, p, now).GetConfIndex() > r.ConfIndex
 }
@@ -243,8 +243,8 @@ func (v *View) alive(sh *shard, p *metapb.Peer, now time.Time) bool {
 	return r.GetPeer() == p.Id && r.GetState() != pdpb.ReplicaState_REPLICA_STATE_JOINING && !r.Retired
 }
 
-// shouldAbandon reports whether only a minority is sealed after a long time and the others are
-// silent. They may have a leader that the sealed replicas could follow.
+// shouldAbandon reports whether a recovery has sealed only a minority after a long time, while the other stores are
+// silent. The silent stores may have a leader, which the sealed replicas could follow if the recovery were abandoned.
 func (v *View) shouldAbandon(sh *shard, now time.Time) bool {
 	if sh.record.Seal.Recovery != nil || now.Sub(sh.sealingSince) < v.timing.AbandonAfter {
 		return false
@@ -264,7 +264,7 @@ func (sh *shard) isSealed(r *pdpb.ReplicaReport) bool {
 		seal.GetGeneration() == sh.record.Generation && seal.GetAttempt() == sh.record.Seal.Attempt
 }
 
-// mayAct reports whether a sealed replica may resume: its attempt was retired, and no later
+// mayAct reports whether a sealed replica may resume: the recovery attempt that sealed it was abandoned, and no later
 // generation was formed.
 func (sh *shard) mayAct(r *pdpb.ReplicaReport) bool {
 	seal := r.GetSealed()

@@ -24,8 +24,8 @@ const noObstacle fitness.Conditions = 0
 
 func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
 
-// obstacleOf returns why a member of a shard is not ready. stops is a store that is about to stop, or zero. If
-// that store leads, a broken link to it is no obstacle.
+// obstacleOf returns why a member of a shard is not ready. The last parameter names a store that is about to stop, or
+// is zero. If that store leads the shard, a broken link to it is no obstacle.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
 	if !c.view.present(s, c.now) || c.view.silence(s, c.now) > unresponsiveAfter {
@@ -71,12 +71,12 @@ func (c readiness) fullyReplicated(sh *shard, target int) bool {
 	return c.view.led(sh, c.now) && len(voters) >= target && !slices.ContainsFunc(voters, unready)
 }
 
-// commitMarks remembers what a shard had committed a few seconds ago. A count of entries cannot tell
-// whether a replica keeps up: they may be large, or few because the shard is stuck.
+// commitMarks remembers what a shard had committed a few seconds ago, so that a replica's lag can be judged by time.
+// The number of missing entries would mislead: the entries may be large, or few because the shard is stuck.
 type commitMarks struct {
 	generation uint32
-	// recent is the commit index at markedAt. due is the mark before it, which is at least applyWithin older, so
-	// every replica should have applied it.
+	// recent is the commit index at markedAt. due is the previous value of recent. It is at least applyWithin older,
+	// so every replica should have applied it.
 	recent, due uint64
 	markedAt    time.Time
 }

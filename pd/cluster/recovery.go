@@ -17,9 +17,9 @@ import (
 // Only an administrator can force a recovery that may lose writes (R24). No timeout or setting
 // does.
 
-// chooseAccepted decides a forced recovery. A majority must be sealed, or all others declared
-// dead, so that the old generation cannot continue. Writes that only the others have applied
-// are lost.
+// chooseAccepted chooses the next generation in a forced recovery. The old generation must be unable to continue:
+// either a majority is sealed, or all unsealed stores are declared dead. Writes that only the unsealed stores have
+// applied are lost.
 func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.StoreID, now time.Time) choice {
 	dead := storeIDs(sh.record.Seal.Recovery.DeadStores)
 	if why := v.whyNotForced(sh, sealed, missing, dead, now); why != "" {

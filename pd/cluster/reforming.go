@@ -39,9 +39,9 @@ func (v *View) neededStores(sh *shard) []ident.StoreID {
 	return slices.DeleteFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool { return v.stores[id].wasReplaced() })
 }
 
-// collect splits a shard's needed stores into those sealed by the current attempt and the rest.
-// A store that has gone silent since its report still counts: it stays sealed until the attempt
-// is retired.
+// collect divides the result of neededStores into the stores that the current recovery attempt has sealed, and the
+// rest. A store that has gone silent since its report still counts as sealed, because its seal holds until the
+// attempt ends.
 func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID) {
 	for _, id := range v.neededStores(sh) {
 		s := v.stores[id]
@@ -69,9 +69,9 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	if why := findInconsistency(sh, base, sealed); why != "" {
 		return choice{why: why}
 	}
-	// A store is replaced only while another store leads. If it led the last term all the same, peers that had not
-	// heard of its removal have elected it since. The only other explanation is a power failure that took the others
-	// back to its earlier term.
+	// A store is replaced only while another store leads, so a replaced store should not be the last leader. If it
+	// is, peers that had not heard of its removal have elected it since. The only other explanation is a power
+	// failure that took the other stores back to an earlier term, in which the replaced store led.
 	if last := ident.PeerID(base.Sealed.EpochLeader).Store(); v.stores[last].wasReplaced() && sh.mayHost(last) && powerLoss(sealed) == "" {
 		return choice{why: fmt.Sprintf("store %v has led after its replacement, and may have acknowledged writes that no other store has applied", last)}
 	}
@@ -145,9 +145,9 @@ func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now ti
 	return ""
 }
 
-// moving says why the shard's stores may span several configurations, in which case no
-// majority argument holds; "" if they do not. Each store must also stay a voter: once a joint
-// configuration has ended, the missing stores could otherwise elect a leader by themselves.
+// moving says why a membership change may be in progress among the shard's stores, or returns "". During such a
+// change, a sealed majority does not prove that the missing stores cannot elect a leader. Each store must also remain
+// a voter after a joint configuration ends, or the missing stores could then elect a leader by themselves.
 func (sh *shard) moving(sealed []sealReport) string {
 	same := func(peers []*metapb.Peer) bool {
 		var stores []uint64
@@ -168,9 +168,9 @@ func (sh *shard) moving(sealed []sealReport) string {
 	return ""
 }
 
-// formAt builds the formation at a base. An unsealed member keeps its old replica ID, which
-// never acts again, and rejoins with a new one when its store is back. Stores that were
-// replaced or declared dead are left out.
+// formAt describes a new generation that starts from the given sealed state. A member that was not sealed is listed
+// with its old replica ID, which never acts again. That member rejoins with a new ID when its store is back. Stores
+// that were replaced or declared dead are left out.
 func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []ident.StoreID, now time.Time) (*metapb.Formation, string) {
 	if base.Applied == 0 && sh.record.Parent != 0 {
 		return nil, "it comes from a split, and no sealed store has its state"
@@ -183,7 +183,8 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 		v.startEmpty(f, now)
 	}
 	if v.Level() >= level.Repair {
-		f.Earlier = sh.record.Formation.Bases() // stores need these to tell whether an old copy has writes that were lost (R63)
+		// Stores need the bases of earlier generations to tell whether an old copy has writes that were lost (R63).
+		f.Earlier = sh.record.Formation.Bases()
 	}
 	if v.Level() >= level.Watch {
 		f.LossyGeneration = sh.record.Formation.NewestLoss() // watchers must still learn of an earlier loss (F5)
@@ -237,8 +238,8 @@ func votersOf(peers []*metapb.Peer) []*metapb.Peer {
 	return slices.DeleteFunc(slices.Clone(peers), func(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_PEER_ROLE_VOTER })
 }
 
-// named reports whether any sealed state lists a replica on the store. If none does, the store
-// was about to get its first.
+// named reports whether any sealed state lists a replica on the store. If none does, the store was only about to join
+// the shard.
 func named(store ident.StoreID, sealed []sealReport) bool {
 	return slices.ContainsFunc(sealed, func(t sealReport) bool { return peerOn(t.Peers, store) != nil })
 }
@@ -247,7 +248,7 @@ func (sh *shard) hasMember(name uint64) bool {
 	return slices.ContainsFunc(sh.record.Formation.GetMembers(), func(p *metapb.Peer) bool { return p.Id == name })
 }
 
-// powerLoss says what the loss of power may have taken, "" if nothing.
+// powerLoss describes which writes a power failure may have lost, or returns "" if none.
 func powerLoss(sealed []sealReport) string {
 	var lost []ident.StoreID
 	for _, t := range sealed {

@@ -32,7 +32,8 @@ type replaceRequest struct {
 	cause    string
 	since    time.Time
 	obstacle error
-	// approved passes to the request of the store's next start, so that it lasts until the store runs again.
+	// approved says that an administrator has approved the replacement. If the process restarts and asks again, the
+	// new request inherits the approval, which thus lasts until the store runs again.
 	approved bool
 	// logEnds are the indexes up to which the other stores must sync each shard. Each is fixed when it is first
 	// seen, because the syncs of a busy shard would never reach the current end of its log.
@@ -51,7 +52,8 @@ func (r Replacements) CheckCaller(req *pdpb.ReplaceStoreRequest) error {
 	switch {
 	case s == nil || s.record.DirectoryId != req.DirectoryId:
 		return fmt.Errorf("no store %d is registered with this data directory", req.Store)
-	case s.record.Addr != req.Addr: // a stray copy must not end the original while that restarts
+	// A stray copy of the directory must not get the original store removed while the original restarts.
+	case s.record.Addr != req.Addr:
 		return fmt.Errorf("store %d last ran at %s, not at %s", req.Store, s.record.Addr, req.Addr)
 	case !s.record.Replaced && s.record.State != metapb.StoreState_STORE_STATE_UP:
 		return fmt.Errorf("an administrator has drained or removed store %d", req.Store)
@@ -78,8 +80,8 @@ func (r Replacements) Obstacle(req *pdpb.ReplaceStoreRequest, now time.Time) err
 
 var errNeedsApproval = errors.New("a second replacement so soon needs an administrator's approval")
 
-// checkRecent holds back a replacement that follows another one (R67). Disks rarely fail together, so
-// the cause is probably a mistake that would take one store after the other.
+// checkRecent holds back a replacement that comes soon after that of another store (R67). Disks rarely fail together,
+// so the cause is probably a mistake that would remove one store after the other.
 func (r Replacements) checkRecent(s *store, now time.Time) error {
 	if s.replace.approved {
 		return nil
@@ -117,8 +119,8 @@ func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
 	record.Replaced = true
 }
 
-// checkShards returns the first reason for which a shard still needs the store. It visits all shards even after
-// that, so that it sets all of replaceRequest.logEnds in one call.
+// checkShards returns the first reason for which a shard still needs the store. It visits the remaining shards too,
+// so that one call fills in all of replaceRequest.logEnds.
 func (r Replacements) checkShards(s *store, now time.Time) (first error) {
 	if why := r.view.unsettled(now); why != "" {
 		return errors.New(why)
@@ -149,8 +151,8 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 		return errors.New("has a leader of an earlier release")
 	}
 	voters := votersOf(leader.Peers)
-	// Wait for the rebuild after an earlier replacement, unless this store is a learner. It may then be the target
-	// of that rebuild, and would wait for itself.
+	// Wait until the replica of a store that was replaced earlier has been rebuilt. A learner does not wait: it may
+	// be the target of that rebuild, and would wait for itself.
 	learns := peerOn(leader.Peers, s.id()).GetRole() == metapb.PeerRole_PEER_ROLE_LEARNER
 	for _, p := range voters {
 		if other := r.view.stores[ident.StoreID(p.Store)]; !learns && other != nil && other.record.Replaced {

@@ -63,7 +63,7 @@ func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	for _, id := range slices.Sorted(maps.Keys(summary.Witnessed)) {
 		other, seen := r.view.stores[ident.StoreID(id)], summary.Witnessed[id]
 		if other.wasRemoved() && seen.GetBoot() > other.record.Boot {
-			continue // it has greeted its peers before its registration was refused
+			continue // The removed store has restarted, and reached its peers before its registration was refused.
 		}
 		if other == nil || !lineage.Holds(other.record, seen) {
 			return fmt.Sprintf("it has seen a state of store %d that this store is not known to have any more", id)
@@ -104,14 +104,15 @@ func (r Replacements) generationIn(summary *metapb.DirectorySummary, sh *shard) 
 	return 0
 }
 
-// rebuildWork counts the shards that lack a voter, and the bytes of them that the new store may yet receive.
+// rebuildWork counts the shards that lack a voter, and how many bytes of these shards the new store may yet receive.
 type rebuildWork struct {
 	shards int
 	bytes  uint64
 }
 
-// rebuildLeft returns what remains to be rebuilt, and whether a majority of every shard runs undamaged. Without that, a
-// forced recovery may follow. It checks all shards, because the summary may lack the store's newest replica.
+// rebuildLeft returns what remains to be rebuilt, and whether every shard has a majority that runs undamaged. A shard
+// without such a majority may need a forced recovery. All shards are checked, because the summary of the replaced
+// store's files may lack its newest replica.
 func (r Replacements) rebuildLeft(req *pdpb.CheckRebuiltRequest, now time.Time) (left rebuildWork, safe bool) {
 	wanted := min(r.view.targetVoters(), len(r.view.StoreIDs()))
 	for _, sh := range r.view.sortedShards() {

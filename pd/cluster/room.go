@@ -12,12 +12,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// roomMaker lets a replica give up its copy before it has a snapshot, if its disk cannot hold both (R74).
+// roomMaker lets a replica drop its data before it receives a snapshot, if its disk cannot hold both (R74).
 //
-// A damaged or outdated copy may still be all that is left of some keys, because damage in the other copies
-// shows only when they are read. So a majority of the voters must be ready without the replica, and must have
-// passed a verification since it ran out of space. The replica is then sealed, which fixes its state, and gives
-// that up once the majority has synced as much. All steps follow from reports, so a new driver just starts over.
+// A damaged or outdated copy may still be all that is left of some keys, because damage in the other copies shows
+// only when they are read. So a majority of the voters must be ready without the replica, and must have passed a
+// verification since the replica ran out of space. The replica is then sealed, so that its state no longer changes.
+// It drops its data once the majority has synced all that the replica has applied.
+//
+// All steps follow from reports, so a new driver just starts over.
 type roomMaker struct {
 	view  *View
 	shard *shard
@@ -46,7 +48,8 @@ func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 		seal := &pdpb.Seal{Generation: record.Generation, Attempt: record.GetSeal().GetAttempt()}
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_Seal{Seal: seal}}, true
 	case r.GetEpoch().GetGeneration() == record.Generation && r.Applied > held:
-		return nil, true // wait for the others to sync, or the store would keep its copy as one that is ahead
+		// Wait for the other voters to sync. Otherwise the store would find its copy ahead of theirs, and keep it.
+		return nil, true
 	default:
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_MakeRoom{MakeRoom: &pdpb.MakeRoom{Peer: r.Peer, HeldIndex: held}}}, true
 	}
@@ -126,7 +129,8 @@ func (m roomMaker) verify(state *verification) {
 		return
 	}
 	if _, err := m.readyWithout(short); err != nil {
-		if state.record.Running == nil { // a result would be outdated when the others are back
+		// Forget any finished verification. Its result would be outdated by the time that the other voters are ready.
+		if state.record.Running == nil {
 			*room = roomVerification{}
 		}
 		return

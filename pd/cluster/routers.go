@@ -11,14 +11,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A router serves without the placement driver, with the routes and users that it had last. The
-// end of its stream therefore does not show that it has stopped. The roster holds each router
-// from its first state until it announces its stop, and is stored in etcd for the next term.
-// Routers of releases that announce nothing are not on it.
+// A router can serve without the placement driver, with the routes and users that it had last. The end of its stream
+// therefore does not show that it has stopped. The roster is the list of routers that may be serving. It holds each
+// router from its first state report until it announces its stop, and is stored in etcd for the next leader. Routers
+// of releases that announce nothing are not on it.
 //
-// A recreated container keeps its address and gets another host name. So a new router succeeds the
-// only other one at its address, unless that reports again. Routers that have shared an address, as
-// behind a load balancer, succeed none: a silent one among them may still be serving.
+// A recreated container keeps its address and gets another host name. So if exactly one listed router has the address
+// of a new router, the listed one counts as replaced, unless it reports again. If several routers share an address,
+// as behind a load balancer, none counts as replaced: a silent one may still be serving.
 
 // RouterID identifies a router across its restarts.
 type RouterID struct{ Addr, Instance string }
@@ -101,8 +101,8 @@ func (v *View) routerPresent(r rosterEntry, now time.Time) bool {
 	return v.routers[r.attachment] != nil && v.routerSilence(r, now) <= routerSilentAfter
 }
 
-// Unconfirmed lists the routers that may enforce an access policy older than revision. Expected
-// is true if one of them is likely to confirm it soon.
+// Unconfirmed lists the routers that may still enforce an access policy older than the given revision. It also
+// reports whether any of them is likely to confirm that revision soon.
 func (v *View) Unconfirmed(revision uint64, now time.Time) (all []*pdpb.UnconfirmedRouter, expected bool) {
 	for _, id := range v.Roster() {
 		r := v.roster[id]

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Routes returns the latest state of each route that changed after version from, or the whole
-// table if from belongs to another term or precedes a split. Nil means no change.
+// Routes returns the latest state of each route that has changed since the given version, or nil if nothing has
+// changed. It returns the whole table if that version belongs to another term or precedes a split.
 func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate {
 	full := from.GetRevision() != v.revision || from.GetCounter() > v.changes || from.GetCounter() < v.rangesChanged
 	seen := from.GetCounter()
@@ -114,7 +114,8 @@ func (v *View) refreshRoute(sh *shard) {
 	sh.route, sh.changed = route, v.changes
 }
 
-// currentRoute uses the leader view, or the record if that has a newer generation.
+// currentRoute builds the shard's route from what its replicas have reported (leaderView). It uses the record in etcd
+// instead if that has a later generation than the reports.
 func (sh *shard) currentRoute() *pdpb.Route {
 	p, lv := sh.record, &sh.leaderView
 	route := &pdpb.Route{
@@ -132,9 +133,9 @@ func (sh *shard) currentRoute() *pdpb.Route {
 	return route
 }
 
-// presumed guesses the members from the record: those of the formation whose stores are still
-// allowed, and later stores without replica IDs. Only a leader's report gives the actual
-// members.
+// presumed guesses the shard's members from its record. It lists the generation's first members whose stores are
+// still in the record, and the stores that were added later, without replica IDs. Only a leader's report gives the
+// actual members.
 func (sh *shard) presumed() []*metapb.Peer {
 	if sh.record.Formation == nil {
 		return nil

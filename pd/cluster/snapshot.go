@@ -16,8 +16,8 @@ type Snapshot struct {
 	At time.Time
 	// Revision identifies the leadership term.
 	Revision uint64
-	// Settled is set if the schedulers may plan. For example, the snapshot may be incomplete until the stores have
-	// reported in this term. Obstacle says why it is not set.
+	// Settled is set if the schedulers may plan. Otherwise Obstacle says why not: for example, not all stores have
+	// reported in this term yet.
 	Settled  bool
 	Obstacle string
 	// Stores and Shards are sorted by id.
@@ -25,12 +25,13 @@ type Snapshot struct {
 	Shards []ShardInfo
 	// BrokenLinks are the links between stores that carry no messages. Usually there are none.
 	BrokenLinks BrokenLinks
-	// SplitHazard says why a split can break programs; empty if it cannot (S28).
+	// SplitHazard says why a split could break client programs that write several keys atomically. It is empty if
+	// there is no such risk (S28).
 	SplitHazard string
 	Origins     Origins
 
-	// place is each store's index in Stores plus one, by id: ids are given from
-	// one upwards, so there are few gaps.
+	// place is indexed by store ID, and holds the store's index in Stores plus one. IDs count up from one, so the
+	// slice has few gaps.
 	place []int32
 }
 
@@ -43,7 +44,8 @@ type StoreInfo struct {
 	Labels   map[string]string
 	// Kernel identifies its machine. It is empty if unknown.
 	Kernel string
-	// Weight is the store's share beside others: 2 carries twice what 1 does.
+	// Weight is the store's relative share of the load. A store of weight 2 carries twice as much as a store of
+	// weight 1.
 	Weight float64
 
 	CapacityBytes, AvailableBytes uint64
@@ -51,13 +53,13 @@ type StoreInfo struct {
 	// MaxReplicas is the store's own limit, zero if it reports none.
 	Replicas, MaxReplicas int
 
-	// Conditions decide whether it may lead and host.
+	// Conditions decide whether the store may lead shards and host replicas.
 	Conditions fitness.Conditions
 	// Absent says that its stream has ended, so it may be stopping.
 	Absent bool
 	// DiskLow says that its leaders refuse writes that add data.
 	DiskLow bool
-	// KeptCopies counts the copies that wait there for an administrator (R65).
+	// KeptCopies counts the copies of replica data that the store has set aside for an administrator (R65).
 	KeptCopies int
 
 	// SteadyFor is how long it has reported without a break.

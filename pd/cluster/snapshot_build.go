@@ -37,7 +37,7 @@ func (v *View) unsettled(now time.Time) string {
 		return "the initial shards have not been created yet"
 	}
 	for _, sh := range v.shards {
-		if sh.ahead() { // etcd may have lost other records too (R40)
+		if sh.ahead() { // If etcd lacks a recovery or split of this shard, it may have lost other records too (R40).
 			return "etcd was restored from an old copy: shards run in generations that etcd does not record, or have split"
 		}
 	}

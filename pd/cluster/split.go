@@ -71,7 +71,7 @@ func (v *View) splitStep(sh *shard, now time.Time) SplitStep {
 		if v.whyParentKept(sh, now) == "" {
 			return SplitStep{Parent: sh.done(now)}
 		}
-	default: // it is over
+	default: // the split is over
 	}
 	return SplitStep{}
 }
@@ -102,9 +102,10 @@ func (v *View) afterBuilding(sh *shard, now time.Time) *metapb.Shard {
 	return next
 }
 
-// afterReady returns the next record of a ready split that is to be given up, or nil. That takes two steps, because the
-// instruction to end the parent may be in flight. First the reason is recorded, and the leader is told to raise the
-// fence instead. The split becomes void once that fence is applied. If the end is applied first, the split completes.
+// afterReady returns the next record of a READY split that is being abandoned, or nil. Abandoning takes two steps,
+// because the instruction to end the parent may be in flight. First the reason is recorded, and the leader is told to
+// raise the fence instead of ending the parent. The split becomes VOID once that fence is applied. If the parent's
+// end is applied first, the split completes.
 func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 	reason := sh.record.Split.CancelReason
 	if v.fencedOff(sh) {
@@ -122,9 +123,10 @@ func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 	return nil
 }
 
-// fencedOff reports whether a replica has applied a fence above that of the split, which proves that the split
-// cannot end the shard. It had not ended before, because no entry takes effect after the end. The fence prevents
-// an end in this generation, and the instruction is valid in no other.
+// fencedOff reports whether a replica has applied a fence higher than the split's, which proves that the split cannot
+// end the shard. The shard did not end before that fence, because no entry takes effect after the end. It cannot end
+// later either: the fence invalidates the instruction in this generation, and the instruction is valid in no other
+// generation.
 func (v *View) fencedOff(sh *shard) bool {
 	reports := v.reportsOf(sh.id())
 	return slices.ContainsFunc(sh.record.Stores, func(store uint64) bool {
@@ -190,7 +192,7 @@ func (v *View) whyCopiesDiffer(sh *shard) string {
 	return ""
 }
 
-// splitPace is what one term has seen of a pending split's progress.
+// splitPace is what the current leading driver has seen of a pending split's progress.
 type splitPace struct {
 	step         int
 	copied       uint64
@@ -218,8 +220,8 @@ func (v *View) stalled(sh *shard, now time.Time) bool {
 	return now.Sub(p.progressed) > splitStallTime
 }
 
-// noteEnd records a store's proof that a split has ended a shard (S16). A proof never expires, so only one of
-// the same or a later generation replaces it.
+// noteEnd records a store's proof that a split has ended a shard (S16). A proof never expires. Only a proof from the
+// same or a later generation replaces it.
 func (v *View) noteEnd(proof *pdpb.EndProof) {
 	if proof == nil {
 		return
@@ -242,7 +244,8 @@ func (sh *shard) endedUnrecorded() bool {
 	return !sh.endProven() || sh.splitState() != metapb.SplitState_SPLIT_STATE_READY && !sh.record.Split.Ended()
 }
 
-// ended is the step that gives the parent's range to its children. It cancels a recovery.
+// ended returns the step that gives the parent's range to its children. The step also cancels any recovery of the
+// parent.
 func (sh *shard) ended() SplitStep {
 	next := proto.CloneOf(sh.record)
 	if sh.sealing() {
@@ -284,7 +287,7 @@ func (sh *shard) done(now time.Time) *metapb.Shard {
 	return next
 }
 
-// voided returns the record without its pending split.
+// voided returns a copy of the record in which the pending split is abandoned (state VOID).
 func voided(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	next := proto.CloneOf(record)
 	split := next.Split
@@ -292,7 +295,8 @@ func voided(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	return next
 }
 
-// cancelled returns the record with which a pending split is given up, as far as that is safe.
+// cancelled returns the record that cancels a pending split. A BUILDING split becomes VOID at once. A READY split may
+// already have ended the parent, so only the reason is recorded (see afterReady).
 func cancelled(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	if record.Split.State == metapb.SplitState_SPLIT_STATE_BUILDING {
 		return voided(record, why, now)
@@ -350,8 +354,8 @@ func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
 	}
 }
 
-// observeEarlierReports applies what the stores reported of a child before it served. They report
-// only changes, so they would not repeat it.
+// observeEarlierReports applies the reports that stores sent about a split's child before the child served. Stores
+// report only changes, so they would not repeat these reports.
 func (v *View) observeEarlierReports(sh *shard, now time.Time) {
 	if sh.record.Parent == 0 {
 		return

@@ -169,8 +169,8 @@ type SplitOrigin struct {
 	Cut partition.Hash
 }
 
-// BeginSplit returns the first step of a split, for a shard that MaySplit. The children get the IDs
-// first and first + 1.
+// BeginSplit returns the first step of a split. The shard must have passed MaySplit. The parameter first is the ID of
+// the first child, and the second child gets the next ID.
 func (v *View) BeginSplit(id, first ident.ShardID, origin SplitOrigin, now time.Time) SplitStep {
 	sh := v.shards[id]
 	next, whole := proto.CloneOf(sh.record), sh.record.Range

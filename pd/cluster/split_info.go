@@ -25,10 +25,11 @@ type SplitInfo struct {
 	FailedAt time.Time
 	Failure  string
 	Diverged bool
-	// ParentBytes is the size of its parent when that was split, zero for an initial shard.
-	// SiblingBytes is the present size of the rest of the parent's range, which has SiblingHashes.
+	// ParentBytes is the size of the shard's parent at the time of the split, or zero for an initial shard.
+	// SiblingBytes and SiblingHashes are the current size, and the number of hashes, of the rest of the parent's
+	// range.
 	ParentBytes, SiblingBytes, SiblingHashes uint64
-	// Namespaces are those that lie wholly in it, by ascending hash.
+	// Namespaces lists the namespaces that lie wholly in this shard, by ascending hash.
 	Namespaces []NamespaceInfo
 }
 

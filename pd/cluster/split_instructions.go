@@ -58,8 +58,8 @@ func (v *View) discards(s *store) (all []*pdpb.Order) {
 	return all
 }
 
-// isLeftOver reports whether a replica belongs to the parent of a split that is done, or to a child
-// of a void one.
+// isLeftOver reports whether a replica belongs to the parent of a completed split, or to a child of an abandoned
+// split.
 func (v *View) isLeftOver(sh *shard, s *store, r *pdpb.ReplicaReport) bool {
 	if sh.record.Generation > 0 {
 		return sh.splitState() == metapb.SplitState_SPLIT_STATE_DONE
@@ -73,8 +73,9 @@ func (v *View) isLeftOver(sh *shard, s *store, r *pdpb.ReplicaReport) bool {
 	case r.GetEpoch().GetGeneration() == 0:
 		return true
 	}
-	// The child has begun although etcd does not record that. If etcd is an old copy, the child may hold the only data. So
-	// it stays until a recovery of the parent has overruled the split (S18), and this store no longer has the ended parent.
+	// The child has started although etcd does not record that. If etcd was restored from an old copy, the child may
+	// hold the only data. So the child stays until two things hold: a recovery of the parent has overruled the split
+	// (S18), and this store no longer has the parent replica that applied the split.
 	own := s.replicas[parent.id()]
 	return parent.record.Version > sh.record.Version && (own == nil || own.GetEpoch().GetGeneration() > r.Epoch.Generation)
 }

@@ -42,8 +42,8 @@ func (v *View) pendingStep(sh *shard, now time.Time) (step int, waits string) {
 	return stepSwitch, "the shard is about to end"
 }
 
-// buildingStep returns the step of the slowest store, and what that waits for. waits is empty if the split is
-// ready (S11).
+// buildingStep returns the step that the slowest store has reached, and a text that says what this store waits for.
+// The text is empty if the split is ready (S11).
 func (v *View) buildingStep(sh *shard, now time.Time) (step int, waits string) {
 	step = stepSwitch
 	for _, id := range storeIDs(sh.record.Stores) {
@@ -85,8 +85,8 @@ func (v *View) storeStep(sh *shard, id ident.StoreID, now time.Time) (step int, 
 	return stepSwitch, ""
 }
 
-// copyProgress returns the part of the recorded size that the slowest store has copied, and the
-// largest backlog.
+// copyProgress returns how many of the parent's bytes the slowest store has copied. It also returns the largest
+// backlog of writes that any store has yet to replay into the children.
 func (v *View) copyProgress(sh *shard) (copied, backlog uint64) {
 	part := 1.0
 	for _, id := range storeIDs(sh.record.Stores) {
@@ -124,7 +124,7 @@ func (v *View) SplitProgress(id ident.ShardID, now time.Time) *pdpb.SplitProgres
 	return p
 }
 
-// SplitRecords lists the records of all shards that have had a split, by its operation.
+// SplitRecords lists the records of all shards that have had a split, ordered by the split's operation number.
 func (v *View) SplitRecords() (all []*metapb.Shard) {
 	for _, shards := range []map[ident.ShardID]*shard{v.shards, v.dormant} {
 		for _, sh := range shards {

@@ -5,7 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// The view only checks that a cut leaves each child enough hashes. pd/schedule/split_cut.go chooses the cut.
+// A cut is the hash at which a shard is split. The view only checks that a cut leaves each child enough hashes.
+// pd/schedule/split_cut.go chooses the cut.
 
 // RangeOf converts the range of a record.
 func RangeOf(r *metapb.HashRange) partition.Range {

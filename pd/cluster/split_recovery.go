@@ -14,8 +14,9 @@ import (
 // first (S18). A child is recovered like any shard, but its data comes from its parent: it never
 // starts empty.
 
-// nextGeneration returns the generation that a recovery of the shard would begin. It skips one if a split is ready. The
-// children may have begun that generation on a minority of stores, and routers must prefer the recovered parent to them.
+// nextGeneration returns the generation that a recovery of the shard would begin. If a split is READY, one number is
+// skipped. The children may already run with that number on a minority of stores, and the recovered parent needs a
+// higher one so that routers prefer it.
 func (sh *shard) nextGeneration() uint32 {
 	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY {
 		return sh.record.Generation + 2
@@ -33,8 +34,8 @@ func voidBuilding(next *metapb.Shard, now time.Time) *metapb.Shard {
 	return voided(next, recoveryComesFirst, now)
 }
 
-// voidReady gives up a split that is ready, in the record that completes a recovery. No store that
-// took part in it had proof of the end, so no child had a majority.
+// voidReady abandons a READY split in the record that completes a recovery. That is safe: no store in the recovery
+// had proof that the parent ended, so no child can have had a majority.
 func voidReady(next *metapb.Shard, now time.Time) *metapb.Shard {
 	if next.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_READY {
 		return next
@@ -43,7 +44,7 @@ func voidReady(next *metapb.Shard, now time.Time) *metapb.Shard {
 	return voided(next, recoveryComesFirst, now)
 }
 
-// stateless reports whether the shard is a child of which no store that answers has any state.
+// stateless reports whether the shard is the child of a split, and no connected store has any state of it.
 func (v *View) stateless(sh *shard, now time.Time) bool {
 	if v.splits[ident.ShardID(sh.record.Parent)] == nil {
 		return false
@@ -70,8 +71,8 @@ func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, rep
 	return newest, report
 }
 
-// rescue tells a store to copy a child from its parent, if the child cannot get its state in any
-// other way (S17). Without an administrator's consent that parent must have ended.
+// rescue tells a store to copy a split's child from its replica of the parent, if the child cannot get its state in
+// any other way (S17). That replica must have applied the split, unless an administrator has forced a recovery.
 func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
 	r, now := s.replicas[sh.id()], s.lastReport
 	if r.GetState() != pdpb.ReplicaState_REPLICA_STATE_SEALED || sh.ahead() || !v.stateless(sh, now) {
@@ -104,8 +105,8 @@ func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (v
 	return voters
 }
 
-// describeRescue adds to a dry run how a child without state would be recovered. It reports whether
-// it can be.
+// describeRescue adds to the dry run of a recovery how a split's child without state would be copied from its parent.
+// It reports whether such a copy is possible.
 func (v *View) describeRescue(sh *shard, r *pdpb.RecoverShardResponse, now time.Time) bool {
 	store, parent := v.newestParent(sh, now)
 	if parent == nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// The reason of a void split is a sentence with one of these phrases, by which metrics group it.
+// The recorded reason for abandoning a split contains one of these phrases. Metrics group the reasons by phrase.
 const (
 	voidStoreGone = "is gone, and repair comes first"
 	voidCopyLost  = "has no copy"
@@ -17,7 +17,8 @@ const (
 )
 
 var voidKinds = []struct{ kind, phrase string }{
-	{"copy_lost", voidCopyLost}, // first, because it quotes a store
+	// This is tested first, because its reason quotes a store's message, which might contain another of the phrases.
+	{"copy_lost", voidCopyLost},
 	{"stalled", voidStalled},
 	{"store_gone", voidStoreGone},
 	{"disk", voidDisk},
@@ -26,7 +27,7 @@ var voidKinds = []struct{ kind, phrase string }{
 	{"recovery", recoveryComesFirst},
 }
 
-// VoidKind names the reason of a void split in one word.
+// VoidKind says in one word why a split was abandoned.
 func VoidKind(split *metapb.Split) string {
 	if split.Diverged {
 		return "diverged"

@@ -20,8 +20,8 @@ const (
 	PhaseRunning    = "running"
 )
 
-// Summary returns the cluster's status without any issue. The caller adds those (pd/health), and the
-// leader of the placement drivers.
+// Summary returns the cluster's status, except for the health issues (pd/health) and the leader of the placement
+// drivers. The caller adds both.
 func (v *View) Summary(now time.Time) *pdpb.ClusterStatusResponse {
 	status := &pdpb.ClusterStatusResponse{
 		Cluster:     uint64(v.cluster),
@@ -77,8 +77,8 @@ func (v *View) takingOver(now time.Time) bool {
 	return v.bootstrapped && reported < all && now.Sub(v.began) <= settleTime
 }
 
-// unheard reports whether a silent store may be running: its stream may still hang on the
-// former driver.
+// unheard reports whether a store that has not reported in this term may be running all the same. Its stream may
+// still be connected to the previous leading driver.
 func (v *View) unheard(s *store, now time.Time) bool {
 	return s.lastReport.IsZero() && v.bootstrapped && now.Sub(v.began) <= settleTime
 }

@@ -59,8 +59,8 @@ func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]
 	return nil
 }
 
-// checkMajority requires that the ready voters which stay are a majority, and that one of them
-// reaches it. A replica that rejoined with a new ID does not count in a configuration that has the old one.
+// checkMajority checks that the ready voters on the other stores are a majority, and that one of them has working
+// links to a majority. A replica that rejoined with a new ID does not count in a configuration that has its old ID.
 func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer) error {
 	var sound []ident.StoreID
 	var causes strings.Builder
@@ -68,7 +68,9 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 		id := ident.StoreID(p.Store)
 		switch why := c.obstacleOf(sh, p, stops.id()); {
 		case id == stops.id():
-		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow(): // otherwise a full cluster could never enlarge a disk
+		// A voter that is low on disk counts if the stopping store is low too. Otherwise no store of a full cluster
+		// could stop to get a larger disk.
+		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow():
 			sound = append(sound, id)
 		case why == fitness.CutOff:
 			link, _ := c.links.Between(sh.leaderView.leader.Store(), id)
@@ -86,7 +88,7 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 	return nil
 }
 
-// splitBy returns a broken link if none of the stores could lead a majority of the voters.
+// splitBy returns one of the broken links if none of the given stores can reach a majority of the voters.
 func splitBy(links BrokenLinks, stores []ident.StoreID, voters int) (Link, bool) {
 	mayLead := func(s ident.StoreID) bool { return 2*links.Reached(s, stores) > voters }
 	if len(stores) == 0 || slices.ContainsFunc(stores, mayLead) {

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// StopGrant allows one boot of one store to stop. Without it, two callers could each be told that
-// their store is dispensable, and together take a majority.
+// StopGrant allows one boot of one store to stop. Only one grant exists at a time. Otherwise two callers could each
+// be told that their store may stop, and together leave a shard without a majority.
 type StopGrant struct {
 	Store ident.StoreID
 	Boot  uint64
@@ -40,8 +40,8 @@ func (v *View) SetStopGrant(g StopGrant, now time.Time) {
 	v.stopGrant = g
 }
 
-// StopHolder returns the store that may stop, or zero. A grant can end at the registration of the
-// next boot: from then on SafeToStop counts only what the new process reports.
+// StopHolder returns the store that has permission to stop, or zero. The permission ends when the store registers its
+// next boot. That is safe, because SafeToStop then counts only what the new process reports.
 func (v *View) StopHolder(now time.Time) ident.StoreID {
 	g := v.stopGrant
 	s := v.stores[g.Store]

@@ -10,9 +10,11 @@ import (
 
 // StoreReadiness is the placement driver's part of a store's /readyz (R76).
 //
-// An orchestrator stops the next store as soon as all are ready, and may destroy its disk. A stop hook
-// can only delay that. So a store is ready only if its shards can count on it. It does not answer for
-// the other stores: each has its own probe, and a rolling update must be able to reach a broken one.
+// An orchestrator stops the next store as soon as all are ready, and may destroy its disk. A stop hook can only delay
+// that. So a store is ready only if its shards can count on it.
+//
+// A problem of another store does not make this store unready. Each store has its own probe, and a rolling update
+// must be able to advance to a broken store.
 func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	s := v.stores[of.store]
 	if s.session != of.number || !s.hasFullReport || v.silence(s, now) > unresponsiveAfter {
@@ -53,8 +55,8 @@ func (p storeProbe) whyFilling() string {
 	return ""
 }
 
-// checkShard says why a shard cannot count on the store. Only a leader can tell how far behind a
-// replica is, so the result is not sure while a new placement driver may have yet to hear from it.
+// checkShard says why a shard cannot count on the store. Only the shard's leader can tell how far behind a replica
+// is. So the second result is false while a new placement driver may still be waiting for that leader's report.
 func (p storeProbe) checkShard(sh *shard) (why string, sure bool) {
 	switch {
 	case sh.record.Generation == 0 || !involves(sh, p.store.id()):
@@ -73,8 +75,8 @@ func (p storeProbe) checkShard(sh *shard) (why string, sure bool) {
 	return "", true
 }
 
-// checkLeaderless holds a store back during an election or a recovery, which may need every disk. If
-// another store is missing, that one's probe fails already.
+// checkLeaderless keeps a store unready during an election or a recovery, which may need every disk. That is not
+// needed if another store of the shard is missing, because the missing store's own probe fails.
 func (p storeProbe) checkLeaderless(sh *shard) (why string, sure bool) {
 	if p.view.awaitsReports(sh, p.now) {
 		return "", false

@@ -12,8 +12,8 @@ type storeHealth struct {
 	// arrivals are the last flapArrivals times at which a stream began or resumed, the latest
 	// last.
 	arrivals []time.Time
-	// lagging is set if the store's writes took too long at its last report, and since is when that last changed.
-	// judged is set while the store counts as slow.
+	// lagging is set if the store's writes took too long at its last report. The field since is the time at which
+	// lagging last changed. judged is set while the store counts as slow.
 	lagging bool
 	since   time.Time
 	judged  bool

@@ -10,14 +10,14 @@ import (
 
 // This file decides what becomes of a store whose address another data directory has taken (R75).
 //
-// A store that begins empty at the address of another one joins its line. Only one store of a line can
-// run at that address, so the others need not be waited for: they count as down, and repair begins.
-// That works in both directions, because the old disk may only have been unmounted.
+// A store that starts empty at the address of another store joins that store's line of succession. Only one store of
+// a line can run at that address, so the others count as down at once, and repair begins. The old store can also
+// displace the new one again, because its disk may only have been unmounted.
 //
-// Silence proves nothing about a store's data. So the silent store stays a member, which recoveries
-// wait for, and it is removed only after it has left every shard in the usual way (R23).
+// Silence proves nothing about a store's data. So the silent store stays a member, and recoveries wait for it. It is
+// removed only after it has left every shard in the usual way (R23).
 
-// CompletedSuccessions lists the stores that have a successor and are no longer needed.
+// CompletedSuccessions lists the stores whose address another store has taken, and which no shard needs any more.
 func (v *View) CompletedSuccessions(now time.Time) []ident.StoreID {
 	var ids []ident.StoreID
 	for _, s := range v.sortedStores() {
@@ -28,8 +28,9 @@ func (v *View) CompletedSuccessions(now time.Time) []ident.StoreID {
 	return ids
 }
 
-// successorOf returns the store that has last run in the place of a silent one, or nil. Two stores that
-// have reported side by side are two processes, one of which advertises a wrong address.
+// successorOf returns the store that most recently ran at the address of a silent store, or nil. A store that has
+// reported at the same time as the silent one does not count: the two are separate processes, and one advertises a
+// wrong address.
 func (v *View) successorOf(s *store, now time.Time) (successor *store) {
 	if isRemoved(s.record) || v.connected(s, now) {
 		return nil
@@ -49,8 +50,9 @@ func isSameLine(a, b *metapb.Store) bool {
 	return a.Addr == b.Addr && cmp.Or(a.Line, a.Id) == cmp.Or(b.Line, b.Id)
 }
 
-// leftToRebuild counts the shards that still miss a store. Repair sometimes removes a lost voter before
-// it adds the new one, and no record says whose place is open then. So any shard with two voters counts.
+// leftToRebuild counts the shards that have yet to replace their replica on the given store. Repair sometimes removes
+// a lost voter before it adds the new one, and no record then says which store had the lost voter. So any shard with
+// two voters counts.
 func (v *View) leftToRebuild(s *store) (n int) {
 	if isRemoved(s.record) {
 		return len(s.hosts)

@@ -26,9 +26,10 @@ func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
 
 func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
 
-// unsyncedSteps returns the text to append to the description of a power failure if that can have left half of a
-// transaction, and otherwise "". This is possible with txn.sync off. It is also possible with the Raft log on disk:
-// stores then rely on that log instead of syncing their state (X22), and a recovery means that most logs are gone.
+// unsyncedSteps returns a warning to append to the description of a power failure, if that failure can have left a
+// transaction half applied. Otherwise it returns "". The risk exists with txn.sync off. It also exists with the Raft
+// log on disk: stores then rely on that log instead of syncing their state (X22), and a recovery means that most logs
+// are gone.
 func (v *View) unsyncedSteps() string {
 	switch {
 	case !v.hasTransactions():
@@ -67,8 +68,8 @@ func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
 	return list
 }
 
-// withoutTransactions returns the report without its transactions, for users who may only monitor. A
-// transaction's home reveals the hash of a key, which only administrators may see.
+// withoutTransactions returns the report without its transactions, for users who may only monitor. The report of a
+// transaction reveals the hash of one of its keys, which only administrators may see.
 func withoutTransactions(r *pdpb.ReplicaReport) *pdpb.ReplicaReport {
 	if r.GetTxns() == nil {
 		return r

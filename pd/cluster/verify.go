@@ -45,8 +45,8 @@ type Verifier struct {
 type verification struct {
 	record *pdpb.VerifyRecord
 	round  *verifyRound // nil between rounds
-	// lastID is the ID of the shard's last round. The shard with the oldest goes next, so that a large shard delays
-	// no other.
+	// lastID is the ID of the shard's last round. The shard whose last round is oldest goes next, so that a large
+	// shard does not delay the others.
 	lastID uint64
 	// narrowedBytes is the size of the next round's parts while a difference is narrowed down, and otherwise zero.
 	narrowedBytes uint32
@@ -65,7 +65,8 @@ func NewVerifier(v *View, records map[ident.ShardID]*pdpb.VerifyRecord) *Verifie
 		Interval: DefaultVerifyInterval, Parts: verifyParts, PartBytes: verifyPartBytes, view: v,
 		shards: map[ident.ShardID]*verification{}, rounds: map[ident.StoreID]*verifyRound{},
 		restUntil: map[ident.StoreID]time.Time{}, unsaved: map[ident.ShardID]bool{},
-		lastID: uint64(v.began.UnixNano()), // unlike the term, it does not repeat after etcd was restored
+		// IDs start from the time, because the number of the term could repeat after etcd was restored.
+		lastID: uint64(v.began.UnixNano()),
 	}
 	for id, record := range records {
 		x.shards[id] = &verification{record: record}
@@ -199,7 +200,8 @@ func (x *Verifier) ApplyReport(from Session, report *pdpb.VerifyReport, now time
 	switch store := uint64(from.store); {
 	case report.Id == round.request.Id:
 		round.reports[store] = report
-	case !round.reports[store].GetDone(): // the late entry of an earlier round has replaced the request
+	// A late Verify entry of an earlier round has displaced this round's request at the store.
+	case !round.reports[store].GetDone():
 		delete(round.reports, store)
 	}
 	return round.isOver(x.view, now)

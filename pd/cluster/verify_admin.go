@@ -47,11 +47,12 @@ func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.
 	return resp, nil
 }
 
-// request asks for a pass that begins at sinceMs or later. While an earlier request is pending, it only extends
-// that one, whose pass it would otherwise restart.
+// request asks for a verification pass that begins at sinceMs or later. If an earlier request is pending, it only
+// extends that request's lifetime, so that the running pass is not restarted.
 func (s *verification) request(sinceMs int64, now time.Time) {
 	for _, pass := range []*pdpb.VerifyPass{s.record.Last, s.record.Running} {
-		if pass.GetBeganMs() > now.UnixMilli() { // a clock was ahead, and the pass must not count as a new one
+		// A pass that was dated by a clock which was ahead must not count as having begun after this request.
+		if pass.GetBeganMs() > now.UnixMilli() {
 			pass.BeganMs = 0
 		}
 	}
@@ -139,7 +140,7 @@ func (x *Verifier) checkRebuild(sh *shard, id ident.StoreID, force bool, now tim
 	return nil
 }
 
-// suspension returns the instruction that a replica has yet to obey, or nil.
+// suspension returns the Suspend instruction that a replica has yet to carry out, or nil.
 func (s *verification) suspension(id ident.StoreID, report *pdpb.ReplicaReport, now time.Time) *pdpb.Suspend {
 	if r := s.rebuilds[id]; now.Before(r.until) && r.copy == report.Copy && !report.Rebuilding {
 		return &pdpb.Suspend{Copy: r.copy, Reason: cmp.Or(report.Suspended, "an administrator has asked to rebuild it"), Rebuild: true}
@@ -150,7 +151,7 @@ func (s *verification) suspension(id ident.StoreID, report *pdpb.ReplicaReport, 
 	return nil
 }
 
-// currentVerdict returns the verdict on the copy that a store has as far as is known, or nil.
+// currentVerdict returns the verification's verdict on the store's last known copy of the shard, or nil.
 func (x *Verifier) currentVerdict(sh *shard, id ident.StoreID) *pdpb.ReplicaVerdict {
 	s := x.shards[sh.id()]
 	if s == nil {
@@ -163,7 +164,8 @@ func (x *Verifier) currentVerdict(sh *shard, id ident.StoreID) *pdpb.ReplicaVerd
 	return found
 }
 
-// disputeOf lists the stores whose replicas disagree without a majority, and the keys found in the first.
+// disputeOf lists the stores whose replicas disagree while no majority agrees. It also returns the differing keys
+// that were found for the first of these stores.
 func (x *Verifier) disputeOf(sh *shard) (stores []ident.StoreID, keys []string) {
 	for _, id := range sh.voterStores() {
 		found := x.currentVerdict(sh, id)

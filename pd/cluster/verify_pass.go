@@ -20,8 +20,8 @@ const (
 	reasonReplaced = "its data was replaced during the pass"
 )
 
-// beginPass starts a new pass over the shard. It first ends an unfinished one, keeping the differences that this
-// has found.
+// beginPass starts a new pass over the shard. An unfinished pass is ended first, and the differences that it has
+// found are kept.
 func (s *verification) beginPass(v *View, sh *shard, now time.Time) {
 	if s.record.Running != nil {
 		setVerdicts(pendingOf(s.record.Running), verdictUnchecked, "the pass was restarted")

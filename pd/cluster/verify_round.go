@@ -114,7 +114,7 @@ func samePart(a, b *pdpb.DigestPart) bool {
 	return a.Sum == b.Sum && bytes.Equal(a.FirstKey, b.FirstKey)
 }
 
-// part returns a part, or one without records at the end of the range.
+// part returns part i of the digest. Beyond the last part, it returns an empty part at the end of the range.
 func (d digest) part(i int) *pdpb.DigestPart {
 	if i < len(d.Parts) {
 		return d.Parts[i]
@@ -156,8 +156,8 @@ func (d digest) noteDifference(verdict pdpb.VerifyVerdict, otherName string, oth
 	d.replica.Keys = differingKeys(d, other)
 }
 
-// differingKeys describes the first keys in which two differing digests disagree, and at least one. Each part of
-// the digests must be a single record.
+// differingKeys describes the first keys in which two unequal digests disagree. It returns at least one key. Each
+// part of the digests must be a single record.
 func differingKeys(a, b digest) (described []string) {
 	end := lowerEnd(a.Next, b.Next)
 	sums := map[string]uint64{}
@@ -169,7 +169,7 @@ func differingKeys(a, b digest) (described []string) {
 			described = append(described, keys.Describe([]byte(key)))
 		}
 	}
-	if len(described) == 0 { // only one of them has the record after the range
+	if len(described) == 0 { // only one of the two replicas has the first record after the range
 		return []string{keys.Describe(end)}
 	}
 	return described

@@ -116,13 +116,14 @@ type store struct {
 
 	// session is the store's newest stream, zero if it had none in this term.
 	session uint64
-	// hasFullReport is per session. Until it is set, replicas may be incomplete.
+	// hasFullReport is set once the current session has sent its full report. Until then, the map of replicas may be
+	// incomplete.
 	hasFullReport bool
 	fullReportAt  time.Time
 	lastReport    time.Time
 	stats         *pdpb.StoreStats
 	replicas      map[ident.ShardID]*pdpb.ReplicaReport
-	// hosts are the shards for which it is an allowed store.
+	// hosts are the shards whose records list this store.
 	hosts       map[ident.ShardID]*shard
 	storeHealth storeHealth
 	// joined is when it first registered, zero if that was before this term.
@@ -137,7 +138,7 @@ type store struct {
 	synced uint64
 	// oldCopy is why its last registration was refused, nil if it has reported since.
 	oldCopy error
-	// replace is its request to be replaced, nil if it has reported since.
+	// replace is the store's request to be replaced. It is nil if there was none, or if the store has reported since.
 	replace *replaceRequest
 	// laggedAt is when one of its replicas was last seen far behind.
 	laggedAt time.Time
@@ -149,16 +150,16 @@ type shard struct {
 	catchUps   []*catchUp
 	commits    commitMarks
 	room       roomVerification
-	// updatedAt is when this term last heard of a change of the record.
+	// updatedAt is when this driver last saw the record change.
 	updatedAt time.Time
 	// orphaned is set if no leader has reported since this term began, since a recovery, or since the stream of the
 	// last leader ended.
 	orphaned bool
-	// lastLed is when a leader last said that it leads, or, if none has, when this
-	// term heard of the generation.
+	// lastLed is when a replica last reported that it leads. If none has, it is when this driver learned of the
+	// generation.
 	lastLed time.Time
-	// sealingSince is when this term heard that the generation is about to end,
-	// and lastSeal when it heard of the last seal of the current attempt.
+	// sealingSince is when this driver learned that a recovery is sealing the generation. lastSeal is when a store
+	// last reported a new seal in the current attempt.
 	sealingSince, lastSeal time.Time
 	traffic                traffic
 	contention             contention
@@ -221,15 +222,15 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	}
 	s.record, s.version = record, version
 	if s.wasRemoved() {
-		clear(s.replicas) // no later report would end them
+		clear(s.replicas) // a removed store sends no report that would clear them
 	}
 	v.storesVersion = max(v.storesVersion, version)
 	v.touchDirectory()
 }
 
-// Register applies the record of a store that has just registered. The silence
-// of a new store counts from now. That of a known one goes on, so that a store
-// which fails at each start still becomes down.
+// Register applies the record of a store that has just registered. A new store counts as silent from now on.
+// Registering does not reset the silence of a known store, so that a store which fails at each start still becomes
+// down.
 func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
 	id := ident.StoreID(record.Id)
 	_, known := v.stores[id]
@@ -296,8 +297,9 @@ func (v *View) RunningStores(now time.Time) []ident.StoreID {
 	})
 }
 
-// OverLimit returns how many replicas the initial shards would put on a store at most, and the stores whose
-// limit is lower. A shard that such a store refuses would never get a leader, and so could not be moved.
+// OverLimit returns the largest number of replicas that the initial shards would put on one store, and the stores
+// whose limit is below that number. A shard that such a store refuses would never get a leader, and so could not be
+// moved.
 func (v *View) OverLimit(stores []ident.StoreID) (need int, overLimit []ident.StoreID) {
 	if len(stores) == 0 {
 		return 0, nil

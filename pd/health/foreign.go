@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// findForeign returns one issue for each placement driver of another cluster that members of this one have
-// called, and one for each other cluster whose members call this driver.
+// findForeign reports calls between this cluster and others. It returns one issue for each foreign placement driver
+// that this cluster's stores or routers have called. It also returns one for each foreign cluster whose stores or
+// routers call this driver.
 func (c *check) findForeign() (all []Issue) {
 	members := map[cluster.Contact][]string{}
 	for _, contact := range c.in.Contacts() {

@@ -140,7 +140,7 @@ func whyNoElection(in cluster.Inspector, shard ident.ShardID, outage cluster.Out
 		todo = startOrForce(phrase.Stores(start), shard)
 	case len(start) > 0:
 		todo = "start " + phrase.Stores(start) + " again"
-	case len(away) > 0: // the recovery of another shard has banned them
+	case len(away) > 0: // the recovery of another shard has banned these stores
 		todo = fmt.Sprintf("miructl shard recover %v shows the options", shard)
 	}
 	return strings.Join(causes, ", "), todo
@@ -151,9 +151,9 @@ func startOrForce(stores string, shard ident.ShardID) string {
 	return fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose", stores, shard)
 }
 
-// findOrphans reports shards whose leader has disconnected or is not known yet, until one reports or
-// findLeaderless takes over (R77). Other changes of leader get no issue that early, because each
-// planned transfer would raise one.
+// findOrphans reports shards whose leader has disconnected or is not known yet (R77). The issue lasts until a leader
+// reports, or until the outage is long enough for findLeaderless. Other changes of leader are not reported this
+// early, or each planned transfer would raise an issue.
 func (c *check) findOrphans() []Issue {
 	n := 0
 	for _, sh := range c.shards {

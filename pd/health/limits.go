@@ -8,7 +8,8 @@ const (
 	// linkGrace is how long a link may be down between running processes before it requires action.
 	// It exceeds the longest pause between two attempts to connect, 3 s. Placement does not wait for it.
 	linkGrace = 4 * time.Second
-	// catchUpReportedAfter hides short transfers, and lets the estimate of the time left rest on several reports.
+	// catchUpReportedAfter is how long a replica must be catching up before it is reported. The delay hides short
+	// transfers, and lets the estimate of the time left rest on several reports.
 	catchUpReportedAfter = 3 * time.Second
 	// rebuildStalledAfter is how long a store may wait for a snapshot before that requires action.
 	rebuildStalledAfter = 2 * time.Minute

@@ -42,8 +42,8 @@ func (c *check) noticeNamespaces() []Issue {
 	return all
 }
 
-// reachedLimit describes the limit of keys or storage that is used up; empty if there is none. A cache is
-// meant to be full, so it counts only while it cannot evict.
+// reachedLimit describes the limit of keys or storage that is used up, or returns "". A namespace that evicts keys is
+// meant to be full, so it is reported only while it cannot evict.
 func reachedLimit(q *pdpb.Quota, u *pdpb.NamespaceUsage) string {
 	switch {
 	case access.Evicts(q) && !u.EvictionExhausted:
@@ -63,7 +63,8 @@ func andMore(namespaces []*pdpb.Namespace) string {
 	return " (and " + plural.Of(len(namespaces)-1, "more namespace") + ")"
 }
 
-// findIgnoredQuotas reports the old processes that have started since a quota of storage was set.
+// findIgnoredQuotas reports the processes whose release is too old for storage quotas. They have started since such a
+// quota was set.
 func (c *check) findIgnoredQuotas() (all []Issue) {
 	for _, name := range c.in.IgnoringQuotas() {
 		issue := issuef("%s is too old for the cluster's quotas of storage: such a router ignores them, and such a placement driver cannot lead", name).

@@ -52,8 +52,8 @@ func putAccess(policy *pdpb.AccessPolicy) (clientv3.Op, error) {
 // FirstAccess returns the access policy of a new cluster.
 type FirstAccess func() (*pdpb.AccessPolicy, error)
 
-// writes returns the level and policy that are written together with the cluster's ID, so that a
-// protected cluster is never open.
+// writes returns the etcd writes of a new cluster's feature level and access policy. They are committed together with
+// the cluster's ID, so that a cluster which should require authentication never exists without it.
 func (first FirstAccess) writes() ([]clientv3.Op, error) {
 	if first == nil {
 		// The cluster stays at the first feature level until the releases of its initial stores are known (L14).

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// BootstrapPlan is written first and marked done last. It determines the
-// initial shards, so any leader can write the missing ones, a chunk at a time.
+// BootstrapPlan determines the initial shards. It is written before them, and marked done after the last. Any leader
+// can thus write the missing shards, a chunk at a time.
 type BootstrapPlan struct {
 	FirstShard ident.ShardID   `json:"first_shard"`
 	Shards     int             `json:"shards"`
@@ -29,8 +29,8 @@ type BootstrapPlan struct {
 	revision int64
 }
 
-// EnsureCluster returns the cluster and makes it with these settings if there
-// is none. It refuses records that a newer release wrote. If first is nil, a new cluster is open.
+// EnsureCluster returns the cluster, and creates it with the given settings if there is none. It refuses records that
+// a newer release wrote. If the FirstAccess is nil, a new cluster requires no authentication.
 func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings, first FirstAccess) (Cluster, error) {
 	if _, err := t.Level(ctx); err != nil {
 		return Cluster{}, err
@@ -148,8 +148,8 @@ func (p Records) missing() []*metapb.Shard {
 	return slices.DeleteFunc(p.Bootstrap.shards(), func(s *metapb.Shard) bool { return written[s.Id] })
 }
 
-// shards splits the hash space evenly and assigns shard i to stores i, i+1, ... This balances
-// replicas, and also first members, which tend to lead first.
+// shards splits the hash space evenly and assigns shard i to stores i, i+1, ... This balances the replicas. It also
+// balances the leaders, because a shard's first member tends to become its first leader.
 func (plan BootstrapPlan) shards() []*metapb.Shard {
 	var all []*metapb.Shard
 	for i, r := range partition.Even(plan.Shards) {

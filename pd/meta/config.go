@@ -55,9 +55,9 @@ func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, n
 	return SchedulerConfig{next, revision}, nil
 }
 
-// configWrites stores newer settings under a key of their own. A driver of
-// level 1 that found one in the scheduler config would reset all settings, and
-// might remove replicas after a rollback (L13).
+// configWrites returns the etcd writes of the scheduler config. Settings that were added after feature level 1 go
+// under a separate key. After a rollback, a driver of level 1 that found such a setting in the main record would
+// reset all settings, and might then remove replicas (L13).
 func configWrites(s *pdpb.SchedulerRecord) ([]clientv3.Op, error) {
 	first, later := proto.CloneOf(s), map[string]string{}
 	for name, value := range s.GetSettings() {
@@ -85,8 +85,8 @@ func knownAtFirstLevel(setting string) bool {
 	return false
 }
 
-// ChangeStore changes the record of a registered store. After a conflict it calls change again
-// on the newer record.
+// ChangeStore applies the callback to the record of a registered store, and writes the result. After a conflict it
+// reads the record again, and repeats the callback.
 func (t *Term) ChangeStore(ctx context.Context, id ident.StoreID, change func(*metapb.Store) error) (Store, error) {
 	for range maxAttempts {
 		old, err := t.readStore(ctx, id)
@@ -111,7 +111,8 @@ func (t *Term) ChangeStore(ctx context.Context, id ident.StoreID, change func(*m
 	return Store{}, fmt.Errorf("change store %v: %w, %d times in a row", id, ErrConflict, maxAttempts)
 }
 
-// ReserveOperations reserves the count operation numbers after last, unique across terms.
+// ReserveOperations reserves operation numbers that are unique across terms. The caller may use the numbers from
+// last+1 to last+count.
 func (t *Term) ReserveOperations(ctx context.Context, count uint64) (last uint64, err error) {
 	n, err := t.readNumber(ctx, lastOperationKey)
 	if err != nil {

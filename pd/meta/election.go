@@ -19,7 +19,7 @@ type Candidate struct {
 	Addr string `json:"addr"`
 	// Newest is the highest feature level that it supports; zero means 1.
 	Newest level.Level `json:"newest_level,omitempty"`
-	// KnowsStorageQuotas is unset by a driver that cannot read an access policy with one.
+	// KnowsStorageQuotas is false if the driver's release cannot read an access policy that has a storage quota.
 	KnowsStorageQuotas bool `json:"knows_storage_quotas,omitempty"`
 	// Flags are its flags that apply only to a new cluster.
 	Flags map[string]string `json:"flags,omitempty"`
@@ -37,7 +37,7 @@ type Election struct {
 	begun    []int64
 }
 
-// Ended reports whether a term, or the candidacy that it grew from, is over.
+// Ended reports whether the term or candidacy that began at the given etcd revision is over.
 func (e Election) Ended(term uint64) bool {
 	return e.revision >= int64(term) && !slices.Contains(e.begun, int64(term))
 }

@@ -17,9 +17,9 @@ type Formed struct {
 	Formation *metapb.Formation
 }
 
-// Form moves shards on to their next generations, at most a chunk of them at
-// once, and returns their new records. It does so for all of the chunk or for
-// none: ErrConflict means that a shard changed since it was read.
+// Form starts the next generations of shards, and returns their new records. The constant chunk limits how many
+// shards one call handles. The write is atomic: ErrConflict means that a shard changed since it was read, and nothing
+// was written.
 func (t *Term) Form(ctx context.Context, formed []Formed) ([]Shard, error) {
 	var conditions []clientv3.Cmp
 	var writes []clientv3.Op

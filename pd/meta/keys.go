@@ -43,7 +43,7 @@ const (
 	driversKey = root + "drivers"
 	// directory id -> store id
 	directoryPrefix = root + "directories/"
-	// what a rebuild has added to the numbers of terms
+	// the offset that is added to term numbers after the records were rebuilt from the stores
 	termBaseKey = root + "ids/term"
 	// The state of a rebuild (rebuild.go), which stores do not copy.
 	rebuildPrefix = root + "rebuild/"

@@ -32,8 +32,8 @@ func (t *Term) RaiseLevel(ctx context.Context, to level.Level) error {
 	return err
 }
 
-// checkLevel refuses a store that is too old (L10). It asks etcd, because a raise
-// with an unknown outcome may have taken effect.
+// checkLevel refuses a store that is too old for the cluster's feature level (L10). It reads that level from etcd
+// each time, because a write that raised it may have taken effect despite an error.
 func (t *Term) checkLevel(ctx context.Context, req *pdpb.RegisterRequest) error {
 	required, err := t.Level(ctx)
 	if err != nil {

@@ -41,8 +41,8 @@ const (
 	// maxOps is etcd's bound on the operations of a transaction (--max-txn-ops),
 	// which counts comparisons and writes apart.
 	maxOps = 128
-	// chunk is how many records one transaction writes at most: with the guard
-	// and a record of state it stays well below maxOps, and below 1.5 MiB.
+	// chunk is how many records one transaction writes at most. Even with the check of the term and one further
+	// record, such a transaction stays well below maxOps, and below 1.5 MiB.
 	chunk = 64
 	// writeTimeout bounds one transaction. A term whose writes take longer is
 	// better ended than continued.

@@ -2,7 +2,8 @@ package meta
 
 import "context"
 
-// modeKey holds the newest mode that a router has reported. Like backupsKey, it needs no feature level.
+// modeKey holds the newest cluster mode, such as read-only or standby, that a router has reported. It needs no
+// feature level, because older drivers never read this key.
 const modeKey = root + "mode"
 
 // Mode is a stored pdpb.ObservedMode.

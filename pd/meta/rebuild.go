@@ -17,7 +17,8 @@ import (
 // After a crash the drivers therefore have the former records or the new ones, and never serve a
 // part, such as routes without users.
 
-// Stage makes an image the records of the next term. The caller must end this term, also after an error.
+// Stage writes a full set of records, which the next term installs in place of the current ones. The caller must end
+// this term, even after an error.
 func (t *Term) Stage(ctx context.Context, image Image) error {
 	if err := t.deletePrefix(ctx, stagedPrefix); err != nil {
 		return err

@@ -26,7 +26,8 @@ type Snapshot struct {
 // Version grows with each change of a record, across terms and rebuilds.
 func (s *Snapshot) Version() uint64 { return s.base + uint64(s.revision) }
 
-// Since returns the update for a copy at a version of this term, or the whole copy for zero.
+// Since returns the update for a store whose copy of the records has the given version, which must come from this
+// term. For version zero it returns all records.
 func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 	update := &pdpb.RecordsCopy{Term: s.term, TermNonce: s.nonce, Version: s.Version(), Since: version, Records: map[string][]byte{}}
 	for key, kv := range s.records {
@@ -69,9 +70,9 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return next, nil
 }
 
-// readChanges returns was, which may be nil, updated with the records that have changed since. After the read it
-// confirms that this driver still leads. Otherwise a copy labelled with this term could hold writes of the next
-// one, and History.Covers would conclude that etcd has lost them.
+// readChanges updates an earlier snapshot, which may be nil, with the records that have changed since, and returns
+// the result. After the read it confirms that this driver still leads. Otherwise a copy labelled with this term could
+// hold writes of the next term, and History.Covers would conclude that etcd has lost these writes.
 func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
 	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base, records: map[string]*mvccpb.KeyValue{}}
 	if was != nil {

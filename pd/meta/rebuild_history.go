@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// History lists the last terms of this etcd, and ends with the present one. It shows whether a store's
-// copy of the records comes from them (R51). Versions alone cannot: a driver on an old directory repeats
-// the numbers of terms and versions, and in time passes those that it has lost.
+// History lists the last terms of this etcd, and ends with the present term. It shows whether a store's copy of the
+// records comes from one of these terms (R51). Comparing versions is not enough: a driver on an old directory reuses
+// the numbers of terms and versions, and eventually exceeds the numbers that it has lost.
 type History []PastTerm
 
 // PastTerm is one term of a History.

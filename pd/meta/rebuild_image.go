@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Image is the records of a store's copy, by key. Those that this file does not name pass through a
-// rebuild unchanged, so a new kind of record needs no code here.
+// Image holds a store's copy of the etcd records, by key. Records that this file does not name pass through a rebuild
+// unchanged, so a new kind of record needs no code here.
 type Image map[string][]byte
 
 // Contents is the decoded part of an Image.

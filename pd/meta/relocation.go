@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Relocation records that the drivers have found their records at new addresses (R69). They may be a clone,
-// and the recorded addresses of the stores those of its original. It needs no feature level, because a driver
-// that does not know its key never reads it.
+// Relocation records that the drivers have started with their old records at new addresses (R69). The cluster may
+// thus be a clone, and the recorded store addresses may belong to the original cluster. The record needs no feature
+// level, because a driver that does not know its key never reads it.
 type Relocation struct {
 	// Boots has each store's boot number at the time of the relocation.
 	Boots map[uint64]uint64 `json:"boots,omitempty"`
-	// BackupID, if not zero, names the cluster in backups. FormerBackupID did so before.
+	// BackupID, if not zero, identifies the cluster in backups. FormerBackupID is its value before this relocation.
 	BackupID       ident.ClusterID `json:"backup_id,omitempty"`
 	FormerBackupID ident.ClusterID `json:"former_backup_id,omitempty"`
 }
@@ -58,7 +58,9 @@ func (t *Term) Relocate(ctx context.Context) error {
 	if err := image.Relocate(); err != nil {
 		return err
 	}
-	writes := []clientv3.Op{clientv3.OpDelete(syncedKey)} // the stores may have been copied before the driver
+	// Forget how far the stores had synced. In a clone, their directories may have been copied earlier than the
+	// driver's.
+	writes := []clientv3.Op{clientv3.OpDelete(syncedKey)}
 	for _, key := range append(keysOfProcesses(), relocationKey) {
 		writes = append(writes, clientv3.OpPut(key, string(image[key])))
 	}
@@ -66,7 +68,8 @@ func (t *Term) Relocate(ctx context.Context) error {
 	return err
 }
 
-// keysOfProcesses describe processes that a copy of the cluster lacks. Those that still run report again.
+// keysOfProcesses lists the records that describe running processes, which a clone of the cluster does not have.
+// Processes that still run report again.
 func keysOfProcesses() []string { return []string{routersKey, backupsKey, driversKey, stopGrantKey} }
 
 // Import gives a new etcd the keys of the former one, and records a relocation. It follows Prepare, and does
@@ -91,7 +94,8 @@ func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	version := base + uint64(revision)
 	base = version + ident.DriverTermJump
 	image[termBaseKey] = []byte(encodeNumber(base))
-	// The added term ends the former etcd's last one, so that a store with a later copy is noticed.
+	// Add a term that marks where the former etcd's last term ended. A store whose copy of the records goes beyond
+	// that point is then noticed.
 	history = append(history, PastTerm{Term: base, First: version})
 	if err := errors.Join(err, image.putJSON(historyKey, history), image.Relocate()); err != nil {
 		return err
@@ -118,13 +122,14 @@ func (m Image) Relocate() error {
 		}
 		next.Boots[s.Id] = s.Boot
 	}
-	if maps.Equal(next.Boots, last.Boots) { // no store has confirmed the last one
+	if maps.Equal(next.Boots, last.Boots) { // no store has registered since the last relocation
 		next.FormerBackupID = last.FormerBackupID
 	}
 	return m.putRelocation(next)
 }
 
-// RestoreAs gives the image to another cluster, whose stores run on copies of the recorded ones (R71).
+// RestoreAs gives the image the identity of another cluster, whose stores run on copies of the recorded stores'
+// directories (R71).
 func (m Image) RestoreAs(c Cluster) error {
 	return errors.Join(m.putJSON(clusterKey, c), m.putRelocation(Relocation{}))
 }

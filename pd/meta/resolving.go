@@ -18,9 +18,8 @@ type Resolved struct {
 	Next  *metapb.Shard
 }
 
-// Resolve writes the next records of shards, at most a chunk of them at once,
-// and returns them. It does so for all of the chunk or for none: ErrConflict
-// means that a shard changed since it was read.
+// Resolve writes the next records of shards, and returns them. The constant chunk limits how many shards one call
+// handles. The write is atomic: ErrConflict means that a shard changed since it was read, and nothing was written.
 func (t *Term) Resolve(ctx context.Context, resolved []Resolved) ([]Shard, error) {
 	conditions, writes, err := replace(resolved[:min(chunk, len(resolved))])
 	if err != nil {
@@ -29,8 +28,8 @@ func (t *Term) Resolve(ctx context.Context, resolved []Resolved) ([]Shard, error
 	return t.resolve(ctx, resolved[:min(chunk, len(resolved))], conditions, writes)
 }
 
-// Recover writes the next record of a shard and bans stores, for ever, or does
-// neither. It returns the stores' new records too.
+// Recover writes the next record of a shard and permanently bans the dead stores, in one transaction. It also returns
+// the stores' new records.
 func (t *Term) Recover(ctx context.Context, r Resolved, dead []ident.StoreID) (Shard, []Store, error) {
 	if len(dead) > chunk {
 		return Shard{}, nil, refuse("%d stores are too many to be declared dead at once: at most %d", len(dead), chunk)

@@ -57,7 +57,8 @@ func (r *Resolved) overrulesSplit() bool {
 	return r.Shard.GetSplit().GetState() == metapb.SplitState_SPLIT_STATE_READY && r.Next.Generation != r.Shard.Generation
 }
 
-// checkSplit asserts that neither the end of a shard nor a void attempt is reverted.
+// checkSplit asserts that the next record neither undoes a split that has ended the shard, nor revives an abandoned
+// attempt.
 func (r *Resolved) checkSplit() {
 	was, next := r.Shard.GetSplit(), r.Next.GetSplit()
 	if next.GetAttempt() != was.GetAttempt() {

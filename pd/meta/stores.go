@@ -156,9 +156,9 @@ func (t *Term) addStore(ctx context.Context, req *pdpb.RegisterRequest) (Store, 
 		[]clientv3.Op{last.put(uint64(id)), clientv3.OpPut(directory, encodeNumber(uint64(id)))})
 }
 
-// updateStore writes the record even if it is unchanged. An earlier response was lost in that
-// case, and other stores may have received a later store list without this record. Only a new
-// revision reaches them.
+// updateStore writes a store's record, even if it is unchanged. An unchanged record means that the response to an
+// earlier write was lost. Other stores may since have received a later store list without this record, and only a new
+// revision makes them receive it.
 func (t *Term) updateStore(ctx context.Context, old Store, req *pdpb.RegisterRequest) (Store, error) {
 	s := described(proto.CloneOf(old.Store), req)
 	current, err := t.Level(ctx)

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// inherit makes a new store the successor of the one whose place it takes, if there is one (R48, R75).
-// It gets what an administrator had set for that store.
+// inherit makes a new store the successor of the store whose place it takes, if any (R48, R75). The new store
+// inherits the settings that an administrator gave the former store.
 func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.StoreID) error {
 	former, err := t.predecessor(ctx, s.Addr, replaced)
 	if err != nil || former == nil {
@@ -26,8 +26,8 @@ func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.Stor
 	return err
 }
 
-// predecessor returns the member that was last recorded at an address, or else the replaced store whose
-// files the new one has set aside, or nil.
+// predecessor returns the store that was last recorded at an address and is still a member. Failing that, it returns
+// the replaced store whose files the new store has set aside, or nil.
 func (t *Term) predecessor(ctx context.Context, addr string, replaced ident.StoreID) (former *metapb.Store, err error) {
 	resp, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {

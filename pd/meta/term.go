@@ -26,7 +26,8 @@ type Term struct {
 	etcd    *clientv3.Client
 	session *concurrency.Session
 
-	// key exists, created at revision, exactly as long as the term lasts.
+	// key is the term's election key, and revision the etcd revision that created it. The key exists exactly as long
+	// as the term lasts.
 	key      string
 	revision int64
 	// base is added to the revision, so that the term's number exceeds those of an etcd that was lost. Prepare reads it.

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Synced is what a boot of a store has reported as synced (R1). It is not part of the store's record, each
-// change of which goes to all stores and routers.
+// Synced is what a boot of a store has reported as synced (R1). It is stored apart from the store's record, because
+// each change of that record is sent to all stores and routers.
 type Synced struct {
 	Store    ident.StoreID `json:"store"`
 	Boot     uint64        `json:"boot"`

@@ -37,7 +37,8 @@ func (c *Controller) Take(op *Operation, now time.Time) error {
 	return nil
 }
 
-// NextNumber takes a number. A split gets one too, although its state is in etcd.
+// NextNumber allocates an operation number. Splits get such numbers too, although their state is in etcd and not in
+// the controller.
 func (c *Controller) NextNumber() uint64 {
 	c.last++
 	return c.last
@@ -193,8 +194,8 @@ func (op *Operation) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 	return 3 * sum
 }
 
-// lostMember says which member is gone, so that a balancing operation yields to repair. An
-// urgent operation continues: it may be that repair.
+// lostMember says which voter of the target layout is on a store that is down or removed. A balancing operation then
+// ends, to make way for the repair. An urgent operation continues, because it may be that repair.
 func (op *Operation) lostMember(snap *cluster.Snapshot) string {
 	if op.Urgent {
 		return ""
@@ -241,8 +242,8 @@ func (op *Operation) act(snap *cluster.Snapshot, sh *cluster.ShardInfo) *Act {
 	return step.Act(sh)
 }
 
-// unplannedTransfer takes the leadership from a store that is to leave, if a fault has outdated the
-// plan: that store has won an election since, or the planned target is down.
+// unplannedTransfer returns an extra leader transfer, away from a store that is to leave the shard. It is needed if
+// that store has won an election since the plan was made, or if the planned transfer target is down.
 func unplannedTransfer(step Step, snap *cluster.Snapshot, sh *cluster.ShardInfo) (transfer TransferLeader, ok bool) {
 	switch s := step.(type) {
 	case Change:

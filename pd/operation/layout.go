@@ -32,7 +32,7 @@ func Of(sh *cluster.ShardInfo) Layout {
 	return l
 }
 
-// With is the layout with another voter, be it new or a learner so far.
+// With returns the layout with the given store as a voter. The store may be new, or have been a learner.
 func (l Layout) With(voter ident.StoreID) Layout {
 	next := l.Without(voter)
 	next.Leader = l.Leader

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// misses counts consecutive replica or leader transfers to a store that timed out. A store may
-// send heartbeats and yet be unreachable for its peers. It stays empty, and would always look
-// like the best target.
+// misses counts consecutive replica or leader transfers to a store that timed out. A store may send heartbeats and
+// yet be unreachable for its peers. Such a store stays empty, so without this count it would always look like the
+// best target.
 type misses struct {
 	row  int
 	last time.Time
@@ -49,7 +49,8 @@ func target(s Step) ident.StoreID {
 	return 0
 }
 
-// bookMisses marks the stores to avoid. Misses of a disconnected store are forgotten.
+// bookMisses marks the stores to avoid because transfers to them have timed out. It forgets the timeouts of a
+// disconnected store.
 func (c *Controller) bookMisses(pc *placement.PlanContext) {
 	for id, m := range c.misses {
 		switch at := pc.Place(id); {

@@ -89,7 +89,7 @@ func (op *Operation) Received(sh *cluster.ShardInfo) (bytes uint64) {
 	return bytes
 }
 
-// Book adds the operation's effect to the ledger.
+// Book adds the operation's effect to the load that the plan context counts for each store.
 func (op *Operation) Book(pc *placement.PlanContext, sh *cluster.ShardInfo) {
 	pc.Operations++
 	for _, id := range slices.Concat(op.To.Voters, op.To.Learners) {

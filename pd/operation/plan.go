@@ -7,11 +7,12 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Plan returns the steps that lead from one layout to another. Newcomers come as
-// learners first, then one joint change makes them voters and takes the leavers
-// out, so a shard never has fewer voters than the lesser of both layouts. The
-// configuration of every prefix, each half of a joint one for itself, has a
-// majority of live voters; where that cannot be, Plan fails and says why.
+// Plan returns the steps that lead from one layout to another. New members join as learners first. One joint change
+// then promotes them and removes the old members, so a shard never has fewer voters than the smaller of the two
+// layouts.
+//
+// After every step the configuration has a majority of live voters, and a joint configuration has one in each half.
+// If that is impossible, Plan fails and says why.
 func Plan(from, to Layout, live func(ident.StoreID) bool) ([]Step, error) {
 	if err := check(from, to, live); err != nil {
 		return nil, err

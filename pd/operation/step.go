@@ -43,8 +43,8 @@ type AddLearner struct{ Store ident.StoreID }
 // configuration if it is more than one of them.
 type Change struct{ Promote, Remove []ident.StoreID }
 
-// TransferLeader makes the store To the leader. If the step only serves to take the leadership from some stores,
-// it is also done when any other store leads.
+// TransferLeader transfers the leadership to the store in the field To. If Away lists stores, the aim is only to take
+// the leadership from them, and the step is done once any store outside that list leads.
 type TransferLeader struct {
 	To   ident.StoreID
 	Away []ident.StoreID
@@ -64,7 +64,7 @@ func (s AddLearner) Blocker(snap *cluster.Snapshot, _ *cluster.ShardInfo) string
 	return ""
 }
 
-// Act allows the store, then adds its empty replica to the group.
+// Act first adds the store to the shard's record, and then adds the store's empty replica to the group.
 func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Peer(s.Store) != nil {
 		return nil // the learner is catching up

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// PlanContext is what a pass plans with: a cluster snapshot, the rules, and a ledger to which
-// the pass adds what it decides.
+// PlanContext holds the input of one scheduling pass: a cluster snapshot, the rules, and a ledger of each store's
+// load. The pass adds the effects of its decisions to the ledger.
 type PlanContext struct {
 	*cluster.Snapshot
 	Rules Rules
@@ -35,7 +35,8 @@ func (pc *PlanContext) Wanted() int { return pc.wanted }
 // Question asks which store should take a replica, or lead.
 type Question struct {
 	Shard *cluster.ShardInfo
-	// Staying are the stores whose replicas stay. The new one is isolated from them.
+	// Staying are the stores whose replicas stay. The new replica should share as few failure domains with them as
+	// possible.
 	Staying []ident.StoreID
 	// Urgent is set if the change restores redundancy, or an administrator waits for it. Half of every limit is
 	// reserved for urgent work.
@@ -62,8 +63,8 @@ func (pc *PlanContext) passes(chain []check, q *Question, at int) bool {
 	return true
 }
 
-// Host chooses the store for a replica: of those that pass the filters the best isolated, then
-// the least loaded. False if there is none.
+// Host chooses the store for a new replica, and returns false if no store passes the filters. It prefers the store
+// that is best isolated from the other replicas, and then the least loaded.
 func (pc *PlanContext) Host(q *Question) (ident.StoreID, bool) {
 	best := -1
 	bestProximity := 0.0
@@ -116,8 +117,8 @@ func (pc *PlanContext) Leader(q *Question, candidates []ident.StoreID) (ident.St
 	return pc.Stores[best].ID, true
 }
 
-// LeaderShare is how many shards a store leads, or would with more, in
-// proportion to its weight.
+// LeaderShare is how many shards a store leads, relative to its weight. The last parameter is a number of further
+// leaders to assume.
 func (pc *PlanContext) LeaderShare(at, more int) float64 {
 	return share(float64(pc.Accounts[at].Leaders+more), pc.Stores[at].Weight)
 }
@@ -172,7 +173,7 @@ func (q *Question) limit(n int) int {
 	return max(1, n/2)
 }
 
-// Clashes reports whether a store shares the isolation label with one of others.
+// Clashes reports whether a store has the same value of the isolation label as any of the other given stores.
 func (pc *PlanContext) Clashes(at int, others []ident.StoreID) bool {
 	return pc.topology.clash(at, others, pc.Snapshot) != 0
 }

@@ -40,7 +40,7 @@ func (f filter) explain(pc *PlanContext, q *Question, at int) string { return f.
 // refusal best, come first.
 var hosting = []check{stateFilter, holdsFilter, linkFilter, fitToHost, reachFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
 
-// leading is the chain that a store must pass to be given a leadership.
+// leading lists the filters that a store must pass to be given a leadership.
 var leading = []check{stateFilter, linkFilter, voterFilter, fitToLead, reachFilter, lowDiskFilter, weightFilter, transfersFilter}
 
 var stateFilter = filter{
@@ -75,7 +75,8 @@ var holdsFilter = filter{
 	},
 }
 
-// fitFilter refuses a store whose conditions block a purpose, which depends on the urgency (R72).
+// fitFilter refuses a store whose conditions make it unfit for a purpose, such as hosting or leading (R72). Usual and
+// urgent changes each have their own purpose.
 type fitFilter struct{ usual, urgent fitness.Purpose }
 
 var (
@@ -144,9 +145,9 @@ var lowDiskFilter = filter{
 	},
 }
 
-// OutOfSpace reports whether a shard has no majority without its stores that are
-// low on disk. One of those should lead it then, and so refuse new data. Under any
-// other leader they would fill up and stop, and reads would fail too.
+// OutOfSpace reports whether a shard needs stores that are low on disk for its majority. Such a shard should be led
+// by one of these stores, which refuses new data. Under any other leader these stores would fill up and stop, and
+// reads would fail too.
 func (pc *PlanContext) OutOfSpace(sh *cluster.ShardInfo) bool {
 	if !pc.AnyDiskLow {
 		return false
@@ -183,7 +184,8 @@ var replicasFilter = filter{
 	},
 }
 
-// replicas returns a store's count including incoming ones, and its own limit or zero.
+// replicas returns the number of a store's replicas, including incoming ones. It also returns the limit that the
+// store has reported, or zero.
 func (pc *PlanContext) replicas(at int) (has, own int) {
 	return max(pc.Stores[at].Replicas, pc.Accounts[at].Replicas), pc.Stores[at].MaxReplicas
 }

@@ -11,15 +11,15 @@ import (
 // because a pass compares them often.
 type topology struct {
 	depth int
-	// codes has one number for each label of each store, depth in a row. Equal label values get equal numbers, and
-	// zero means that the store lacks the label.
+	// codes has one number for each label of each store, at index store*depth + label. Equal label values get equal
+	// numbers, and zero means that the store lacks the label.
 	codes []int32
 	// level is the index of the label that no two replicas may share, -1 if
 	// there is none.
 	level int
 	// labelled is set if any store has a placement label.
 	labelled bool
-	// steps holds the nearness for each result of apart.
+	// steps holds the nearness score of two stores, indexed by the result of topology.apart.
 	steps []float64
 }
 
@@ -47,8 +47,7 @@ func newTopology(snap *cluster.Snapshot, r Rules) topology {
 	return t
 }
 
-// apart is the index of the widest label in which two stores differ, depth if
-// they differ in none.
+// apart returns the index of the widest label in which two stores differ, or t.depth if they differ in none.
 func (t *topology) apart(a, b int) int {
 	for i := range t.depth {
 		if t.codes[a*t.depth+i] != t.codes[b*t.depth+i] {
@@ -78,7 +77,7 @@ func (t *topology) proximity(at int, others []ident.StoreID, snap *cluster.Snaps
 	return sum
 }
 
-// clash is a store that shares the isolation label with at, zero if none does.
+// clash returns one of the other stores that shares the isolation label with the store at the given index, or zero.
 func (t *topology) clash(at int, others []ident.StoreID, snap *cluster.Snapshot) ident.StoreID {
 	if t.level < 0 {
 		return 0

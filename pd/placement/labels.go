@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Unread says that a label has no effect under these rules; "" if it has one.
+// Unread returns a warning if a label has no effect under these rules, and otherwise "".
 func (r Rules) Unread(label string) string {
 	if slices.Contains(r.Labels, label) {
 		return ""

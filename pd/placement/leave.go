@@ -40,7 +40,7 @@ func CanDrain(snap *cluster.Snapshot, r Rules, id ident.StoreID) error {
 	return pc.roomFor(at)
 }
 
-// roomFor says what the disks of other stores lack to hold what one has.
+// roomFor returns an error if the other stores lack the disk space for the data of the given store.
 func (pc *PlanContext) roomFor(at int) error {
 	var room float64
 	known := true

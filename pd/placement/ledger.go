@@ -11,11 +11,12 @@ import (
 type Account struct {
 	Replicas, Leaders int
 	Bytes             float64
-	// Narrow counts those of its replicas whose shards are too narrow to split.
+	// Narrow counts the store's replicas of shards whose hash range is too narrow to split.
 	Narrow int
 	// Heat is the traffic of the shards that it leads, in requests per second.
 	Heat float64
-	// Snapshots to and from the store, bytes still to come, and leader transfers.
+	// Incoming and Outgoing count the snapshots to and from the store. IncomingBytes is what it has yet to receive.
+	// Transfers counts its leader transfers.
 	Incoming, Outgoing int
 	IncomingBytes      float64
 	Transfers          int
@@ -31,9 +32,9 @@ type Ledger struct {
 	Accounts []Account
 	// Operations counts what is in progress.
 	Operations int
-	// unit is a replica's fixed cost in bytes: the mean size, but at least emptyBytes. So one
-	// score balances by count while shards are empty or alike, and also by size when they differ.
-	// Two scores could undo each other's moves for ever.
+	// unit is a fixed cost in bytes that is added to each replica's size: the mean size, but at least emptyBytes. A
+	// single score thus balances by count while shards are empty or alike, and also by size when they differ.
+	// Separate scores for count and size could undo each other's moves for ever.
 	unit float64
 }
 
@@ -66,8 +67,8 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 // Burden is the load of one replica of a shard.
 func (l *Ledger) Burden(sh *cluster.ShardInfo) float64 { return float64(sh.Bytes) + l.unit }
 
-// Load is a store's burden relative to its weight. A store of weight zero counts as full while
-// it has replicas.
+// Load is the sum of Burden over a store's replicas, relative to the store's weight. A store of weight zero counts as
+// full while it has replicas.
 func (l *Ledger) Load(snap *cluster.Snapshot, at int) float64 {
 	return share(l.burden(at), snap.Stores[at].Weight)
 }

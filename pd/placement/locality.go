@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Nearness is the narrowest place that a router shares with a store. Zero is none, and 1 is the
-// widest of Rules.Labels.
+// Nearness ranks the narrowest location, such as a zone or rack, that a router shares with a store. Zero means that
+// they share none, and 1 that they share only the widest of Rules.Labels.
 type Nearness uint8
 
-// These are nearer than any label.
+// Sharing a machine or a process counts as nearer than sharing any label.
 const (
 	SameMachine Nearness = maxLabels + 1 + iota
 	SameProcess
@@ -35,14 +35,16 @@ func (n Nearness) Describe(store *cluster.StoreInfo, labels []string) string {
 // Locate returns how near a router is to each of the stores.
 func Locate(router *pdpb.RouterTraffic, stores []cluster.StoreInfo, labels []string) []Nearness {
 	kernel := router.Kernel
-	// A store that does not name its machine may be as near as one that does.
+	// Ignore machines if any store does not report its machine, because that store might be on the router's machine
+	// too.
 	if slices.ContainsFunc(stores, func(s cluster.StoreInfo) bool { return s.Connected() && s.Kernel == "" }) {
 		kernel = ""
 	}
 	inProcess := func(s *cluster.StoreInfo) bool { return s.ID == ident.StoreID(router.Store) }
 	onMachine := func(s *cluster.StoreInfo) bool { return kernel != "" && s.Kernel == kernel && !s.Gone() }
 
-	// The labels of stores take precedence, because an administrator can correct them.
+	// The labels of the stores on the router's machine override the router's own, because an administrator can
+	// correct the labels of stores.
 	own := map[string]string{}
 	maps.Copy(own, router.Labels)
 	maps.Copy(own, commonLabels(stores, onMachine))
@@ -53,7 +55,8 @@ func Locate(router *pdpb.RouterTraffic, stores []cluster.StoreInfo, labels []str
 		switch shared, differ := compareLabels(own, stores[at].Labels, labels); {
 		case inProcess(&stores[at]):
 			all[at] = SameProcess
-		case onMachine(&stores[at]) && !differ: // labels can divide a machine
+		// Sharing a machine does not count if the labels put the router and the store in different places.
+		case onMachine(&stores[at]) && !differ:
 			all[at] = SameMachine
 		default:
 			all[at] = shared

@@ -28,9 +28,8 @@ type Rules struct {
 	// DiskStop is the part of a store's disk beyond which it takes no replica.
 	// Default 0.85: RocksDB needs room to compact.
 	DiskStop float64
-	// StoreReplicas is how many replicas a store takes at most. Default 256: a
-	// column family each, and creating one blocks all writes, the longer the
-	// more there are.
+	// StoreReplicas is how many replicas a store takes at most. Default 256. Each replica is a column family.
+	// Creating a column family blocks all writes, and takes longer the more of them exist.
 	StoreReplicas int
 
 	// StoreIncoming and StoreOutgoing bound a store's concurrent snapshots. Default 4. Higher
@@ -49,13 +48,13 @@ type Rules struct {
 	// DeadAfter is how long a replica may be missing on a connected store before it is replaced.
 	// Default 30 s: one that lost its log rejoins far sooner.
 	DeadAfter time.Duration
-	// HotShare is how many times the mean of all stores' traffic one store may
-	// lead before leaders are moved for it. Default 1.5. HotFloor is the
-	// traffic, in requests per second, below which nothing is hot. Default 1000.
+	// HotShare decides when a store is hot, and leaders are moved away from it: the traffic that it leads must exceed
+	// HotShare times the mean of all stores. Default 1.5. HotFloor is the traffic, in requests per second, below
+	// which nothing is hot. Default 1000.
 	HotShare, HotFloor float64
 
-	// RaiseAfter is how long no process may have started before the feature level
-	// is raised. Default 1 h: the time in which an upgrade can be rolled back.
+	// RaiseAfter is how long after the last start of any process the feature level is raised. Default 1 h. An upgrade
+	// can be rolled back during this time.
 	RaiseAfter time.Duration
 	// VerifyInterval is the time between two verifications of a shard.
 	VerifyInterval time.Duration
@@ -63,21 +62,21 @@ type Rules struct {
 	// TxnSyncOff lets stores answer the steps of transactions over several shards without a sync.
 	TxnSyncOff bool
 
-	// SplitAuto lets the scheduler split shards. Unless SplitAutoSet says that an administrator has
-	// chosen it, it depends on the cluster: see For.
+	// SplitAuto lets the scheduler split shards. SplitAutoSet says that an administrator has chosen that value.
+	// Otherwise Rules.For derives it from the state of the cluster.
 	SplitAuto, SplitAutoSet bool
 	// SplitBytes is the size above which a shard splits. Default 8 GiB: about two minutes of a
 	// snapshot at its default rate.
 	SplitBytes uint64
-	// With too few shards for the stores, a shard splits from SplitSpreadBytes, default 1 GiB, or
-	// from SplitSpreadRate requests per second, default 5000.
+	// If the cluster has too few shards for its stores, a shard splits once it reaches SplitSpreadBytes, default 1
+	// GiB, or SplitSpreadRate requests per second, default 5000.
 	SplitSpreadBytes uint64
 	SplitSpreadRate  float64
 	// SplitMaxReplicas is how many replicas automatic splits may bring a store to. Default 32:
 	// with more, writes share fewer log entries and cost more CPU.
 	SplitMaxReplicas int
-	// SplitWindow is how long load and calm must last before a split, and the first pause after a
-	// failed one. Default 10 min.
+	// SplitWindow is how long a shard's load must last, and its stores must run steadily, before a split. It is also
+	// the first pause after a failed split. Default 10 min.
 	SplitWindow time.Duration
 }
 
@@ -108,8 +107,8 @@ func (r Rules) WithDefaults() Rules {
 	return r
 }
 
-// For fills in the default that depends on the cluster: shards split automatically as soon as that
-// breaks no program (S28).
+// For returns the rules with the default of SplitAuto for this cluster. Shards split automatically as soon as a split
+// cannot break the atomic multi-key writes of client programs (S28).
 func (r Rules) For(snap *cluster.Snapshot) Rules {
 	if !r.SplitAutoSet {
 		r.SplitAuto = snap.SplitHazard == ""

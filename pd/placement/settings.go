@@ -126,8 +126,8 @@ func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 	for name := range values {
 		ignored[name] = errUnknown
 	}
-	// A value may contradict only the default of a later setting, so rejected
-	// values are tried again until no more are accepted.
+	// A value may be rejected only because it contradicts the default of a setting that has not been applied yet. So
+	// rejected values are tried again until no more are accepted.
 	for accepted := true; accepted; {
 		accepted = false
 		for _, s := range Settings() {

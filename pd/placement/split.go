@@ -33,7 +33,8 @@ func (pc *PlanContext) SplitReplicasVerdict(sh *cluster.ShardInfo) (Verdict, boo
 	return pc.firstRefusal([]check{splitReplicasFilter}, sh)
 }
 
-// SeparationVerdict is the further verdict for a split whose only reason is to separate namespaces (S31).
+// SeparationVerdict is an additional check, like SplitVerdict, for a split whose only reason is to separate
+// namespaces (S31).
 func (pc *PlanContext) SeparationVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal([]check{separationFilter}, sh)
 }
@@ -84,8 +85,8 @@ func (pc *PlanContext) separationLimit() int {
 	return pc.Rules.SplitMaxReplicas - pc.Rules.SplitMaxReplicas/4
 }
 
-// splittable is the number of replicas that count against split.max-replicas. The shards of isolated
-// namespaces do not, because they take almost none of the spread keys.
+// splittable is the number of replicas that count against split.max-replicas. Shards that isolate a namespace do not
+// count: their hash ranges are so narrow that they get almost no other keys.
 func (a *Account) splittable() int { return a.Replicas - a.Narrow }
 
 // DescribeSplittable names the replicas that count against split.max-replicas.

@@ -22,7 +22,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Offer is what one store knows.
+// Offer is what one store reports for a rebuild: its identity, its copy of the records and its replicas.
 type Offer = pdpb.OfferRecordsRequest
 
 // Newest returns the offer with the newest copy, or nil if no store has one.
@@ -35,7 +35,7 @@ func Newest(offers []*Offer) (newest *Offer) {
 	return newest
 }
 
-// Input is the offers of one cluster's stores, and the records in the Newest of them.
+// Input holds the offers of one cluster's stores, and the records from the offer that Newest has chosen.
 type Input struct {
 	Offers []*Offer
 	Stores []*metapb.Store
@@ -76,7 +76,8 @@ func termBase(offers []*Offer) uint64 {
 	return highest + ident.DriverTermJump
 }
 
-// register records a store's current boot. A boot that the lost driver admitted does not register again.
+// register records a store's current boot in the plan. A running store that has registered with the lost driver does
+// not register again by itself.
 func (p *Plan) register(id *pdpb.RegisterRequest) {
 	s := p.store(id.Store)
 	if s == nil {
@@ -119,8 +120,8 @@ func (p *Plan) requireAll(offers []*Offer) {
 	}
 }
 
-// checkAbandoned refuses the rebuild if a driver of an old release has led since the newest copy. Such a driver
-// sends no copies, so they may lack its changes.
+// checkAbandoned refuses the rebuild if a driver of an old release has led since the newest copy was made. Such a
+// driver does not update the stores' copies, so the copies may lack its changes.
 func (p *Plan) checkAbandoned(offers []*Offer) {
 	var last uint64
 	for _, o := range offers {

@@ -16,13 +16,13 @@ type AdminRequest struct {
 	Shard ident.ShardID
 	// Action of zero is a move.
 	Action pdpb.ShardAction
-	// From gives its replica up, To takes one or leads; zero where the action has
-	// no use for it.
+	// From is the store that gives up its replica. To is the store that gets a replica or the leadership. Each is
+	// zero if the action does not use it.
 	From, To ident.StoreID
 }
 
-// Granted reports whether the request is fulfilled. Without a known leader the members may be
-// incomplete.
+// Granted reports whether the request is fulfilled. It is false while the shard has no known leader, because the list
+// of members may then be incomplete.
 func (r AdminRequest) Granted(sh *cluster.ShardInfo) bool {
 	if sh.Leader == 0 {
 		return false

@@ -13,10 +13,12 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planBalance moves replicas from the most to the least loaded stores. The gap must be at
-// least 1.5 times the replica's burden, so the target ends at most half a burden above the
-// source. Every move lowers the sum of squared loads, so balancing converges. A replica moves
-// back only if it shrinks to a third.
+// planBalance moves replicas from the most to the least loaded stores. A replica's burden is the load that it adds to
+// a store.
+//
+// The two stores' loads must differ by at least 1.5 times that burden, so the target ends at most half a burden above
+// the source. Every move lowers the sum of squared loads, so balancing converges. A replica moves back only if its
+// burden shrinks to a third.
 func planBalance(ps *pass) {
 	targets := ps.byLoad()
 	if len(targets) == 0 {
@@ -61,7 +63,7 @@ func (ps *pass) byLoad() []int {
 	return all
 }
 
-// sortByLoad sorts stores of which usually only two are out of order.
+// sortByLoad sorts stores by load. It uses an insertion sort, because usually only two stores are out of order.
 func (ps *pass) sortByLoad(stores []int) {
 	for i := 1; i < len(stores); i++ {
 		at, load := stores[i], ps.Load(ps.Snapshot, stores[i])
@@ -77,14 +79,14 @@ func (ps *pass) sortByLoad(stores []int) {
 func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 	for _, to := range targets {
 		if ps.mostOver(from, to, heaviest) < ps.LeastBurden() {
-			return false // later stores have no room either
+			return false // the remaining targets are even more loaded
 		}
 		limit := ps.mostToMove(from, to)
 		if limit < ps.LeastBurden() {
 			if !ps.probe() {
 				return false
 			}
-			continue // one replica is more than its share
+			continue // even the lightest replica is too much for this target
 		}
 		if i := ps.pick(from, to, limit); i >= 0 {
 			return ps.move(i, from, to)
@@ -96,7 +98,7 @@ func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 	return false
 }
 
-// mostToMove is the largest burden that may move from one store to another.
+// mostToMove is the largest load (see Ledger.Burden) that a replica may have if it is to move between the two stores.
 func (ps *pass) mostToMove(from, to int) float64 {
 	if ps.Stores[from].Weight <= 0 {
 		return math.Inf(1)
@@ -114,9 +116,9 @@ func (ps *pass) gap(from, to int) float64 {
 	return ps.Load(ps.Snapshot, from) - ps.Load(ps.Snapshot, to)
 }
 
-// pick chooses the shard whose size is nearest to targetBytes, so that counts and bytes even
-// out together. Ties prefer one that the source does not lead, and a leader that is near its traffic
-// comes last. -1 if there is none.
+// pick chooses the shard to move between two stores, or returns -1. It takes the shard whose size is nearest to
+// targetBytes, so that counts and bytes even out together. In a tie it prefers a shard that the source does not lead.
+// A shard that the source leads near its routers is the last choice.
 func (ps *pass) pick(from, to int, limit float64) int {
 	held, _ := ps.shardsOf()
 	leaver, want := ps.Stores[from].ID, ps.targetBytes(from, to)
@@ -146,8 +148,8 @@ func (ps *pass) pick(from, to int, limit float64) int {
 	return best
 }
 
-// targetBytes is how much each replica that moves should hold: the source's
-// surplus of bytes over its surplus of replicas.
+// targetBytes is the ideal size of a replica to move: the source's surplus of bytes, divided by its surplus of
+// replicas.
 func (ps *pass) targetBytes(from, to int) float64 {
 	wf, wt := ps.Stores[from].Weight, ps.Stores[to].Weight
 	if wf <= 0 {

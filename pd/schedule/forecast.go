@@ -36,7 +36,7 @@ func Forecast(in Input, running []*operation.Operation) (ops []*operation.Operat
 	return ops, Accounts(in), true
 }
 
-// Accounts is what stores carry, in the order of Snapshot.Stores.
+// Accounts returns the load of each store, in the order of Snapshot.Stores.
 func Accounts(in Input) []placement.Account {
 	return placement.NewPlanContext(in.Snapshot, in.Rules).Accounts
 }

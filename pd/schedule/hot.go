@@ -25,8 +25,8 @@ func planHot(ps *pass) {
 	ps.coolByReplica(from, limit)
 }
 
-// hottest is the store that leads the most traffic, and how much is too much.
-// -1 if none has too much.
+// hottest returns the index of the store that leads the most traffic, and the limit above which a store is hot. The
+// index is -1 if no store is hot.
 func (ps *pass) hottest() (hottest int, limit float64) {
 	hottest = -1
 	limit = ps.heatLimit()
@@ -41,8 +41,8 @@ func (ps *pass) hottest() (hottest int, limit float64) {
 // heatLimit is the traffic from which a store is hot.
 func (ps *pass) heatLimit() float64 { return max(ps.Rules.HotFloor, ps.Rules.HotShare*ps.meanHeat()) }
 
-// fillLimit is the traffic up to which other schedulers may give a store leaders. It is above the
-// mean, and so far below heatLimit that noise does not make this scheduler take them away again.
+// fillLimit is the traffic up to which other schedulers may give a store leaders. It lies above the mean. It also
+// lies well below heatLimit, so that noise does not make the hot scheduler take these leaders away again.
 func (ps *pass) fillLimit() float64 {
 	hot := ps.heatLimit()
 	return max(fillShare*hot, (ps.meanHeat()+hot)/2)
@@ -66,7 +66,8 @@ func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
 	return !ps.cold(sh) && ps.Accounts[at].Heat+sh.Heat() > limit
 }
 
-// cold reports whether a shard has next to no traffic. A measured rate only approaches zero.
+// cold reports whether a shard has next to no traffic. It uses a threshold, because a smoothed rate never quite
+// reaches zero.
 func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat() <= ps.coldRate }
 
 // cools reports whether moving a shard's leader would leave the target with clearly less traffic than the source has
@@ -75,8 +76,8 @@ func (ps *pass) cools(sh *cluster.ShardInfo, from, to int) bool {
 	return sh.Heat() > 2*ps.coldRate && ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
 }
 
-// coolByLeader chooses the shard with the most traffic that a follower's store
-// can lead.
+// coolByLeader chooses the hot store's busiest shard whose leadership a follower can take over, and that follower's
+// store.
 func (ps *pass) coolByLeader(from int, limit float64) (shard, to int) {
 	_, led := ps.shardsOf()
 	shard = -1

@@ -54,7 +54,7 @@ func (ps *pass) short(i int) bool {
 	sh := &ps.Shards[i]
 	lost := ps.worstLost(sh)
 	if len(sh.Peers) >= ps.Wanted() && (lost == nil || lost.Learns()) {
-		return false // as many as there can be on so many stores
+		return false // the shard has as many voters as the number of stores allows
 	}
 	q := questionFor(sh, lost)
 	ps.probes -= len(ps.Stores)

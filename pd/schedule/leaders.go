@@ -118,8 +118,8 @@ func (ps *pass) evenOut(source int) bool {
 	return len(chain) > 0
 }
 
-// chain is the shortest chain of handovers from a store to one that leads less,
-// even after it received one. Empty if there is none.
+// chain returns the shortest chain of leader transfers from the source to a store that has few enough leaders to take
+// one more. That store must not end up above the source. The result is empty if there is no such chain.
 func (ps *pass) chain(source int) []handover {
 	_, led := ps.shardsOf()
 	ceiling, fillLimit := ps.LeaderShare(source, -1), ps.fillLimit()

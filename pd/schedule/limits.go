@@ -18,17 +18,20 @@ const (
 
 // For hot.go.
 const (
-	// fillShare is the part of the hot limit up to which a store is given leaders.
+	// fillShare is the fraction of heatLimit up to which a store is given more leaders.
 	fillShare = 0.85
-	// A shard is cold with up to coldShare of the mean traffic of all shards.
+	// A shard counts as cold if its traffic is at most coldShare times the mean of all shards.
 	coldShare = 0.05
 )
 
 // For locality_headroom.go.
 const (
-	// negligibleShare of a shard's traffic is half the margin by which a move must cool a store.
+	// negligibleShare decides when a shard has its store almost to itself: the store's other traffic is at most this
+	// fraction of the shard's. It is half the margin by which the hot scheduler requires a move to help (see
+	// pass.cools).
 	negligibleShare = 0.05
-	// outweighFactor keeps shards of similar traffic from displacing each other in turn.
+	// outweighFactor is how many times a shard's traffic must exceed a store's to displace leaders that are near
+	// their own routers. It keeps shards of similar traffic from displacing each other in turn.
 	outweighFactor = 2
 )
 
@@ -37,13 +40,14 @@ const (
 	// localityShare is the part of a shard's requests that must come through one process, machine or failure domain
 	// to attract the leader. Two of three equally busy routers reach it, and one of two does not.
 	localityShare = 0.6
-	// localityDeviations guards against noise in the routers' samples. A place's lead in requests must be this many
-	// standard deviations of the sampling error.
+	// localityDeviations guards against noise in the routers' samples. To attract a leader, a location must be ahead
+	// in requests by this many standard deviations of the sampling error.
 	localityDeviations = 4
 	// localityFloor is the requests per second below which a shard counts as idle.
 	localityFloor = 5
-	// localityWait is longer than the 20 s for which a router reports a burst. With that lag, a leader
-	// follows a shift within 45 s.
+	// localityWait is how long a store must be nearer to a shard's traffic before the leader moves there. It exceeds
+	// the 20 s for which a router keeps reporting a burst. Including that lag, a leader follows a shift of traffic
+	// within 45 s.
 	localityWait = 25 * time.Second
 	// localityHold keeps a leader in place through the pauses and restarts of an application.
 	localityHold = 5 * time.Minute
@@ -55,14 +59,14 @@ const (
 // For pass.go.
 const (
 	maxProbes = 100_000
-	// A search for a host spends one probe of the pass's budget for every hostProbes stores.
+	// hostProbes sets the cost of choosing a store for a replica. The search uses one unit of the budget pass.probes
+	// for every hostProbes stores in the cluster.
 	hostProbes = 3
 )
 
 // For repair.go.
 const (
-	// maxSpare bounds the count of voters that a shard can lose, for the buckets of
-	// planRepair.
+	// maxSpare is the number of buckets into which planRepair sorts shards by how many more voters they can lose.
 	maxSpare = 8
 )
 
@@ -72,18 +76,18 @@ const (
 	shardsPerStore = 4
 	// If one child holds lopsidedShare of the data in its parent's range, the cause is a single large key or hash tag.
 	lopsidedShare = 0.9
-	// Scans stop splits if their first pages are more than maxScanShare of all requests. Below
-	// minScanRate pages per second they cost too little to matter: in an otherwise idle cluster,
-	// a key quota or a backup would reach any share.
+	// Automatic splits stop if the first pages of scans over all shards make up more than maxScanShare of all
+	// requests. Fewer than minScanRate such pages per second cost too little to matter, and are ignored. Otherwise
+	// the scans of a key quota or a backup would stop splits in an idle cluster.
 	maxScanShare = 0.05
 	minScanRate  = 100
-	// maxBackoffDoublings bounds the pause after failed attempts to 64 windows.
+	// maxBackoffDoublings bounds the pause after failed splits to 64 times split.window.
 	maxBackoffDoublings = 6
 )
 
 // For split_explain.go.
 const (
-	// failuresShown is the number of void attempts from which health mentions a shard.
+	// failuresShown is the number of abandoned splits of a shard from which cluster health mentions it.
 	failuresShown = 3
 )
 

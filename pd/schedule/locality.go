@@ -36,7 +36,7 @@ func planLocality(ps *pass) {
 	}
 }
 
-// misplaced lists the movable shards that have a nearer voter, the busiest first.
+// misplaced lists the movable shards in which some voter is nearer to the traffic than the leader, the busiest first.
 func (p localityPlanner) misplaced() (shards []int) {
 	for i := range p.Shards {
 		if slices.ContainsFunc(p.locality.shards[p.Shards[i].ID].voters, voterAffinity.nearer) && p.movable(i) {
@@ -47,7 +47,7 @@ func (p localityPlanner) misplaced() (shards []int) {
 	return shards
 }
 
-// follow plans the best transfer of a shard for which there is headroom.
+// follow plans the best leader transfer of a shard among those whose target can take the shard's traffic.
 func (p localityPlanner) follow(i int) {
 	for _, h := range p.options(i) {
 		if p.try(h) {
@@ -87,8 +87,9 @@ func (p localityPlanner) options(i int) (options []handover) {
 	return options
 }
 
-// try plans a leader transfer, after those that move enough other traffic off its target. It returns false if
-// not enough can be moved. If the limit on concurrent transfers stops it halfway, the next pass plans the rest.
+// try plans a leader transfer. If the target is too busy, it first plans transfers that move other leaders off the
+// target, and returns false if these cannot free enough. If the limit on concurrent transfers stops it halfway, the
+// next pass plans the rest.
 func (p localityPlanner) try(h handover) bool {
 	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
 	displaced, ok := p.displace(h)

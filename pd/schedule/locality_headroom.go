@@ -21,16 +21,17 @@ func (p projection) book(h handover, sign float64) {
 	p.gain[h.to] += sign * p.Shards[h.shard].Heat()
 }
 
-// hasHeadroom reports whether the scheduler hot would leave the shard of a booked transfer on its new store.
+// hasHeadroom reports whether the target of a transfer can take the shard's traffic, so that the hot scheduler would
+// not move the leader again. The transfer must already be part of the projection.
 func (p projection) hasHeadroom(h handover) bool {
 	shard, all := p.Shards[h.shard].Heat(), p.heat(h.to)
 	// A shard that has its store almost to itself may stay however busy it is, because it would make any other store as hot.
 	return all <= p.fillTo || all-shard <= negligibleShare*shard
 }
 
-// displace returns the transfers that give a store the headroom for a shard, and false if there
-// are not enough. It takes the store's busiest leaders first. One whose own traffic is near
-// stays, unless the shard far outweighs all that the store leads.
+// displace returns the transfers that move enough leaders off the target of h to make room for the shard's traffic,
+// or false if that is impossible. It moves the target's busiest leaders first. A leader that is near its own routers
+// stays, unless the arriving shard has far more traffic than all that the target leads.
 func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 	after := projection{p, map[int]float64{}}
 	after.book(h, 1)

@@ -11,19 +11,21 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// Locality says which stores are near the traffic of each shard, and since when. It lasts for a
-// term. The zero value is empty, and each value is immutable, so a forecast can use it on another goroutine.
+// Locality says which stores are near the traffic of each shard, and since when. It lasts for a term. The zero value
+// is empty, and each value is immutable, so a forecast can use it on another goroutine.
 //
 // Three schedulers move leaders, and none may undo the work of another:
 //
-//   - locality moves a leader to a nearer store only if hot would leave it there, and displaces other
-//     leaders to that end (locality_headroom.go).
-//   - leaders, which evens out their numbers, moves none to a farther store (Holds). It uses the other shards.
-//   - hot ignores distance, as do repairs, drains, administrators and the moves off unfit stores.
+//   - "locality" moves a leader nearer to its traffic only if "hot" would leave it there. It may move other leaders
+//     away to make room (locality_headroom.go).
+//   - "leaders" evens out the numbers of leaders. It moves only those that do not end up farther from their traffic
+//     (see Holds).
+//   - "hot" ignores distance, as do repairs, drains, administrators and the moves off unfit stores.
 //
-// Time filters out noise. A store must be nearer than the leader for localityWait before the leader
-// moves, but one observation holds a leader for localityHold. So a new driver, which has no history,
-// leaves the leaders where the former one put them. Traffic that keeps shifting meets a growing pause.
+// Delays filter out noise. A store must be nearer than the leader for localityWait before the leader moves. In
+// contrast, a single observation of nearby traffic keeps a leader in place for localityHold. So a new driver, which
+// has no history, leaves the leaders where the former driver put them. If traffic keeps shifting, the pause between
+// moves grows.
 type Locality struct {
 	// labels are the placement labels to which each Nearness refers.
 	labels  []string
@@ -37,7 +39,7 @@ type locatedRouter struct {
 	nearness []placement.Nearness
 }
 
-// affinity is the state of one shard.
+// affinity records how near each voter of one shard is to the shard's traffic.
 type affinity struct {
 	// leader is the store with which the voters were compared.
 	leader ident.StoreID
@@ -51,11 +53,13 @@ type affinity struct {
 type voterAffinity struct {
 	store ident.StoreID
 	origin
-	// nearerSince is zero unless the store is nearer than the leader. fartherAt is when it last was farther.
+	// nearerSince is since when the store has been nearer to the traffic than the leader, or zero if it is not
+	// nearer. fartherAt is when it was last farther away than the leader.
 	nearerSince, fartherAt time.Time
 }
 
-// origin is the narrowest place around a store through which most requests of a shard come.
+// origin is the narrowest location of a store (its process, machine or failure domain) whose routers send most of a
+// shard's requests.
 type origin struct {
 	nearness placement.Nearness
 	share    float64
@@ -165,7 +169,7 @@ func (l Locality) holdsLeader(sh *cluster.ShardInfo, now time.Time) bool {
 // shardTraffic is what the routers report for one shard. Rates are in requests per second.
 type shardTraffic struct {
 	parts []routerRate
-	// variance is that of rate, which comes from samples.
+	// variance is the sampling variance of the rate, which is an estimate.
 	rate, variance float64
 }
 
@@ -186,7 +190,8 @@ func (l Locality) trafficOf(shard ident.ShardID) (t shardTraffic) {
 	return t
 }
 
-// originAround widens the place around a store until it has a clear majority of the requests.
+// originAround tries ever wider locations of a store, from its process to its widest failure domain. It returns the
+// first whose routers send a clear majority of the requests.
 func (t shardTraffic) originAround(snap *cluster.Snapshot, store ident.StoreID) (o origin) {
 	at := snap.Place(store)
 	if at < 0 || t.rate < localityFloor {

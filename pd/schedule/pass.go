@@ -55,7 +55,8 @@ type Input struct {
 	Requests []AdminRequest
 	// History is the load that was observed before this cluster snapshot. Nil is an empty one.
 	History *History
-	// Locality must be empty while its scheduler is paused, so that it holds no leader.
+	// Locality must be empty while the locality scheduler is paused, so that it does not keep other schedulers from
+	// moving leaders.
 	Locality Locality
 	// MaySplit says why a split of a shard would be refused even to an administrator. It is
 	// needed only with a History.
@@ -87,7 +88,7 @@ type pass struct {
 	history    *History
 	locality   Locality
 	maySplit   func(ident.ShardID) error
-	// busy shards, by index, have an operation or were given one in this pass.
+	// busy marks, by index, the shards that have an operation or were given one in this pass.
 	busy    []bool
 	planned []*operation.Operation
 	// note records decisions for an explanation; nil in a normal pass.
@@ -95,11 +96,11 @@ type pass struct {
 	// probes is the current scheduler's remaining search budget. It bounds the cost of passes that
 	// find no improvement.
 	probes int
-	// coldRate is the traffic up to which a shard does not matter for that of its store.
+	// coldRate is the traffic up to which a shard adds nothing notable to its store's traffic.
 	coldRate float64
 
-	// held and led are the shards of each store, by index, made when first
-	// asked for.
+	// held and led list, for each store, the shards of which it has a replica and the shards that it leads. Stores
+	// and shards are given by index. shardsOf builds both lists on first use.
 	held, led [][]int32
 }
 

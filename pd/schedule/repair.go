@@ -119,9 +119,9 @@ func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerIn
 	ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
 }
 
-// waitsFor returns a store that has left the group and could otherwise take a new replica, or zero. Such a store
-// must keep its old replica until every voter knows that it left (R23). A lost voter never learns that, so the
-// caller removes the lost voter first, which does not weaken the majority.
+// waitsFor returns a store that could take a new replica, except that it is still leaving the shard. It returns zero
+// if there is none. Such a store must keep its old replica until every voter knows that it left (R23), which a lost
+// voter never learns. So the caller removes the lost voter first, which does not weaken the majority.
 func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.StoreID {
 	for _, host := range sh.Hosts {
 		at := ps.Place(host)
@@ -146,7 +146,8 @@ func (ps *pass) newcomer(q *placement.Question) (ident.StoreID, bool) {
 	return ps.host(q)
 }
 
-// host finds the best host, spending probes in proportion to the number of stores.
+// host finds the best store for a new replica. It charges the pass's search budget in proportion to the number of
+// stores.
 func (ps *pass) host(q *placement.Question) (ident.StoreID, bool) {
 	ps.probes -= len(ps.Stores) / hostProbes
 	on, ok := ps.Host(q)
@@ -155,8 +156,8 @@ func (ps *pass) host(q *placement.Question) (ident.StoreID, bool) {
 	return on, ok
 }
 
-// learner is a live learner that may become a voter beside those that stay,
-// one that has caught up if there is one.
+// learner returns the store of a live learner that may join the voters in q.Staying, or zero. It prefers a learner
+// that has caught up.
 func (ps *pass) learner(q *placement.Question) (found ident.StoreID) {
 	for i := range q.Shard.Peers {
 		p := &q.Shard.Peers[i]
@@ -201,7 +202,7 @@ func (ps *pass) grow(i int, layout operation.Layout) {
 	ps.add(i, next.LedBy(0), true, "%d of %d voters", len(layout.Voters), ps.Wanted())
 }
 
-// newcomerBeside is a newcomer that is not among those chosen already.
+// newcomerBeside picks a store for a further voter, other than the stores chosen already.
 func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
 	if learner := ps.learner(q); learner != 0 {
 		return learner, true

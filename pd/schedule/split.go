@@ -46,7 +46,7 @@ func Splits(in Input) []Split {
 		if sp.probes < 0 {
 			break
 		}
-		sp.probes -= len(sp.Shards) // maySplit looks at all reports
+		sp.probes -= len(sp.Shards) // Charge the search budget, because maySplit looks at all reports.
 		if sp.maySplit(sh.ID) != nil {
 			continue
 		}
@@ -90,9 +90,9 @@ func DueSplits(in Input) []Split {
 // undo the work of another scheduler either: the children stay on the stores of their parent.
 type splitter struct {
 	*pass
-	// shards counts the shards once all running splits have ended, and target is how many the
-	// stores should have. Shards that are too narrow to split do not count: they take almost none of
-	// the spread keys.
+	// shards counts the shards once all running splits have ended, and target is how many the cluster should have for
+	// its stores. Shards that are too narrow to split do not count, because they get almost none of the keys that are
+	// spread by hash.
 	shards, target int
 	// widest is the number of hashes of the widest shard.
 	widest uint64
@@ -187,9 +187,9 @@ func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool {
 
 func (sp *splitter) oversized(sh *cluster.ShardInfo) bool { return sh.Bytes > sp.Rules.SplitBytes }
 
-// lopsided reports whether the last split left almost everything in this child. Another one
-// would do the same, so it waits until the shard has doubled. After an uneven cut, the sibling is
-// expected to have only its share of the hashes.
+// lopsided reports whether the last split left almost all data in this child. A further split would be as uneven, so
+// the shard is not split again until its size has doubled. If the cut was not in the middle, the sibling's size is
+// judged against its share of the hashes.
 func lopsided(sh *cluster.ShardInfo) bool {
 	share := float64(sh.Split.SiblingHashes) / float64(sh.Split.SiblingHashes+cluster.Width(sh.Split.Range))
 	expected := share * float64(sh.Bytes+sh.Split.SiblingBytes)
@@ -235,7 +235,8 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 		return fmt.Sprintf("store %v: %s", v.Store, v.Why)
 	}
 	for i := range sh.Peers {
-		// Overload delays only a split by size. A split that spreads load or separates namespaces is the remedy for it.
+		// Overload delays only a split by size. A split that spreads load or separates namespaces goes ahead, because
+		// it relieves the overload.
 		if store := sh.Peers[i].Store(); reason.bySize && sp.history.overloadedWithin(store, sp.Rules.SplitWindow) {
 			return fmt.Sprintf("store %v: it was overloaded in the last %v (split.window)", store, sp.Rules.SplitWindow)
 		}
@@ -243,7 +244,7 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	return ""
 }
 
-// backoff is what remains of the pause after a void attempt. It doubles with each one.
+// backoff returns what remains of the pause after an abandoned split. The pause doubles with each abandoned attempt.
 func (sp *splitter) backoff(sh *cluster.ShardInfo) time.Duration {
 	if sh.Split.Failures == 0 {
 		return 0

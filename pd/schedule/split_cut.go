@@ -23,9 +23,9 @@ type hashWeight struct {
 	Value float64
 }
 
-// balancedCut returns the cut that divides the weights most evenly and leaves each child at least one.
-// The weights must ascend by hash. Within the gap between two of them the cut lies as near to the middle
-// as possible, which divides the spread keys best.
+// balancedCut returns the cut that divides the namespaces' weights most evenly, and leaves each child at least one
+// namespace. The weights must ascend by hash. Between two namespaces, the cut lies as near to the middle of the range
+// as possible, which best divides the keys that are spread by hash.
 func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, found bool) {
 	var total, below float64
 	for _, w := range weights {
@@ -57,7 +57,7 @@ type interval struct{ low, high int64 }
 // splits can turn into a shard. Of equally narrow ranges it takes one that needs the fewest splits.
 func planIsolation(r partition.Range, hash partition.Hash, others []partition.Hash, minHashes int64) (best IsolationPlan, found bool) {
 	first, last, h := int64(r.First), int64(r.Last), int64(hash)
-	free := interval{first, last} // the hashes between the nearest others
+	free := interval{first, last} // the gap between the nearest other namespaces on both sides
 	for _, other := range others {
 		if other <= hash {
 			free.low = max(free.low, int64(other)+1)
@@ -66,7 +66,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 			free.high = min(free.high, int64(other)-1)
 		}
 	}
-	// Each end of the new shard is that of r, or leaves enough hashes for another shard.
+	// Each end of the new shard either coincides with that end of r, or leaves enough hashes beyond it for another
+	// shard.
 	starts := []interval{{free.low, first}, {max(free.low, first+minHashes), h}}
 	ends := []interval{{last, free.high}, {h, min(free.high, last-minHashes)}}
 	for _, start := range starts {
@@ -84,8 +85,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 	return best, found
 }
 
-// narrowestRange returns the narrowest range of at least minHashes that begins within start and ends within end.
-// It places the hash h as near to the middle as possible.
+// narrowestRange returns the narrowest range of at least minHashes whose first hash lies in the first interval, and
+// whose last hash lies in the second. It places the hash h as near to the middle as possible.
 func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range, found bool) {
 	if start.low > start.high || end.low > end.high || end.high-start.low+1 < minHashes {
 		return partition.Range{}, false
@@ -96,8 +97,8 @@ func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range,
 	return partition.Range{First: partition.Hash(first), Last: partition.Hash(first + width - 1)}, true
 }
 
-// cutsAround returns the cuts that carve inner out of outer. The wider side is cut off first, so that the second
-// split has less to copy.
+// cutsAround returns the cuts that carve the inner range out of the outer range. The wider side is cut off first, so
+// that the second split has less to copy.
 func cutsAround(outer, inner partition.Range) (cuts []partition.Hash) {
 	before, after := inner.First-outer.First, outer.Last-inner.Last
 	if before > 0 {

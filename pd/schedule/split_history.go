@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// History is what the split scheduler remembers of earlier cluster snapshots: a split cannot be
-// undone, so one moment does not justify it. It lasts for a term. A new leading driver therefore
-// observes for one window before it splits anything.
+// History is what the split scheduler remembers of earlier cluster snapshots. A split cannot be undone, so the load
+// of a single moment does not justify one. A History lasts for a term. A new leading driver therefore observes the
+// load for split.window before it splits anything.
 //
-// The zero value is empty. It is owned by the caller of Observe.
+// The zero value is empty. A History is owned by the caller of Observe.
 type History struct {
 	began, last time.Time
 	// windows holds the cluster's requests, the latest last.
@@ -61,7 +61,7 @@ func (h *History) currentWindow(now time.Time, length time.Duration) *window {
 	return &h.windows[len(h.windows)-1]
 }
 
-// observeStores returns the first pages served since the last call.
+// observeStores returns how many first pages of scans over all shards the stores have served since the last call.
 func (h *History) observeStores(snap *cluster.Snapshot) (firstPages uint64) {
 	for i := range snap.Stores {
 		s := &snap.Stores[i]
@@ -145,8 +145,8 @@ func (h *History) overloadedWithin(store ident.StoreID, d time.Duration) bool {
 	return !at.IsZero() && h.last.Sub(at) < d
 }
 
-// scans returns the share of first pages in all requests, their number per second, and the time
-// over which both were measured.
+// scans describes the first pages of scans over all shards. It returns their share of all requests, their number per
+// second, and the time over which both were measured.
 func (h *History) scans() (share, rate float64, over time.Duration) {
 	var requests, firstPages float64
 	for _, w := range h.windows {
@@ -157,6 +157,6 @@ func (h *History) scans() (share, rate float64, over time.Duration) {
 		return 0, 0, 0
 	}
 	over = max(time.Second, h.last.Sub(h.windows[0].began))
-	// Followers serve stale scans, and only leaders count requests.
+	// firstPages can exceed requests: followers serve stale scans too, but only leaders count requests.
 	return firstPages / max(requests, firstPages), firstPages / over.Seconds(), over
 }

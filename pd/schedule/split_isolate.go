@@ -81,8 +81,8 @@ func isolationOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) (_ IsolationPla
 	return planIsolation(sh.Split.Range, n.Hash, others, cluster.MinShardHashes)
 }
 
-// tooClose names the neighbours that leave no room for a shard. Those further away than two of the
-// narrowest shards cannot be the cause.
+// tooClose returns an error that names the namespaces whose hashes are too close to n's to give n its own shard. A
+// namespace that is more than twice MinShardHashes away cannot be the cause.
 func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
 	var names []string
 	for _, other := range neighboursOf(sh, n) {
@@ -119,8 +119,9 @@ func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 	return nil
 }
 
-// findIsolationCosts reports what isolations leave behind, because shards never merge. No record names an
-// isolation, so it is recognized by a shard that is too narrow to split, beside wider ones.
+// findIsolationCosts reports the lasting costs of giving namespaces their own shards, which remain because shards
+// never merge. No record marks such a shard, so it is recognized as one that is too narrow to split while other
+// shards are wider.
 func (ps *pass) findIsolationCosts() (all []health.Issue) {
 	var wide, unused []*cluster.ShardInfo
 	for i := range ps.Shards {

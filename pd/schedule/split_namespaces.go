@@ -15,32 +15,33 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// All keys of a namespace that is not spread have one hash, so no split divides it. The sizes of a split's
-// children do not show whether a shard has one such namespace, or two with nearby hashes. This file uses the
-// routers' counts for each namespace to tell them apart.
+// Unless a namespace is spread over shards, all its keys have one hash, so no split divides it. If a split leaves
+// almost all data in one child, that child may hold one large namespace, or two with nearby hashes. This file tells
+// the two cases apart by the routers' counts for each namespace.
 
 const (
-	// Namespaces of 1/crowdPart of split.bytes are worth separating from a larger one.
+	// The other namespaces of a shard are worth separating from its largest once they hold 1/crowdPart of split.bytes
+	// together.
 	crowdPart = 8
 	// A namespace may take up to countPart times its counted size in a shard, because stores add bytes to each key
 	// and element.
 	countPart = 4
-	// hotShare of a shard's requests make a namespace the cause of its load.
+	// hotShare is the fraction of a shard's requests from which a namespace counts as the cause of the shard's load.
 	hotShare = 0.8
-	// A namespace is busy from 1/busyPart of split.spread-rate. Its neighbours then wait for its commits
-	// long before the shard is at its limit.
+	// A namespace counts as busy from 1/busyPart of split.spread-rate. The threshold is this low because other
+	// namespaces in the shard wait for its commits long before the shard is at its limit.
 	busyPart = 10
 )
 
 func busyNamespaceRate(rules placement.Rules) float64 { return rules.SplitSpreadRate / busyPart }
 
-// heavy reports whether a namespace is large, or has been busy for the window.
+// heavy reports whether a namespace is large, or has been busy for split.window.
 func (ps *pass) heavy(n cluster.NamespaceInfo) bool {
 	return n.Bytes >= ps.Rules.SplitSpreadBytes || ps.history.namespaceBusyFor(n.Name) >= ps.Rules.SplitWindow
 }
 
-// separation is the reason to split a shard that has several heavy namespaces (S31). Size and load each
-// weigh in multiples of their threshold.
+// separation returns the reason to split a shard that has several large or busy namespaces (S31). To weigh the
+// namespaces against each other, size and load are each measured in multiples of their threshold.
 func (sp *splitter) separation(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 	var weights []hashWeight
 	var names []string
@@ -67,7 +68,8 @@ func (sp *splitter) whyNotSeparate(sh *cluster.ShardInfo) string {
 		humanize.IBytes(sp.Rules.SplitSpreadBytes), busyNamespaceRate(sp.Rules), sp.Rules.SplitWindow)
 }
 
-// cutBySize divides the bytes of the namespaces in a crowded shard. It is zero for any other shard.
+// cutBySize returns the cut that divides the bytes of a shard's namespaces most evenly. It returns zero unless
+// splitter.crowded is true for the shard.
 func (sp *splitter) cutBySize(sh *cluster.ShardInfo) partition.Hash {
 	if !sp.crowded(sh) {
 		return 0
@@ -96,7 +98,8 @@ func (sp *splitter) splitHelps(sh *cluster.ShardInfo) bool {
 	return sp.crowded(sh) || !lopsided(sh) && !sp.heldByNamespace(sh)
 }
 
-// crowded reports whether splits can take much of other namespaces away from a shard's largest.
+// crowded reports whether, besides its largest namespace, a shard holds much data of other namespaces that splits
+// could separate from it.
 func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	var others uint64
 	largest := largestNamespace(sh)
@@ -108,8 +111,8 @@ func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	return others > sp.Rules.SplitBytes/crowdPart
 }
 
-// heldByNamespace reports whether a shard has little but its largest namespace. Spread keys are
-// about as dense in all shards, so the sparsest one tells how many this one has.
+// heldByNamespace reports whether a shard holds little besides its largest namespace. It estimates the size of the
+// keys that are spread by hash from the sparsest shard, because these keys are about equally dense in all shards.
 func (sp *splitter) heldByNamespace(sh *cluster.ShardInfo) bool {
 	spread := sp.leastDensity * float64(cluster.Width(sh.Split.Range))
 	return len(sh.Split.Namespaces) > 0 && largestNamespace(sh).Bytes >= sh.Bytes/countPart && !sp.crowded(sh) &&
@@ -144,7 +147,8 @@ func (ps *pass) findHotNamespaces() (all []health.Issue) {
 	return all
 }
 
-// findSharedNamespaces reports the heavy namespaces that share their shard with one that is in use.
+// findSharedNamespaces reports the large or busy namespaces that share their shard with another namespace that is in
+// use.
 func (ps *pass) findSharedNamespaces() []health.Issue {
 	var all []health.Issue
 	for i := range ps.Shards {

@@ -14,8 +14,8 @@ func Detail(r Reason, format string, args ...any) *ErrorDetail {
 	return &ErrorDetail{Kind: RowOf(r).Kind, Reason: r, Message: fmt.Sprintf(format, args...)}
 }
 
-// Error makes an error that gRPC sends as a status of the reason's code with
-// the detail in it, and that DetailOf reads back on either side.
+// Error wraps a detail in an error. gRPC sends that error as a status with the reason's code and the detail attached.
+// DetailOf reads the detail back, on the server or on the client.
 func Error(d *ErrorDetail) error { return &failure{d} }
 
 // Errorf is short for Error(Detail(...)), for failures that need only a reason and a message.
@@ -28,8 +28,8 @@ func ErrorResponse(d *ErrorDetail) *Response {
 	return &Response{Answer: &Response_Error{Error: d}}
 }
 
-// IsOutcome reports whether a refusal is the result of applying a command. It then settles a write
-// whose earlier attempt had an unknown outcome, which no other refusal does (R36).
+// IsOutcome reports whether a refusal is the result of applying a command. If a write is retried after an unknown
+// outcome, only such a refusal tells what became of the write (R36).
 func (r Reason) IsOutcome() bool {
 	switch r {
 	case Reason_REASON_NOT_AN_INTEGER, Reason_REASON_NOT_A_NUMBER, Reason_REASON_OVERFLOW, Reason_REASON_TOO_LARGE:
@@ -44,8 +44,9 @@ func (d *ErrorDetail) IsOutcome() bool { return d.GetReason().IsOutcome() || d.G
 // ShedRetryMs is the least RetryAfterMs of a refusal for which IsShed holds.
 const ShedRetryMs = 1000
 
-// IsShed reports whether a store refuses a request because it has more of its kind than it can serve
-// soon. A router passes that on at once: its retries would only hide the excess until the deadline.
+// IsShed reports whether a store has refused a request to shed load: it has more such requests than it can serve
+// soon. A router returns this refusal to the client at once, because retries would only hide the overload until the
+// deadline.
 func (d *ErrorDetail) IsShed() bool {
 	return d.GetReason() == Reason_REASON_BUSY && d.GetRetryAfterMs() >= ShedRetryMs
 }

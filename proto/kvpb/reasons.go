@@ -34,8 +34,8 @@ const (
 type Row struct {
 	Reason Reason
 	Kind   Kind
-	// Code is the gRPC status. Generic clients retry UNAVAILABLE by themselves,
-	// so no unknown outcome carries it.
+	// Code is the gRPC status. A reason with an unknown outcome never has UNAVAILABLE, because generic clients retry
+	// that code by themselves.
 	Code codes.Code
 	HTTP int
 	// Redis is the first word (or more) of the Redis error. The message follows

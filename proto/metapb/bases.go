@@ -1,11 +1,11 @@
 package metapb
 
-// maxEarlierBases bounds Formation.Earlier. The data of a replica that has missed more recoveries is never
+// maxEarlierBases bounds Formation.Earlier. If a replica has missed more recoveries than this, its data is never
 // deleted automatically (R63).
 const maxEarlierBases = 16
 
-// Bases lists where the newest generations up to this one began, oldest first. The result is the
-// next formation's Earlier.
+// Bases lists the log positions at which the most recent generations began, oldest first and ending with this
+// generation. The next generation stores the result in Formation.Earlier.
 func (f *Formation) Bases() []*Base {
 	if f == nil {
 		return nil

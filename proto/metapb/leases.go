@@ -1,6 +1,7 @@
 package metapb
 
-// LeaseStage returns the plan's stage in a cluster that was created with or without leases.
+// LeaseStage returns the plan's stage of read leases. If the plan has none, the stage follows from whether the
+// cluster was created with leases.
 func (p *DurabilityPlan) LeaseStage(createdWithLeases bool) LeaseStage {
 	switch {
 	case p.GetLeases() != LeaseStage_LEASE_STAGE_UNSPECIFIED:

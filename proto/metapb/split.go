@@ -26,8 +26,8 @@ func (s *Split) ChildIDs() []uint64 {
 	return ids
 }
 
-// Serves reports whether the shard owns its range: it is neither a parent that has ended, nor the
-// child of a split that has not.
+// Serves reports whether the shard owns its range. That is false for a parent after its split has taken effect, and
+// for a child before that.
 func (s *Shard) Serves() bool {
 	return !s.GetSplit().Ended() && (s.GetParent() == 0 || s.GetGeneration() > 0)
 }
@@ -37,8 +37,8 @@ func (s *Shard) PlannedChild(c *SplitChild) *Shard {
 	return &Shard{Id: c.Shard, Range: c.Range, Version: s.Version + 1, Parent: s.Id}
 }
 
-// BegunChild returns the record of a child whose parent has ended at a position. Stores and the
-// placement driver each derive it, and must agree.
+// BegunChild returns the record of a split's child, given the log position at which the parent ended. Stores and the
+// placement driver each derive this record, and must get the same result.
 func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
 	child := s.PlannedChild(c)
 	child.Generation = s.Generation + 1
@@ -52,8 +52,8 @@ func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
 	return child
 }
 
-// FormedBySplit reports whether the shard is a child in its first generation. Each later generation comes from a
-// recovery, and names a source.
+// FormedBySplit reports whether the shard is a split's child in its first generation. Later generations come from
+// recoveries, and are recognized by their Formation.Source.
 func (s *Shard) FormedBySplit() bool {
 	return s.GetParent() != 0 && s.GetGeneration() > 0 && s.GetFormation().GetSource() == 0
 }

@@ -61,7 +61,7 @@ func LookupDurabilitySetting(name string) (DurabilitySetting, bool) {
 	return DurabilitySetting{}, false
 }
 
-// With returns a copy of d in which the setting has a value, or its default for an empty one.
+// With returns a copy of d in which the setting has the given value. An empty value selects the default.
 func (s DurabilitySetting) With(d *metapb.Durability, value string) (*metapb.Durability, error) {
 	if value == "" {
 		value = s.Value(DefaultDurability())

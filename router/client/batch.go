@@ -15,7 +15,7 @@ type Op struct {
 	mistakes mistakes
 }
 
-// copies copies a key and a value with one allocation. A canceled call may still be in an
+// copies copies a key and a value with one allocation. The copy is needed because a canceled call may still be in an
 // outgoing message while the caller reuses its buffers.
 func copies(key, value []byte) (k, v []byte) {
 	b := append(append(make([]byte, 0, len(key)+len(value)), key...), value...)

@@ -102,9 +102,8 @@ type Client struct {
 	closed  atomic.Bool
 	// selection is nil if the client uses full keys.
 	selection *selection
-	// metCollection is set once a scan has met a collection. Only then do scans ask for types by default,
-	// because a router that does not know collections refuses that option. No such router runs in a cluster that
-	// has any.
+	// metCollection is set once a scan has met a collection. Only then do scans ask for types by default, because a
+	// router that is too old for collections refuses that option. A cluster that has a collection has no such router.
 	metCollection atomic.Bool
 }
 
@@ -248,8 +247,8 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// pick chooses a reachable router round robin, or any router if none is reachable. Among the
-// reachable ones, failed is the last choice; it may be nil.
+// pick chooses a reachable router round robin, or any router if none is reachable. The argument, which may be nil, is
+// the router on which the call has just failed. It is the last choice among the reachable routers.
 func (c *Client) pick(failed *endpoint) *endpoint {
 	turn := int(c.next.Add(1) % uint64(len(c.routers)))
 	choice := c.routers[turn]

@@ -57,18 +57,19 @@ type Piece struct {
 	Expiry  time.Time
 }
 
-// Element is a few words, with numbers in decimal: the field and value of a hash, the member of a set,
-// the value of a list, or the member and score of a sorted set. Those of a stream begin with a tag.
-// A field that expires has that time as a third word, in ms since 1970.
+// Element is one element of a collection, as a few byte strings with numbers in decimal. It holds the field and value
+// of a hash, the member of a set, the value of a list, or the member and score of a sorted set. An element of a
+// stream begins with a tag. A hash field that expires has its expiry time as a third string, in ms since 1970.
 type Element [][]byte
 
 // Source says which state [Client.Dump] reads. The zero value is the present one.
 type Source struct {
-	// Cut, if set, is the token of a [Cut]. The dump fails with [ErrCutLost] if that is gone.
+	// Cut, if set, is the token of a [Cut] to read from. The dump fails with [ErrCutLost] if that cut no longer
+	// exists.
 	Cut []byte
 	// StaleBy, if not zero, lets any replica answer. It cannot be combined with Cut.
 	StaleBy time.Duration
-	// NoTouch keeps the dump from counting as a use of a key in a cache.
+	// NoTouch keeps the dump from counting as a use of the key in a namespace that evicts keys.
 	NoTouch bool
 }
 
@@ -113,7 +114,8 @@ func pieceOf(got *kvpb.DumpResponse) Piece {
 	return p
 }
 
-// withPiece decodes the value of a collection. A record whose piece is malformed is left to Dump.
+// withPiece decodes the value of a collection into the record's Piece. If the value is malformed, the record gets no
+// Piece, and the caller must use Dump.
 func withPiece(r Record) Record {
 	if r.Type == TypeString || len(r.Value) == 0 {
 		return r
@@ -128,8 +130,8 @@ func withPiece(r Record) Record {
 	return r
 }
 
-// BatchDump reads up to 1,024 keys with one call, and returns one answer per key. A string has no
-// value there. A small collection has its [Record.Piece], as in a scan with [Range.WithPieces].
+// BatchDump reads up to 1,024 keys with one call, and returns one answer per key. The answer for a string omits its
+// value. The answer for a small collection has its [Record.Piece], as in a scan with [Range.WithPieces].
 func (c *Client) BatchDump(ctx context.Context, keys [][]byte) ([]Answer, error) {
 	var got *kvpb.BatchGetResponse
 	err := c.callUnary(ctx, "batch_get", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
@@ -157,11 +159,11 @@ func miscounted(answers, keys int) *Error {
 	return failure(nil, kvpb.Reason_REASON_FAULT, "the router has sent %d answers for %d keys", answers, keys)
 }
 
-// Load stores one piece of a collection. The piece at offset 0 replaces the key, whatever it holds,
-// and every other must continue it. Until the last piece, the key refuses commands on its elements.
+// Load stores one piece of a collection. The piece at offset 0 replaces the key, whatever it holds. Each later piece
+// must begin where the previous piece ended. Until the last piece, the key refuses commands on its elements.
 //
-// The options are [IfAbsent], [IfPresent], [IfVersion], [TTL] and [ExpireAt]. Give an expiry with the
-// last piece. To keep out another loader, give each later piece IfVersion with the last result's.
+// The options are [IfAbsent], [IfPresent], [IfVersion], [TTL] and [ExpireAt]. Give an expiry with the last piece. To
+// keep out another loader, give each later piece IfVersion with the version that the previous Load returned.
 //
 // After [ErrUnknown], load the key again from its first piece.
 func (c *Client) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {

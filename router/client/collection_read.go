@@ -47,7 +47,7 @@ type ScoredMember struct {
 	Score  float64
 }
 
-// StreamEntry is an element of a stream. A field that it has twice keeps its last value.
+// StreamEntry is an element of a stream. If the entry has a field twice, Fields holds the last value.
 type StreamEntry struct {
 	ID     string
 	Fields map[string]string

@@ -29,5 +29,6 @@ func (c *count) Command() *command.Command {
 	return &command.Command{Kind: command.Count, Number: c.stepBytes}
 }
 
-// Done lets the next shard begin at once after this one's last step, because most shards need only one.
+// Done asks for another step at once if this shard's counters are complete, which lets the next shard begin. Most
+// shards need only one step.
 func (c *count) Done(*fsm.Proposal) (again bool) { return !c.incomplete }

@@ -28,7 +28,7 @@ func (e *expiry) Command() *command.Command {
 	return c
 }
 
-// Done goes on at once after a full batch, because records may expire as fast as they are written.
+// Done asks for the next step at once after a full batch, because records may expire as fast as they are written.
 func (e *expiry) Done(p *fsm.Proposal) (again bool) {
 	e.shard.CountExpired(p)
 	return len(p.Command.Writes) == fsm.MaxReap || p.Outcome.LeftFields()

@@ -8,7 +8,8 @@ const (
 	// maxRaises bounds the shards whose level a store raises in one sweep, so that quiesced groups do not
 	// all wake at once (L9).
 	maxRaises = 64
-	// garbageStuckAfter is the age from which garbage is a health problem. The leader must also have had
-	// garbage for so long, or every start after a long outage would report the problem.
+	// garbageStuckAfter is the age at which the unreclaimed nodes of collections become a health problem. The current
+	// leader must also have seen garbage for that long. Otherwise every start after a long outage would report the
+	// problem.
 	garbageStuckAfter = 10 * time.Minute
 )

@@ -21,13 +21,14 @@ type reclaim struct {
 	shard  Shard
 	found  garbage // the result of the search
 
-	// clean is set from a search that found nothing until NoteGarbage. Searches run on the applier, so their
-	// results reach the worker before the news of any later garbage.
+	// clean is set when a search finds no garbage, and NoteGarbage clears it. An outdated search cannot undo
+	// NoteGarbage: searches run on the applier, so their results reach the worker before the news of any later
+	// garbage.
 	clean bool
-	// from is the oldest record of the last search. New ones have higher keys, so the next search
-	// need not step over the tombstones before it.
+	// from is the key of the oldest garbage record that the last search found. New records have higher keys, so the
+	// next search starts here and skips the tombstones before this key.
 	from []byte
-	// oldestMs is the shard's time at which that record was written.
+	// oldestMs is the shard's time at which the oldest garbage record was written.
 	oldestMs uint64
 	// behindMs is the time, by Config.Elapsed, since which every search of this leader has found garbage.
 	// It is zero if the last search found none.
@@ -56,7 +57,7 @@ func (g *reclaim) Command() *command.Command {
 	return new(fsm.Reclaim(g.found.records))
 }
 
-// Done goes on at once if the command has left some of the garbage that was there.
+// Done asks for the next step at once if the command has not removed all the garbage.
 func (g *reclaim) Done(p *fsm.Proposal) (again bool) {
 	g.config.Reclaimed.Add(float64(p.Outcome.Deleted))
 	named := len(g.found.records)

@@ -69,8 +69,9 @@ const (
 var rules = [kinds]struct {
 	// doing completes "store 1 cannot ..." when the search fails.
 	doing string
-	// exclusive allows one step at a time for the whole worker, instead of one for each replica. Such a
-	// kind must have no search, because the search of a replica that stops never ends its step.
+	// exclusive allows one step at a time for the whole worker, instead of one for each replica. An exclusive task
+	// must have no Search. If its replica stopped during the search, the step would never end, and would block all
+	// other replicas.
 	exclusive bool
 	// readsNoData lets the work go on at a replica whose data is damaged or whose disk is behind.
 	readsNoData bool
@@ -119,12 +120,13 @@ func (r *Replica) NeedsTicks() bool { return r.pending(expiring) || r.pending(re
 // pending reports whether the replica has work of a kind, even if it may not do that work now.
 func (r *Replica) pending(k kind) bool { return r.isResponsible() && (r.busy[k] || r.tasks[k].Due()) }
 
-// isResponsible is false after a split, because the shard then refuses every command.
+// isResponsible reports whether the replica leads a shard that has not split. A shard that has split refuses every
+// command.
 func (r *Replica) isResponsible() bool { return r.host.Leads() && !r.host.Ended() }
 
-// isFit keeps work away from a damaged copy, among others. A command that meets the damage stays in the log
-// and blocks all later entries, which would stop an only copy that still serves (R72). A disk that is almost
-// full does not stop the work, most of which frees space.
+// isFit reports whether the conditions of the replica allow this kind of work. Damaged data, for example, does not: a
+// command that meets the damage stays in the log and blocks all later entries. That would stop a shard whose only
+// copy is damaged but still serves (R72). A disk that is almost full allows the work, most of which frees space.
 func (r *Replica) isFit(k kind) bool {
 	conditions := r.host.Conditions()
 	if rules[k].readsNoData {
@@ -157,8 +159,8 @@ func (r *Replica) propose(k kind) {
 	r.host.Propose(*c, func(p *fsm.Proposal) { r.complete(k, p) })
 }
 
-// complete leaves the retry of a failed proposal to a tick. A leader fails proposals at once while it
-// transfers its leadership, so an immediate retry would spin.
+// complete ends a step. A failed proposal is retried only at a later tick. An immediate retry would spin, because a
+// leader fails proposals at once while it transfers its leadership.
 func (r *Replica) complete(k kind, p *fsm.Proposal) {
 	r.setBusy(k, false)
 	switch again := r.tasks[k].Done(p); {

@@ -29,7 +29,7 @@ type Config struct {
 // Runner paces the background work of one worker's replicas.
 type Runner struct {
 	config Config
-	// taken marks the exclusive kinds of which some replica has a step in progress.
+	// taken marks each kind of work that only one replica may do at a time, while a replica is doing it.
 	taken [kinds]bool
 	// countsDue is false if no replica needs a Count, so that most ticks need not visit them all.
 	countsDue   bool

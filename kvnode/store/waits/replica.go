@@ -50,7 +50,7 @@ type wait struct {
 	bytes   int64
 }
 
-// keySum stands for a key, so that the applier need not copy the keys of a batch.
+// keySum is a hash of a key. Using it saves the applier from copying the keys of a batch.
 type keySum uint32
 
 func sumOf(key []byte) keySum { return keySum(crc32.ChecksumIEEE(key)) }

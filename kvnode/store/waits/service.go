@@ -45,7 +45,7 @@ func (s *Service) checkRoom(shard ident.ShardID, bytes int64) *kvpb.ErrorDetail 
 	return nil
 }
 
-// Worker ends the Waits of one worker's replicas that no write answers.
+// Worker ends the Waits that no write answers, for the replicas of one worker of the store.
 type Worker struct {
 	service  *Service
 	replicas []*Replica // those that have had Waits since the last tick

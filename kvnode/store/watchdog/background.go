@@ -6,15 +6,16 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/stuckio"
 )
 
-// backgroundWatch shows the watchdog the work that marks no steps: flushes, compactions, snapshots and
-// the copies of splits. Such work may take any time, so it counts only while the kernel shows one of its
-// calls as stuck. The watchdog's loop owns it.
+// backgroundWatch lets the watchdog see the work that has no Step: flushes, compactions, snapshots and the copies of
+// splits. Such work may take any time, so it counts against the disk only while the kernel shows one of its system
+// calls as stuck. The watchdog's loop owns the backgroundWatch.
 type backgroundWatch struct {
 	detector *stuckio.Detector
 	checks   int
 }
 
-// sample returns the age of the longest stuck call beyond its allowance, in checks, and names the call.
+// sample finds the system call that has been stuck longest. It returns by how many checks the call has exceeded
+// backgroundAllowanceChecks, and a description of the call.
 func (b *backgroundWatch) sample() (age int64, doing string) {
 	wait := b.detector.Check()
 	if b.checks%backgroundScanChecks == 0 {

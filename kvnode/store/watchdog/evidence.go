@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// diskEvidence turns the ages of steps into the watchdog's verdict and warning. All times are in checks.
+// diskEvidence derives two disk states from the durations of running steps: the verdict, on which this store acts,
+// and the warning, which it sends to other stores. All times are numbers of watchdog checks.
 //
 // Invariant: the warning is never better than the verdict.
 type diskEvidence struct {
@@ -41,7 +42,9 @@ func (e *diskEvidence) add(ages [kinds]int64) {
 	if longest >= hungWarningChecks {
 		e.warning = fadingState{slowLeft: slowWarningLasts, hungLeft: max(e.warning.hungLeft, hungWarningLasts)}
 	}
-	if ages[Read] >= hungChecks { // the request may be the cause, and its retry must not depose the next leader too
+	// A read may hang because of the request rather than the disk. The retry of that request must not depose the next
+	// leader too.
+	if ages[Read] >= hungChecks {
 		e.warning.hungLeft = slowVerdictLasts
 	}
 	if longest >= hungChecks {

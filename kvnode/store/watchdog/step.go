@@ -6,11 +6,11 @@ import "sync/atomic"
 type Step struct {
 	// number is odd during a step, and differs for each step.
 	number atomic.Uint64
-	// ageChecks is how often the watchdog has found the present step again.
+	// ageChecks is the number of watchdog checks for which the current step has lasted.
 	ageChecks atomic.Int64
 }
 
-// Begin starts a step, and so ends the one before.
+// Begin starts a step. It also ends the previous step, if that is still running.
 func (s *Step) Begin() { s.number.Store((s.number.Load() + 2) | 1) }
 
 // Advance shows progress within a long step. s may be nil.
@@ -34,9 +34,9 @@ const (
 	Mixed Kind = iota
 	// Read steps compute too, and usually run only on leaders.
 	Read
-	// BackgroundWrite delays no client, and is enough for a warning.
+	// BackgroundWrite steps delay no client. If they are slow, the store only warns the other stores.
 	BackgroundWrite
-	// ForegroundWrite delays clients, and can lead to a verdict.
+	// ForegroundWrite steps delay clients. If they are slow, the store itself may treat its disk as slow.
 	ForegroundWrite
 	kinds
 )

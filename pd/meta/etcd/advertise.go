@@ -40,8 +40,8 @@ func wildcardURL(m *etcdserverpb.Member) string {
 
 // fixPeerURL brings the URL that etcd has stored for this member in line with the configuration.
 //
-// This is what lets members turn TLS on one at a time: the restarted member still connects to the
-// plain ones, and connections in one direction carry Raft's messages in both.
+// This lets members turn TLS on one at a time. A member that has restarted with TLS can still dial the members
+// without TLS. The connections that it opens carry Raft's messages in both directions, so it can commit its new URL.
 func (s *Server) fixPeerURL(c Config) (err error) {
 	for range peerURLAttempts {
 		ctx, cancel := context.WithTimeout(s.client.Ctx(), peerURLTimeout)
@@ -67,7 +67,8 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 	}
 	for _, m := range list.Members {
 		urls := c.peerURLs(m)
-		if len(list.Members) == 1 || c.listsOwnAddr() { // it may have moved, and the others must not call the former address
+		// This member may have moved, and the others must not call its former address.
+		if len(list.Members) == 1 || c.listsOwnAddr() {
 			urls = []string{s.etcd.Config().AdvertisePeerUrls[0].String()}
 		}
 		if m.ID != uint64(s.etcd.Server.MemberID()) || slices.Equal(urls, m.PeerURLs) {
@@ -81,7 +82,8 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 	return nil
 }
 
-// listsOwnAddr reports whether a list of several members has the address that this one advertises.
+// listsOwnAddr reports whether --initial-cluster names several members, and gives this member the address that it
+// advertises.
 func (c Config) listsOwnAddr() bool {
 	listed, _ := c.members() // none after an error, which the start reports
 	return len(listed) > 1 && c.listedAddr(listed) == c.advertised(c.PeerAddr)

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// aloneName is the marker file that records that --alone was applied. Applying it permanently
-// drops all other members and their writes, so a restart with the same command must not do it
-// again after others have joined.
+// aloneName is the marker file that records that --alone was applied. That flag permanently drops all other members
+// and their writes. The marker keeps a restart with the same command line from dropping members that have joined
+// since.
 const aloneName = "alone"
 
 // dropsOthers reports whether --alone is set and has not been applied since the last start
@@ -22,7 +22,7 @@ func (c Config) dropsOthers() (bool, error) {
 	if !c.Alone {
 		err := os.Remove(mark)
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
-			err = durable.SyncDir(c.Dir) // a mark that came back would disable the next --alone
+			err = durable.SyncDir(c.Dir) // If a power failure brought the marker back, the next --alone would be ignored.
 		}
 		if err != nil {
 			return false, fmt.Errorf("remove the --alone marker: %w", err)

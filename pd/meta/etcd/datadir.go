@@ -44,9 +44,9 @@ func lockDir(dir string) (*os.File, error) {
 	return nil, fmt.Errorf("lock %s: %w", dir, err)
 }
 
-// syncFileNames persists the names of the log and the database that etcd creates
-// at its first start. etcd syncs only their content, and without its log it would
-// begin a new one under the old database.
+// syncFileNames syncs the directory entries of the log and the database that etcd creates at its first start. etcd
+// itself syncs only the files' contents. If a power failure lost the log, etcd would begin a new log under the old
+// database.
 func syncFileNames(dir string) error {
 	if err := errors.Join(durable.SyncDir(datadir.ToWALDir(dir)), durable.SyncDir(datadir.ToSnapDir(dir))); err != nil {
 		return fmt.Errorf("persist the files of the embedded etcd: %w", err)

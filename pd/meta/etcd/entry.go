@@ -32,22 +32,23 @@ type entry struct {
 
 // entrant decides whether a member with an empty directory bootstraps a cluster or joins one (R78).
 //
-// The flags cannot tell a first start from a lost disk, and a wrong guess lasts: a bootstrap writes a
-// log under an ID that derives from the address, so the member either votes as a member whose votes it has
-// forgotten, or never finds the others. The entrant therefore writes nothing until its peers have
-// given one of three answers:
+// The flags cannot tell a first start from a lost disk, and a wrong bootstrap cannot be undone. It writes a log under
+// a member ID that derives from the address. The process then either votes as a member whose earlier votes it has
+// forgotten, or never finds the others. The entrant therefore writes nothing until its peers have given one of three
+// answers:
 //
-//   - Their cluster has a member at this address that has never started. It becomes that member.
-//   - They serve a cluster. It joins with a new ID, in place of a dead member of its name.
-//   - A majority is empty too, and none of those has found a cluster. It bootstraps one.
+//   - Their cluster has a member at this address that has never started. This process becomes that member.
+//   - They serve a cluster. This process joins with a new ID, in place of a dead member of its name.
+//   - A majority is empty too, and has found no cluster. This process bootstraps a new cluster.
 //
-// For the last answer, the entrant itself answers at its peer address while it waits.
+// So that its peers can get the last answer too, the entrant answers at its peer address while it waits.
 type entrant struct {
 	config Config
 	listed []member
 	// willing is set while this process tells its peers that it is ready to bootstrap a cluster.
 	willing atomic.Bool
-	// majoritySince is when the willing peers became a majority, zero while they are none.
+	// majoritySince is when the peers that are ready to bootstrap became a majority. It is zero while they are not a
+	// majority.
 	majoritySince time.Time
 }
 
@@ -97,7 +98,7 @@ func (c Config) await(ctx context.Context, try func() error) error {
 	}
 }
 
-// answerPeers serves the peer address until stop, which frees it for etcd.
+// answerPeers serves the peer address until the returned function is called, which frees the address for etcd.
 func (e *entrant) answerPeers() (stop func(), err error) {
 	secure, err := e.config.TLS.ServerConfig()
 	if err != nil {
@@ -121,7 +122,7 @@ func (e *entrant) answerPeers() (stop func(), err error) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		_ = server.Serve(listener) // the peers report an address that does not answer
+		_ = server.Serve(listener) // If serving fails, the peers report that this address does not answer.
 	}()
 	return func() {
 		_ = server.Close()
@@ -153,8 +154,9 @@ func (e *entrant) try(ctx context.Context) (entry, error) {
 	return entry{members, true}, err
 }
 
-// checkMajority fails unless enough peers are willing to bootstrap. A silent peer may serve a smaller cluster
-// that is to grow, so a mere majority first gives it time to answer.
+// checkMajority fails unless enough peers are ready to bootstrap. If a majority is ready but some peer is silent, it
+// first gives that peer time to answer. The silent peer may already serve a smaller cluster, which the others are
+// meant to join.
 func (e *entrant) checkMajority(answers []peerAnswer, now time.Time) error {
 	var missing []string
 	for _, a := range answers {
@@ -175,13 +177,13 @@ func (e *entrant) checkMajority(answers []peerAnswer, now time.Time) error {
 	return fmt.Errorf("no quorum of placement drivers answers: start those at %s, or correct --initial-cluster", strings.Join(missing, " and "))
 }
 
-// isVacant reports whether m is meant for this process and has never started. It is an initial member that
-// comes late, or this process has added it before a crash.
+// isVacant reports whether the member m is meant for this process and has never started. That happens if this process
+// is an initial member that starts late, or if it added m and then crashed.
 func (e *entrant) isVacant(m *membership.Member) bool {
 	return len(m.ClientURLs) == 0 && e.config.hasPlaceOf(m, e.listed)
 }
 
-// hasPlaceOf reports whether m has this member's address, and its name or none yet.
+// hasPlaceOf reports whether m has this member's address, and has either this member's name or no name yet.
 func (c Config) hasPlaceOf(m *membership.Member, listed []member) bool {
 	return cmp.Or(m.Name, c.Name) == c.Name && slices.Contains(m.PeerURLs, c.url(c.listedAddr(listed)))
 }
@@ -198,7 +200,7 @@ func (e *entrant) takeVacancy(a peerAnswer) entry {
 	}
 	found := entry{existing: true}
 	for _, m := range a.members {
-		name := m.ID.String() // etcd matches the others by their addresses
+		name := m.ID.String() // Any name will do for the other members, because etcd matches them by their addresses.
 		if m == vacant {
 			name = e.config.Name
 		}

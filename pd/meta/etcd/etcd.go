@@ -42,13 +42,13 @@ type Config struct {
 	// Join are client addresses of running members. A new member joins them, replacing a dead
 	// member of its name.
 	Join []string
-	// Alone removes all other members, which must be permanently lost. It applies once, until a
-	// start without it.
+	// Alone removes all other members, which must be permanently lost. It takes effect only once: further starts
+	// ignore it until the member has been started without it.
 	Alone bool
 	TLS   tlsconfig.Files
 	Log   *slog.Logger
-	// HoldsLease, if set, reports whether a process of this name keeps a lease alive in a cluster. It
-	// reveals a member that the others reach, and this machine does not.
+	// HoldsLease, if set, reports whether a process of the given name keeps a lease alive in a cluster. A live lease
+	// shows that a member is running, even if this machine cannot reach it.
 	HoldsLease func(context.Context, *clientv3.Client, string) (bool, error)
 	// Waiting, if set, is told why Start has not returned yet.
 	Waiting func(cause error)
@@ -90,13 +90,13 @@ type Server struct {
 	etcd   *embed.Etcd
 	client *clientv3.Client
 	log    logCore
-	place  *os.File // locked
+	place  *os.File // the data directory, held open for its lock
 	close  sync.Once
 
 	relocation atomic.Pointer[Relocation]
 
 	files       tlsconfig.Files
-	authorities string // as they were before etcd read them
+	authorities string // the CA certificates, as read just before etcd started
 }
 
 // Start starts the member. With an empty directory or a new address it first waits for its peers, which
@@ -217,13 +217,14 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf.AutoCompactionMode = embed.CompactorModePeriodic
 	conf.AutoCompactionRetention = "1h"
 
-	// Members are close together, and etcd's leader often dies with the leading driver, which adds
-	// this timeout to the failover. It is half of etcd's default, and five heartbeats.
+	// The election timeout is five heartbeats, half of etcd's default. A short one works because members are close
+	// together. It matters because etcd's leader often dies with the leading driver, which adds this timeout to the
+	// failover.
 	conf.TickMs, conf.ElectionMs = 100, 500
 
-	// etcd judges a change of members by the state of its peer connections. That stays "inactive" if a
-	// dial to a peer's former IP address fails after the streams are up, and etcd then removes a
-	// member and refuses its replacement for ever. Config.checkGrowth asks the members instead.
+	// etcd's strict check allows a change of members only if its peer connections count as active. A connection stays
+	// "inactive" if a dial to the peer's former IP address fails after the streams are up. etcd would then remove a
+	// member, and refuse its replacement for ever. Config.checkGrowth asks the members directly instead.
 	conf.StrictReconfigCheck = false
 
 	conf.LogLevel = "warn"
@@ -313,8 +314,8 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 }
 
-// stopUnready stops a member that never found a quorum: etcd's own Close would
-// wait for ever for servers that begin only when it has.
+// stopUnready stops a member that never found a quorum. etcd's own Close would hang: it waits for servers that start
+// only once there is a quorum.
 func (s *Server) stopUnready() {
 	select {
 	case <-s.Ready():

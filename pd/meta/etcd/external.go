@@ -25,8 +25,8 @@ func Monitor(ctx context.Context, client *clientv3.Client, log *slog.Logger) {
 	}
 }
 
-// Inspect returns what threatens one member, with the remedy. It returns "" if
-// nothing does or the member does not answer, which /readyz reports.
+// Inspect describes why a member of an external etcd may become read-only, and the remedy. It returns "" if there is
+// no such risk. It also returns "" if the member does not answer, because /readyz reports that.
 func Inspect(ctx context.Context, client *clientv3.Client, endpoint string, maxRevisions int64) string {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -126,8 +126,9 @@ func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster 
 	}
 }
 
-// checkGrowth fails if the quorum would depend on a member that has not started yet. Only an odd
-// number of members needs a larger majority afterwards, and a single member has no other way to grow.
+// checkGrowth fails if adding a member would make the quorum depend on that member before it has started. Two cases
+// are not checked. An even number of members needs no larger majority afterwards, and a single member has no other
+// way to grow.
 func (c Config) checkGrowth(ctx context.Context, members []*etcdserverpb.Member) error {
 	if len(members)%2 == 0 || len(members) == 1 {
 		return nil
@@ -184,8 +185,9 @@ func (c Config) add(ctx context.Context, client *clientv3.Client, self string) (
 	}
 }
 
-// awaitListing waits until a member has applied the addition of self. A starting etcd asks any one
-// member for its list, and exits if it is not in it. A member that is down is not asked.
+// awaitListing waits until the member m has applied the addition of this process. A starting etcd asks an arbitrary
+// member for the list of members, and exits if it does not find itself there. A member that is down gives no list,
+// and need not be waited for.
 func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self string) {
 	if len(m.ClientURLs) == 0 {
 		return // it has never started
@@ -200,7 +202,8 @@ func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self s
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for {
-		// Serializable, because the quorum may need this member already.
+		// Use a serializable read. A linearizable one needs a quorum, which may already depend on the member that has
+		// not started yet.
 		list, err := client.MemberList(ctx, clientv3.WithSerializable())
 		if err != nil || slices.ContainsFunc(list.Members, func(m *etcdserverpb.Member) bool { return isAdded(m, self) }) {
 			return

@@ -16,8 +16,8 @@ const (
 	firstEntryPause  = 20 * time.Millisecond
 	maxEntryPause    = 500 * time.Millisecond
 	entryLogInterval = time.Minute
-	// restartGrace is how long a silent member may only be restarting. A bootstrap waits so long for it,
-	// and a member at another address is replaced after it. A dead driver's lease lasts about as long.
+	// restartGrace is how long a silent member is assumed to be restarting. A bootstrap waits this long for such a
+	// member, and so does the replacement of a member at another address. A dead driver's lease lasts about as long.
 	restartGrace = 5 * time.Second
 )
 

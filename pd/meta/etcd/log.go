@@ -10,8 +10,7 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// logCore hands etcd's log to ours. etcd tells at length what it does at info,
-// so only warnings and worse pass.
+// logCore passes etcd's log on to ours. Only warnings and errors pass, because etcd is verbose at the info level.
 type logCore struct {
 	log *slog.Logger
 	// quiet silences all: a member that is being closed reports each of its

@@ -123,8 +123,8 @@ type Port struct {
 	Peer bool
 }
 
-// PortsOf returns the published addresses of a member. It returns none while only one of the two
-// members has turned TLS on.
+// PortsOf returns the published addresses of the named member. It returns none if that member uses TLS and this
+// member does not, or the reverse.
 func (s *Server) PortsOf(name string) []Port {
 	for _, m := range s.etcd.Server.Cluster().Members() {
 		if m.Name == name && hasScheme(m.ClientURLs, Config{TLS: s.files}.url("")) {
@@ -134,8 +134,8 @@ func (s *Server) PortsOf(name string) []Port {
 	return nil
 }
 
-// Reach opens a new connection to a port. etcd's own connections prove too little: those that one
-// member has opened carry both directions, and they outlive a change of an address or a certificate.
+// Reach tests a port by opening a new connection to it. etcd's own connections do not prove that the port is
+// reachable. They may have been opened by the other member, or before an address or a certificate changed.
 func (s *Server) Reach(ctx context.Context, p Port) error {
 	c := Config{TLS: s.files}
 	if !p.Peer {

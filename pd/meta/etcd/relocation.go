@@ -20,21 +20,24 @@ import (
 )
 
 // etcd stores the addresses of its members, and ignores the configured ones after its first start. A copy of a
-// member's directory would therefore call the original's peers, and take the place of that member (R69). So a
-// start first compares the addresses:
+// member's directory would therefore call the original's peers, and take the place of that member (R69). So a start
+// first compares the stored and the configured addresses. If they differ:
 //
 //   - The only member of an etcd keeps its data.
 //   - Members that all have new addresses begin a new etcd. Its first leader imports the former keys.
-//   - One of several, whose list has its new address, gives up its data and joins, if its original is dead.
+//   - One of several members gives up its data and joins again, if --initial-cluster has its new address and the
+//     member at the old address is dead.
 //   - Any other member with a new address does not start.
 
 const (
-	// relocationName is the file of a Relocation. It exists until the driver has recorded that in etcd.
+	// relocationName is the file that holds a Relocation. It exists until the driver has recorded the relocation in
+	// etcd.
 	relocationName = "relocation.json"
 	// formerName keeps the files of the former etcd, in case the new addresses were a mistake.
 	formerName = "member.former"
-	// copyName marks a directory whose original was seen running. A supervisor starts a refused copy again and
-	// again, and it must not take the original's place at that one's next reboot.
+	// copyName is the file that marks a directory as a copy, once its original has been seen running. A supervisor
+	// keeps restarting a refused copy, which would otherwise take the original's place when the original next
+	// reboots.
 	copyName = "copy"
 )
 
@@ -66,7 +69,8 @@ func (c Config) relocate(ctx context.Context) (*Relocation, error) {
 	}
 	self, members, err := readMembers(c.Dir)
 	if err != nil {
-		c.Log.Warn("cannot tell whether this placement driver has a new address", "cause", err) // etcd names any damage
+		// If the files are damaged, etcd reports that when it starts.
+		c.Log.Warn("cannot tell whether this placement driver has a new address", "cause", err)
 	}
 	if self == nil || hasAddr(self.PeerURLs, c.advertised(c.PeerAddr)) || hasAddr(self.ClientURLs, c.advertised(c.ClientAddr)) {
 		return pending, nil
@@ -111,8 +115,8 @@ func hasAddr(urls []string, addr string) bool {
 	})
 }
 
-// checkAllNew checks the flags of a member that begins a new etcd at a new address. They must list no address of
-// a former member, which it would call. They may list this member alone only with --alone.
+// checkAllNew checks the flags of a member that begins a new etcd at a new address. The flags must list no address of
+// a former member, because the new etcd would call that address. A list with only this member also requires --alone.
 func (c Config) checkAllNew(self *membership.Member, former []*membership.Member) error {
 	configured, err := c.members()
 	if err != nil {

@@ -51,7 +51,8 @@ func firstAddr(urls []string) string {
 
 // Remove removes another member. The caller checks that the rest have a quorum: etcd does not.
 func (s *Server) Remove(ctx context.Context, m Member) error {
-	// A leader that removes itself stops, perhaps before the others know that the removal is committed.
+	// Take etcd's leadership from the member first. A leader that removes itself stops, perhaps before the others
+	// know that the removal is committed.
 	if server := s.etcd.Server; server.Lead() == m.ID {
 		if err := server.MoveLeader(ctx, m.ID, uint64(server.MemberID())); err != nil {
 			return fmt.Errorf("take the leadership of etcd from %s: %w", m.Name, err)

@@ -12,14 +12,14 @@ const (
 	// lock with a lease, outside the prefix of the records.
 	restartKey          = "/miruvor-restart"
 	restartLeaseSeconds = 15
-	// maxLockFailures is how often in a row etcd may fail before the member restarts without the
-	// lock: its old authorities may be the reason why it has no quorum.
+	// maxLockFailures is how often in a row taking the restart lock may fail before the member restarts without the
+	// lock. The member's outdated CA certificates may be the very reason why it has no quorum.
 	maxLockFailures = 5
 	lockTimeout     = time.Second
 )
 
-// AwaitRestart returns true when the authorities have changed since Start and no other member is
-// restarting. It returns false if ctx ends first, or the member has no authorities.
+// AwaitRestart returns true when the CA certificates have changed since Start and no other member is restarting. It
+// returns false if ctx ends first, or if no CA is configured.
 func (s *Server) AwaitRestart(ctx context.Context) bool {
 	if s.files.CA == "" {
 		return false

@@ -10,9 +10,9 @@ import (
 // A machine that boots without its data disk joins with an empty directory, which removes the member on
 // that disk. When the disk is back, the others refuse that member, and it has to join once more (R78).
 
-// Superseded reports whether the other members serve with a newer member that has the name and address of this
-// stopped one. It is false if an administrator has removed the member, or its name has moved to another address.
-// The member must not rejoin then.
+// Superseded reports whether this stopped member has been replaced: the others serve with a later member of the same
+// name and address. It is false if an administrator has removed this member, or if its name has moved to another
+// address. In those two cases the member must not rejoin.
 func (s *Server) Superseded(ctx context.Context, c Config) bool {
 	listed, err := c.members()
 	if err != nil {

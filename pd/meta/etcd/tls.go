@@ -15,7 +15,7 @@ import (
 func (c Config) tls() transport.TLSInfo {
 	info := transport.TLSInfo{CertFile: c.TLS.Cert, KeyFile: c.TLS.Key, TrustedCAFile: c.TLS.CA, ClientCertAuth: c.TLS.CA != ""}
 	if c.TLS.RequireRole {
-		// The role replaces etcd's check of the source address, which fails behind NAT.
+		// Checking the certificate's role replaces etcd's check of the source address, which fails behind NAT.
 		info.AllowedCNs, info.SkipClientSANVerify = []string{tlsconfig.NodeName}, true
 	}
 	return info

@@ -1,6 +1,5 @@
-// Package etcdtest gives tests a real etcd: one member per test binary, in
-// which each test sees a part of its own, or one that a test has for itself.
-// Only tests import it.
+// Package etcdtest gives tests a real etcd. The tests of one binary usually share a member, each under its own key
+// prefix. A test can also start a private member. Only tests import this package.
 package etcdtest
 
 import (
@@ -73,8 +72,8 @@ func start() (*Member, error) {
 	return m, nil
 }
 
-// awaitServing waits for a response. Ready comes earlier, while etcd still sets up its listeners.
-// That reads os.Stderr, which testing.M.Run replaces: a data race.
+// awaitServing waits until the member answers a request. Waiting for Ready is not enough, because etcd is then still
+// setting up its listeners. That setup reads os.Stderr, and would race with testing.M.Run, which replaces os.Stderr.
 func (m *Member) awaitServing() error {
 	c, err := etcd.Dial([]string{m.addr}, tlsconfig.Files{}, nil)
 	if err != nil {
@@ -94,8 +93,7 @@ func (m *Member) stop() {
 	_ = os.RemoveAll(m.dir)
 }
 
-// Client connects to the member. Clients of one test see the same keys, those
-// of others none of them.
+// Client connects to the member. All clients of one test see the same keys, and no keys of other tests.
 func (m *Member) Client(t testing.TB) *clientv3.Client {
 	t.Helper()
 	c, err := etcd.Dial([]string{m.addr}, tlsconfig.Files{}, nil)
