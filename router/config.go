@@ -31,8 +31,8 @@ type Placement interface {
 // Off is the address that disables a listener.
 const Off = "off"
 
-// minAccessAge is the lowest Config.MaxAccessAge. The placement driver confirms the users every second, and a
-// few late confirmations must not make the router refuse its clients.
+// minAccessAge is the lowest Config.MaxAccessAge. Every second the placement driver confirms that the router's list
+// of users is current. A few late confirmations must not make the router refuse its clients.
 const minAccessAge = 5 * time.Second
 
 // maxWriteInterval is the highest Config.WriteInterval. The interval also delays the requests by which watches
@@ -51,30 +51,30 @@ const memoryWarningEvery = time.Minute
 
 // Config configures a Router.
 //
-// The daemon derives the fields marked "by memory" from --memory (internal/process/memory/router.go). Their
-// stated defaults apply only to other callers, such as tests.
+// The daemon computes the fields marked "derived from --memory" in internal/process/memory/router.go. Their fixed
+// defaults apply only to other callers, such as tests.
 type Config struct {
-	// Memory bounds the sum of the budgets below. DivideMemory sets it. Default: they are independent.
+	// Memory bounds the sum of the byte limits below. DivideMemory sets it. Default: the limits are independent.
 	Memory *memory.Router
 	// Addr serves gRPC. Default 127.0.0.1:7400.
 	Addr string
-	// MaxClients bounds the connections of gRPC clients. By memory, or 10,000; the calls
-	// of a further one are answered BUSY, and it is closed.
+	// MaxClients bounds the connections of gRPC clients. A connection over the limit has its calls answered BUSY, and
+	// is closed. Default: derived from --memory, or 10,000.
 	MaxClients int
-	// MaxHeldBytes bounds the large responses that gRPC clients have not read. By memory, or 256 MiB;
-	// beyond it reads fail with BUSY.
+	// MaxHeldBytes bounds the large responses that gRPC clients have not read. Beyond the limit, reads fail with
+	// BUSY. Default: derived from --memory, or 256 MiB.
 	MaxHeldBytes int64
 	// RedisAddr serves the Redis protocol. Default 127.0.0.1:7401; Off disables it.
 	RedisAddr string
-	// RedisMaxClients bounds the connections of Redis clients. By memory, or 10,000.
+	// RedisMaxClients bounds the connections of Redis clients. Default: derived from --memory, or 10,000.
 	RedisMaxClients int
-	// RedisMaxHeldBytes bounds the large commands and answers of all Redis clients
-	// together. By memory, or 256 MiB; beyond it they are refused.
+	// RedisMaxHeldBytes bounds the large commands and answers of all Redis clients together. Beyond the limit they
+	// are refused. Default: derived from --memory, or 256 MiB.
 	RedisMaxHeldBytes int64
 	// RedisMaxCursors bounds the stored SCAN cursors. Default 65,536. Evicting a cursor ends its
 	// scan.
 	RedisMaxCursors int
-	// RedisAllowFlush allows FLUSHALL in the root, and FLUSHDB in its database 0.
+	// RedisAllowFlush allows FLUSHALL in the root namespace, and FLUSHDB in database 0 of that namespace.
 	RedisAllowFlush bool
 	// RedisSplitMulti lets EXEC run one transaction for each tag instead of one over all its keys.
 	RedisSplitMulti bool
@@ -82,7 +82,8 @@ type Config struct {
 	RedisMultiKey string
 	// RedisPipelines is how pipelined commands on different keys run: "concurrent", the default, or "ordered".
 	RedisPipelines string
-	// RedisNamespace is the namespace of those Redis clients whose user and token name none. Default: the root.
+	// RedisNamespace is the namespace of a Redis client if neither its user nor its token specifies a namespace.
+	// Default: the root namespace.
 	RedisNamespace string
 	// RedisKeyspaceEvents is the value of notify-keyspace-events for namespaces that have none. Default: none.
 	RedisKeyspaceEvents string
@@ -99,9 +100,9 @@ type Config struct {
 	SentinelNoPassword bool
 	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off disables it.
 	HTTPAddr string
-	// HTTPMaxClients bounds the connections of HTTP clients. By memory, or 10,000.
+	// HTTPMaxClients bounds the connections of HTTP clients. Default: derived from --memory, or 10,000.
 	HTTPMaxClients int
-	// HTTPMaxBodyBytes bounds the bodies of all HTTP clients together. By memory, or 256 MiB.
+	// HTTPMaxBodyBytes bounds the bodies of all HTTP clients together. Default: derived from --memory, or 256 MiB.
 	HTTPMaxBodyBytes int64
 	// HTTPHosts, unless empty, are the only names that HTTPAddr serves, beside localhost and ConsoleHosts.
 	HTTPHosts []string
@@ -133,7 +134,8 @@ type Config struct {
 	// MaxInflight bounds the requests that the router works on at once. Default
 	// 16,384; one more is answered BUSY at once.
 	MaxInflight int
-	// MaxInflightBytes bounds the bytes of those requests. By memory, or 256 MiB.
+	// MaxInflightBytes bounds the bytes of the requests that the router works on at once. Default: derived from
+	// --memory, or 256 MiB.
 	MaxInflightBytes int64
 	// MaxQueueDelay is how long requests may wait in the router to be sent to a
 	// store; while they wait longer, further ones for that store are answered
@@ -159,14 +161,15 @@ type Config struct {
 	// ScanSendTimeout is how long a scan waits for its gRPC client to read the next message before it
 	// fails. Default 30 s.
 	ScanSendTimeout time.Duration
-	// ScanWindowBytes is what one scan buffers, shared among the shards. By memory, or
-	// 8 MiB. Records larger than a shard's part come one at a time, so the true
-	// bound is the window plus one record per shard.
+	// ScanWindowBytes is the size of one scan's buffer, which is divided among the shards. Records larger than a
+	// shard's part come one at a time, so the true bound is this size plus one record per shard. Default: derived
+	// from --memory, or 8 MiB.
 	ScanWindowBytes int
-	// MaxWatches bounds the open watches. By memory, or 10,000; one more is answered BUSY.
+	// MaxWatches bounds the open watches. A further watch is answered BUSY. Default: derived from --memory, or
+	// 10,000.
 	MaxWatches int
-	// WatchRingBytes bounds the recent changes that are kept for watches that fall behind. By
-	// memory, or 64 MiB.
+	// WatchRingBytes bounds the recent changes that are kept for watches that fall behind. Default: derived from
+	// --memory, or 64 MiB.
 	WatchRingBytes int
 	// LeaveDelay is how long a stopping router keeps serving, unlisted and not ready, so that load
 	// balancers notice. Default 0.
@@ -231,7 +234,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// DivideMemory sets Memory, and the fields marked "by memory" that are zero.
+// DivideMemory sets Memory, and each field marked "derived from --memory" that is still zero.
 func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	m := &memory.Router{
 		Requests: memory.Size(c.MaxInflightBytes), Responses: memory.Size(c.MaxHeldBytes),
@@ -249,8 +252,8 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	return plan
 }
 
-// FitConnections lowers the limits on client connections in proportion, until their sum does not exceed most. It
-// returns the sum before that. Call it after DivideMemory.
+// FitConnections lowers the limits on client connections in proportion, until their sum does not exceed the given
+// maximum. It returns the original sum. Call it after DivideMemory.
 func (c *Config) FitConnections(most int) (wanted int) {
 	wanted = c.MaxClients
 	for _, listener := range []struct {

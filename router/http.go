@@ -37,7 +37,7 @@ func (c Config) checkHosts() error {
 	return cmp.Or(rest.Hosts(c.HTTPHosts).Check("http-hosts"), rest.Hosts(c.ConsoleHosts).Check("console-hosts"))
 }
 
-// servedHosts is empty if every name is served.
+// servedHosts returns the host names that the HTTP listener accepts. An empty result means that it accepts all.
 func (c Config) servedHosts() rest.Hosts {
 	if len(c.HTTPHosts) == 0 {
 		return nil

@@ -21,7 +21,7 @@ type Cut struct {
 	// Token is for [Range.Cut], [Source.Cut] and [Client.ReleaseCut]. It is valid on every router, and
 	// grants no rights.
 	Token []byte
-	// Time is the moment, by the router's clock.
+	// Time is the moment that the cut captures, by the router's clock.
 	Time time.Time
 	// Pause is the longest for which a shard held writes back.
 	Pause time.Duration
@@ -59,7 +59,8 @@ func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 	})
 }
 
-// callUnary repeats a call on other routers as a scan would, after the errors that mayRepeat accepts.
+// callUnary makes a unary gRPC call. After an error that mayRepeat accepts, it retries on other routers, in the same
+// way as a scan.
 func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
 	span := startSpan(ctx, operation)
 	defer span.end()

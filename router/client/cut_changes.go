@@ -17,8 +17,9 @@ func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
 	return cut, err
 }
 
-// CutChanges returns a page of the records of a held cut that were written after a position of an earlier
-// one. It needs read on all keys. It fails with the reason HISTORY_GONE if the changes are no longer known.
+// CutChanges returns a page of the records that were written between two cuts from [Client.CreateHeldCut]. The token
+// identifies the later cut, and the argument after is a position of the earlier cut. The call needs read permission
+// on all keys. It fails with the reason HISTORY_GONE if the changes are no longer known.
 func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (page *kvpb.CutChangesResponse, err error) {
 	err = c.callUnary(ctx, "cut_changes", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		page, err = router.CutChanges(ctx, &kvpb.CutChangesRequest{Token: token, After: after})
@@ -27,9 +28,9 @@ func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPo
 	return page, err
 }
 
-// DumpAtCut returns the piece that begins at an offset of a collection, as it was at a cut. stretches optionally
-// selects elements: its numbers say alternately how many to take and how many to skip. They need a cut from
-// [Client.CreateHeldCut].
+// DumpAtCut reads a collection as it was at a cut, and returns the piece that begins at offset. The optional numbers
+// in stretches select elements: they say alternately how many to take and how many to skip. Such a selection needs a
+// cut from [Client.CreateHeldCut].
 func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	p, err := c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
 	if err == nil && p.Type == TypeString {

@@ -107,8 +107,8 @@ type deletion struct {
 	ambiguous bool // an unreported step may have been applied
 }
 
-// finalError returns the error for the caller. A refusal of the last attempt must not hide
-// earlier steps.
+// finalError returns the error for the caller. A refusal promises that nothing was deleted, so it becomes an unknown
+// outcome if an earlier step may have deleted keys.
 func (d *deletion) finalError(failed *Error) *Error {
 	if failed.Kind == kvpb.Kind_KIND_REFUSED && (d.ambiguous || d.deleted > 0) {
 		failed.Kind = kvpb.Kind_KIND_UNKNOWN

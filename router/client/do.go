@@ -28,9 +28,9 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 	return response, err
 }
 
-// tryRouters tries one router after another until it gets a response, a permanent error or the
-// deadline. A write is retried in its session, so it takes effect once. Once an attempt's
-// outcome is unknown, so is the call's, unless a later attempt returns it.
+// tryRouters tries one router after another until it gets a response or a permanent error, or the deadline passes. A
+// write is retried in its session, so it takes effect once. If the outcome of any attempt is unknown, the call
+// reports an unknown outcome, unless a later attempt returns the write's result.
 func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -87,14 +87,16 @@ func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*
 	}
 }
 
-// syncClock adopts a store's time. With a lagging clock, later writes would also look expired.
+// syncClock sets the session's clock to the store's time, if the error reports that time. Otherwise a client whose
+// clock lags would have its later writes refused as expired too.
 func (c *Client) syncClock(e *Error) {
 	if e.nowMs != 0 && c.session != nil {
 		c.session.SyncClock(e.nowMs)
 	}
 }
 
-// retryable reports whether a retry is safe (no effect, or a session) and may succeed.
+// retryable reports whether a retry is safe and may succeed. A retry is safe if the failed attempt had no effect, or
+// if a session filters out duplicates.
 func retryable(e *Error, write, inSession bool) bool {
 	if e.cause != nil && (errors.Is(e.cause, context.Canceled) || errors.Is(e.cause, context.DeadlineExceeded) ||
 		errors.Is(e.cause, callstream.ErrDeadline) || errors.Is(e.cause, callstream.ErrClosed)) {
@@ -178,7 +180,7 @@ func (e *endpoint) outcome(call *callstream.Call, write bool) (*kvpb.Response, *
 	}
 }
 
-// unsent explains an attempt that surely had no effect.
+// unsent returns the error for an attempt that certainly had no effect.
 func (e *endpoint) unsent(cause error) *Error {
 	switch {
 	case errors.Is(cause, callstream.ErrBusy):
@@ -191,7 +193,7 @@ func (e *endpoint) unsent(cause error) *Error {
 	return failure(cause, kvpb.Reason_REASON_SHUTTING_DOWN, "router %s is unavailable: %v", e.addr, cause)
 }
 
-// lost explains an attempt that may have had its effect.
+// lost returns the error for an attempt that may have taken effect.
 func (e *endpoint) lost(cause error, write bool) *Error {
 	late := errors.Is(cause, callstream.ErrDeadline) || errors.Is(cause, context.DeadlineExceeded) || errors.Is(cause, context.Canceled)
 	switch {

@@ -101,8 +101,9 @@ func (e *endpoint) ping(ctx context.Context) error {
 	}
 }
 
-// identify returns nil if the peer is a router. It asks the health service first, which needs no
-// credentials. A proxy may answer that itself, so only a call proves that KV is missing.
+// identify returns nil if the peer is a router. It asks the health service first, which needs no credentials. A proxy
+// may answer health checks in the router's place, so only a call to the KV service can prove that the peer lacks that
+// service.
 func (e *endpoint) identify(ctx context.Context) error {
 	_, err := healthpb.NewHealthClient(e.conn).Check(ctx, &healthpb.HealthCheckRequest{Service: kvpb.KV_ServiceDesc.ServiceName})
 	if code := status.Code(err); code != codes.NotFound && code != codes.Unimplemented {

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// writeWindowBytes of large writes may be in flight for each router. A router stops reading a
-	// stream at 64 MiB, and small calls would then wait too.
+	// writeWindowBytes bounds the bytes of large writes in flight for each router. Without the bound they could reach
+	// the 64 MiB at which a router stops reading a stream, and small calls would have to wait too.
 	writeWindowBytes = 16 << 20
 	// largePauseFactor stretches the backoff of a large write that a router was too busy for,
 	// because each attempt sends all of it again.

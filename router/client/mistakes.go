@@ -55,7 +55,8 @@ func (o writeOptions) op(w *kvpb.Write) Op {
 	switch {
 	case o.when != 0 && w.GetExpire() == nil:
 		o.refusal = refuseOnlyWhen
-	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()): // ignoring this expiry keeps no key too long
+	// Ignoring the expiry of a delete, or the expiry Never, cannot make a key live too long.
+	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()):
 		o.warning = warnExpiry
 	case dropsExpiry:
 		o.refusal = refuseExpiry

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// selection sends the namespace and the database with each call. The router translates the keys.
-// A client that uses full keys has none.
+// selection is the namespace and the database that a client has selected. Both are sent with each call, and the
+// router adds their prefix to the keys. A client whose keys already include the prefix has no selection.
 type selection struct {
 	pairs []string // the keys and values of the gRPC metadata
 	// confirmed identifies the key prefix that a router first reported for the selection. All later calls send
@@ -96,8 +96,8 @@ func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error
 	return nil
 }
 
-// skipOldRouter returns the error of a failed attempt. Once any router has confirmed the selection, one
-// that is too old for it counts as unreachable, so that the call waits for the others.
+// skipOldRouter returns the error of a failed attempt. Once any router has confirmed the selection of namespace and
+// database, a router that is too old for selections counts as unreachable. The call then waits for the other routers.
 func (s *selection) skipOldRouter(failed *Error, router *endpoint) *Error {
 	if s == nil || s.confirmed.Load() == nil || !isOldRouter(failed.cause) {
 		return failed

@@ -6,9 +6,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// SetMode gives a mode to each shard whose epoch is lower, and returns the distinct modes of all shards. With
-// nil it only reads them. It is for miructl's standby and needs the role admin. After an error some shards
-// may have the mode; the call can be repeated.
+// SetMode sets the mode of each shard whose current mode has a lower epoch than the given mode. It returns the
+// distinct modes of all shards. If mode is nil, it changes nothing. It is for miructl's standby commands and needs
+// the role admin. After an error some shards may have the new mode; the call can be repeated.
 func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint64) ([]*kvpb.Mode, error) {
 	var got *kvpb.SetModeResponse
 	err := c.callUnary(ctx, "set_mode", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
@@ -18,8 +18,8 @@ func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint
 	return got.GetModes(), err
 }
 
-// StandbyWriter writes to a standby whose mode has its epoch. Its writes have no session, so it repeats none
-// whose outcome is unknown.
+// StandbyWriter writes to a standby cluster. The writer's epoch must equal the epoch that [Client.SetMode] has set
+// there. No session filters out duplicates, so the writer never retries a write whose outcome is unknown.
 type StandbyWriter struct {
 	client *Client
 	epoch  uint64

@@ -27,7 +27,7 @@ func TLSFiles(ca, cert, key string) (credentials.TransportCredentials, error) {
 	return creds, nil
 }
 
-// filesError names the arguments of TLSFiles where its cause names flags.
+// filesError rewords an error that mentions command-line flags, so that it names the arguments of TLSFiles instead.
 type filesError struct{ cause error }
 
 func (e filesError) Error() string {

@@ -38,14 +38,16 @@ type TokenFunc func(ctx context.Context) (string, error)
 // Token calls the function.
 func (f TokenFunc) Token(ctx context.Context) (string, error) { return f(ctx) }
 
-// tokenReadPause protects the source from a client whose calls are all refused.
+// tokenReadPause is the minimum time between two reads of a TokenSource. It protects the source from a client whose
+// calls are all refused.
 const tokenReadPause = 100 * time.Millisecond
 
-// tokens holds the token of Options.TokenSource that new gRPC calls send. Without a source that token
-// is empty and never replaced.
+// tokens holds the token of Options.TokenSource that new gRPC calls send. Without a source that token is empty and
+// never replaced.
 //
-// An attempt notes the token before it starts, so it sends that one or a later one. After a refusal it is
-// repeated only if the noted token has been replaced. A stream sends its token once, so it ends then too.
+// Each attempt of a call notes the current token before it starts, and sends either that token or a later one. A
+// refused attempt is repeated only if the noted token has been replaced. A stream sends its token only when it opens,
+// so the stream is ended when that token is replaced.
 type tokens struct {
 	source  TokenSource
 	timeout time.Duration // of one read
@@ -58,7 +60,7 @@ type tokens struct {
 // token is one result of a source.
 type token struct {
 	text   string
-	inUse  context.Context // ends when it is replaced
+	inUse  context.Context // ends when this token is replaced
 	retire context.CancelFunc
 }
 
@@ -80,8 +82,8 @@ func openTokens(ctx context.Context, o Options) (*tokens, error) {
 	return t, nil
 }
 
-// replaceRefused reads the source again if the error failed says that a router has refused the token sent. It
-// then records in failed that a retry would send another token, or why no new token is available.
+// replaceRefused reads the source again if a router has refused the token that an attempt sent. It then records in
+// the attempt's error that a retry would send another token, or why no new token is available.
 func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token, deadline time.Time) {
 	if t.source == nil || failed.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 		return
@@ -151,7 +153,8 @@ func (t *token) bind(ctx context.Context) context.Context {
 	return ctx
 }
 
-// explainEnd names the cause for which bind has ended a stream. gRPC reports only a cancellation.
+// explainEnd returns a clearer error for a stream that ended because its token was replaced (see bind). gRPC reports
+// only a cancellation.
 func (t *token) explainEnd(err error) error {
 	if err != nil && t.inUse.Err() != nil {
 		return errors.New("the token was replaced")

@@ -20,13 +20,14 @@ type span struct {
 	traceparent string     // empty unless it is sampled
 }
 
-// hasProvider reports whether the application has set a tracer provider. OpenTelemetry's placeholder
-// allocates for each span, and only its type tells it apart.
+// hasProvider reports whether the application has set a tracer provider. Until then OpenTelemetry returns a
+// placeholder, which is worth avoiding because it allocates for each span. The placeholder can be recognized only by
+// its type.
 func hasProvider() bool {
 	return reflect.TypeOf(otel.GetTracerProvider()).String() != "*global.tracerProvider"
 }
 
-// startRequestSpan names the span for the request's field, such as put.
+// startRequestSpan starts a span that is named after the kind of the request, such as put.
 func startRequestSpan(ctx context.Context, r *kvpb.Request) span {
 	if !hasProvider() {
 		return span{}

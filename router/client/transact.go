@@ -61,7 +61,7 @@ type Tx struct {
 
 	conflicts int // how many earlier runs have conflicted
 
-	// These detect a goroutine that outlives the function.
+	// These fields detect a goroutine that still uses the Tx after the function given to Transact has returned.
 	pendingReads      atomic.Int32
 	ended, committing atomic.Bool
 }

@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// hotKeys lets the calls of Transact that conflict on a key run one at a time, first come first served.
-// Otherwise they spoil each other's runs, and those that have failed most pause longest.
+// hotKeys lets the calls of Transact that conflict on a key run one at a time, first come first served. Otherwise the
+// calls keep invalidating each other's reads, and the calls that have failed most back off longest.
 //
-// A call queues after its first conflict, or instead of its first commit if a key has a queue. A turn
-// decides only who runs: the commit still compares all that was read. A call waits only for a part of its
-// time, and then runs without a turn, so a stuck or nested call cannot block it for good.
+// A call joins a key's queue after its first conflict. If the key already has a queue, the call joins it instead of
+// trying its first commit. The queue decides only which call runs: the commit still compares all that was read. A
+// call waits only for a part of its timeout and then runs out of turn, so a stuck or nested call cannot block it for
+// good.
 type hotKeys struct {
 	mu   sync.Mutex
 	keys map[string]*hotKey // the keys whose turn some call holds or waits for

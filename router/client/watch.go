@@ -19,7 +19,7 @@ type Watch struct {
 	// WithState yields the present records first, between [EventReset] and [EventReady]. It does so
 	// again whenever the watch cannot resume, instead of failing with [ErrHistoryGone].
 	WithState bool
-	// ResumeToken continues an earlier watch of the same keys, after the event that had it.
+	// ResumeToken continues an earlier watch of the same keys, after the event that carried this token.
 	ResumeToken []byte
 	// KeysOnly leaves the values out.
 	KeysOnly bool
@@ -37,9 +37,10 @@ const (
 	// EventDelete and EventExpire have the key and the version of its removal.
 	EventDelete
 	EventExpire
-	// EventReset begins the state: forget all records of the watched keys.
+	// EventReset precedes the current records of the watched keys. The caller must forget the records that it has.
 	EventReset
-	// EventReady says that the watch is established, and the state complete. No write after it is missed.
+	// EventReady says that the watch is established, and that all initial records, if requested, have been yielded.
+	// No write after this event is missed.
 	EventReady
 	// EventProgress has nothing but a newer ResumeToken. None comes during an outage.
 	EventProgress
@@ -66,14 +67,15 @@ type Event struct {
 	// Command names the change of a collection as Redis's keyspace events do, such as "hset". The event
 	// has no elements: read them with [Client.Dump].
 	Command string
-	// ResumeToken, if not nil, resumes exactly after this event. One comes within a second of a change.
+	// ResumeToken, if not nil, resumes a watch exactly after this event. An event with a token comes within a second
+	// of each change.
 	ResumeToken []byte
 	// Cause is the error that has interrupted the watch, in an [EventInterrupted].
 	Cause error
 }
 
-// ErrHistoryGone matches the error of a watch that cannot go on without a gap. Watch again without
-// the token, and with the state.
+// ErrHistoryGone matches the error of a watch that cannot go on without a gap. Start a new watch that has WithState
+// set and no ResumeToken.
 var ErrHistoryGone = errors.New("history gone")
 
 // Watch yields every change of the selected keys once, each key's in the order of its versions,

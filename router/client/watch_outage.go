@@ -67,7 +67,8 @@ func (s *watcher) endOutage() bool {
 	return !s.reportOutages || s.yield(Event{Kind: EventCaughtUp}, nil)
 }
 
-// watchPauseFactor stretches the backoff to a second at most: thousands of watches fail together.
+// watchPauseFactor lengthens the backoff of watches, up to one second. Thousands of watches can fail together, and
+// then all retry.
 const watchPauseFactor = 10
 
 // prepareRetry waits before the next stream. It returns false if ctx has ended.

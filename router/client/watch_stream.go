@@ -50,8 +50,8 @@ type watchStream struct {
 	controls      []*kvpb.WatchControl
 }
 
-// subscription is one watch on a stream. The router sends it at most kvpb.WatchWindowBytes beyond
-// what it has acknowledged. That bounds the inbox, so a slow watch never holds up the stream.
+// subscription is one watch on a stream. The router sends at most kvpb.WatchWindowBytes that the subscription has not
+// acknowledged. The inbox can therefore take all that arrives, and a slow watch never holds up the stream.
 type subscription struct {
 	stream  *watchStream
 	id      uint64
@@ -154,7 +154,8 @@ func (s *watchStream) checkHealth(ctx context.Context, channel *grpc.ClientConn)
 	}
 }
 
-// send writes the queued controls to the stream. It ignores errors, because gRPC reports their cause to receive.
+// send writes the queued control messages to the stream. It ignores errors, because gRPC reports their cause to the
+// goroutine that reads the stream.
 func (s *watchStream) send(ctx context.Context, wire watchWire) {
 	for {
 		select {

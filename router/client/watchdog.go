@@ -39,8 +39,8 @@ func (p *watchdog) deadline(ctx context.Context) time.Time {
 	return until
 }
 
-// try makes an attempt, preferably at another router than the last. Its context ends when the router
-// is unresponsive, which gRPC detects too late.
+// try makes an attempt, preferably at another router than the last attempt used. It cancels the attempt if the router
+// becomes unresponsive, because gRPC would detect that too late.
 func (p *watchdog) try(ctx context.Context, call func(context.Context, kvpb.KVClient) error) error {
 	e := p.client.pick(p.router)
 	p.router = e

@@ -70,7 +70,7 @@ func writeOf(a *kvpb.WriteAnswer) Write {
 	return Write{}
 }
 
-// written is what most answers have in common.
+// written has the getters that the responses to most kinds of write share.
 type written interface {
 	GetApplied() bool
 	GetVersion() uint64

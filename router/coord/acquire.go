@@ -39,8 +39,8 @@ func contend(ctx context.Context, kv *client.Client, key string, owner []byte, o
 	return c.claim, nil
 }
 
-// waitAndTry continues after an attempt that failed with the error last. If the key is held, it tries again
-// after each removal of the key. Otherwise it pauses and tries once.
+// waitAndTry continues after a failed attempt, given that attempt's error. If the key is held, it tries again after
+// each removal of the key. Otherwise it pauses and tries once.
 func (c *contender) waitAndTry(ctx context.Context, last error) error {
 	if !errors.Is(last, ErrHeld) {
 		if !pause(ctx, retryPause()) {
@@ -48,7 +48,8 @@ func (c *contender) waitAndTry(ctx context.Context, last error) error {
 		}
 		return c.try(ctx)
 	}
-	// One watch serves all attempts. It begins with the state, so it cannot miss a release.
+	// One watch serves all attempts. It first reports the key's current state, so a release before the watch began is
+	// not missed.
 	holder := awaited{kv: c.claim.kv, key: c.claim.key, ttl: c.claim.options.TTL}
 	for removal, err := range holder.removals(ctx) {
 		if err != nil {
@@ -68,7 +69,8 @@ func (c *contender) waitAndTry(ctx context.Context, last error) error {
 func (c *contender) try(ctx context.Context) error {
 	w, err := c.put(ctx, client.IfAbsent())
 	if err == nil && !w.Applied && w.Previous != nil && bytes.Equal(w.Previous.Value, c.claim.owner) {
-		// An earlier attempt has created the key, at a time that is not known.
+		// An earlier attempt has created the key, and it is not known when its TTL began. Write the key again to
+		// restart the TTL.
 		w, err = c.put(ctx, client.IfValue(c.claim.owner))
 	}
 	if err != nil || w.Applied {

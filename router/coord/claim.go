@@ -50,7 +50,8 @@ type Claim struct {
 	stopped chan struct{}
 }
 
-// begin starts to renew a key whose write was sent at that time and got that version.
+// begin starts to renew the key. Its arguments say when the first write of the key was sent, and which version that
+// write created.
 func (c *Claim) begin(ctx context.Context, sent time.Time, version uint64) {
 	c.ctx, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.fence, c.version = version, version
@@ -81,21 +82,21 @@ func (c *Claim) lapse() {
 	c.end(cause)
 }
 
-// remaining is the time until the claim is lost. The monotonic clock stops while a machine is
-// suspended, and the wall clock can be set back, so the one that has advanced more counts.
+// remaining is the time until the claim is lost. It uses whichever of two clocks has advanced more, because the
+// monotonic clock stops while a machine is suspended, and the wall clock can be set back.
 func (c *Claim) remaining() time.Duration {
 	renewed, now := *c.renewed.Load(), time.Now()
 	return c.options.validity() - max(now.Sub(renewed), now.Round(0).Sub(renewed.Round(0)))
 }
 
-// Fence is higher than that of every earlier claim on the key, and stays the same while the claim
-// lasts. Send it with each request to a protected resource, which must refuse a lower number than
-// it has seen.
+// Fence returns the claim's fencing number. The number is higher than that of every earlier claim on the key, and
+// stays the same while the claim lasts. Send it with each request to a protected resource, which must refuse a lower
+// number than it has seen.
 func (c *Claim) Fence() uint64 { return c.fence }
 
-// Held is a comparison for a transaction on any keys; those with the {tag} of the claim's key are
-// the cheapest. It holds only while the key is this claim's, so it needs no clock. It never holds
-// for a claim of [Register], which is not exclusive.
+// Held returns a transaction condition that is true only while the key belongs to this claim. The condition depends
+// on no clock. The transaction may use any keys, but keys with the {tag} of the claim's key are the cheapest. The
+// condition is never true for a claim of [Register], which is not exclusive.
 func (c *Claim) Held() client.Comparison {
 	if c.owner == nil {
 		return client.Compare(c.key, client.IfVersion(1)) // below the version of any record
@@ -144,7 +145,8 @@ func (c *Claim) ifOwn() client.WriteOption {
 	return client.IfValue(c.owner)
 }
 
-// keep renews the key until the claim ends. A timer ends it in time, even if a call hangs.
+// keep renews the key until the claim ends. A timer ends the claim when its validity runs out, even if a renewal
+// hangs.
 func (c *Claim) keep() {
 	defer close(c.stopped)
 	timeUp := time.AfterFunc(c.remaining(), c.lapse)

@@ -28,7 +28,7 @@ type Leader struct {
 	Value string
 }
 
-// NewElection names an election. It makes no call.
+// NewElection returns the election on a key. It does not contact the cluster.
 func NewElection(kv *client.Client, key string, o Options) *Election {
 	return &Election{kv: kv, key: key, options: o}
 }
@@ -39,7 +39,7 @@ func (e *Election) Campaign(ctx context.Context, value string) (*Claim, error) {
 	return NewMutex(e.kv, e.key, e.options).acquire(ctx, rand.Text()+" "+value, true)
 }
 
-// Leader reads the present leader. One that has died is named until its key expires.
+// Leader reads the present leader. A leader that has died is still returned until its key expires.
 func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	record, _, err := e.kv.Get(ctx, []byte(e.key))
 	if err != nil {
@@ -48,9 +48,9 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	return leaderOf(record.Value), nil
 }
 
-// Observe yields the present leader and then each change, until ctx ends. Between two leaders it
-// may yield the zero value. It outlasts outages in silence, and may skip a term that has ended before
-// the watch has caught up with it. An error ends the iteration.
+// Observe yields the present leader and then each change, until ctx ends. Between two leaders it may yield the zero
+// value. It continues through outages without reporting them, and may skip a leader whose term ended before the watch
+// caught up. An error ends the iteration.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return valuesOf(e.views(ctx, false))
 }
@@ -63,7 +63,7 @@ func (e *Election) Follow(ctx context.Context) iter.Seq2[View[Leader], error] {
 
 func (e *Election) views(ctx context.Context, reportOutages bool) iter.Seq2[View[Leader], error] {
 	return func(yield func(View[Leader], error) bool) {
-		if e.key == "" { // that would watch all keys
+		if e.key == "" { // a watch with an empty key would cover all keys
 			yield(View[Leader]{}, errNoKey)
 			return
 		}

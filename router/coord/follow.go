@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// events is Client.Watch with the state first, which also waits for a cluster that is down at the
-// start. After a lost history the state comes again.
+// events calls Client.Watch with WithState set, so the current records come first, and come again if the change
+// history is lost. Unlike Client.Watch, it waits for a cluster that is down at the start.
 func events(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[client.Event, error] {
 	w.WithState = true
 	return func(yield func(client.Event, error) bool) {

@@ -10,16 +10,17 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// pausePerMember spaces the maps of Members. Copying a member takes about 0.1 µs, and a map is copied
-// twice, so a stream of changes costs a tenth of a core in copies. With 10,000 members the pause is 20 ms.
+// pausePerMember, multiplied by the number of members, is the pause between two maps that Members yields. Copying a
+// member takes about 0.1 µs and each map is copied twice, so the pause limits copying to a tenth of a core. With
+// 10,000 members the pause is 20 ms.
 const pausePerMember = 2 * time.Microsecond
 
-// Members yields the keys with a prefix and their values, at first and after changes, until ctx ends.
-// Each map has all changes that have arrived, so a key that comes and goes quickly may be in none.
-// Renewals are no changes. Each map is the caller's, but its values must not be modified.
+// Members yields a map of the keys with a prefix and their values, at first and after changes, until ctx ends. One
+// map may combine several changes, so a key that comes and goes quickly may never appear. A renewal does not count as
+// a change. The caller owns each map, but must not modify its values.
 //
-// It outlasts outages in silence, and the last map stays the newest. While it catches up, a new value
-// above 32 bytes may show only with its renewal. An error ends the iteration.
+// Members continues through outages without reporting them, and the last map stays the newest. While it catches up, a
+// new value of more than 32 bytes may appear only when its key is next renewed. An error ends the iteration.
 func Members(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[map[string][]byte, error] {
 	return valuesOf(memberViews(ctx, kv, client.Watch{Prefix: []byte(prefix)}))
 }
@@ -58,7 +59,8 @@ func memberViews(ctx context.Context, kv *client.Client, w client.Watch) iter.Se
 	}
 }
 
-// roster is a mirror that a follower updates while the caller of Members is busy.
+// roster is the local copy of the members. A background goroutine keeps updating it while the caller of Members is
+// busy.
 type roster struct {
 	changed chan struct{} // holds one signal
 

@@ -20,17 +20,18 @@ type Mutex struct {
 	fair    bool
 }
 
-// NewMutex names a lock that uses no key but its own. At each release all waiters try, and any may
-// win, so it suits a few contenders. It makes no call.
+// NewMutex returns a lock that uses only the given key. It does not contact the cluster. At each release all waiters
+// try to take the lock and any of them may win, so this lock suits only a few contenders.
 func NewMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o}
 }
 
-// NewFairMutex names a lock whose waiters get it in the order of their arrival. Each waiter has a key
-// with the prefix key + "/waiters/", so the user needs read and write on that too. It makes no call.
+// NewFairMutex returns a lock whose waiters get it in the order of their arrival. It does not contact the cluster.
+// Each waiter has a key with the prefix key + "/waiters/", so the user needs read and write permission on that prefix
+// too.
 //
-// A mutex of [NewMutex] on the same key excludes this one and shares its fencing numbers, but does not
-// wait for its turn.
+// A fair mutex and a mutex of [NewMutex] on the same key exclude each other and share their fencing numbers. But the
+// mutex of [NewMutex] does not wait for its turn.
 func NewFairMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o, fair: true}
 }

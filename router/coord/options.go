@@ -8,8 +8,8 @@ import (
 
 // Options configures a claim. The zero value selects the defaults.
 type Options struct {
-	// TTL is how long the key outlives its last renewal, so the longest wait after a holder dies.
-	// The default of 10 s lets a claim outlast an election and the change of a router.
+	// TTL is how long the key outlives its last renewal. It is therefore the longest that others wait after a holder
+	// dies. The default of 10 s lets a claim outlast a Raft election and a switch to another router.
 	TTL time.Duration
 	// Margin is how long before the key's expiry a claim that could not be renewed ends. It covers
 	// the difference between the clocks of stores, and the time that the holder needs to stop.
@@ -21,7 +21,8 @@ type Options struct {
 // may each differ from the cluster's median by the default of --max-clock-skew.
 const clockSkew = time.Second
 
-// minValidity leaves time for a write, and keeps renewals from spinning.
+// minValidity is the least that the TTL minus the margin may be. It leaves time for a write, and keeps renewals from
+// running in a tight loop.
 const minValidity = 100 * time.Millisecond
 
 func (o Options) withDefaults() Options {

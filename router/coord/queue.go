@@ -42,13 +42,15 @@ type waiter struct {
 }
 
 const (
-	// A ticket has 32 bytes, so that the events of a watch always include it.
+	// A ticket has 32 bytes in all, because the events of a watch may omit a longer value.
 	ticketDigits, ticketIDBytes = 12, 20
-	// A waiter picks among minSlots, or slotsPerWaiter for each one present, so most picks are free.
+	// A waiter picks its slot among at least minSlots, and among slotsPerWaiter times the number of waiters if that
+	// is more. So the chosen slot is usually free.
 	minSlots, slotsPerWaiter = 64, 4
 )
 
-// prefix begins the keys of the slots. Its tag puts them into the lock's shard, so a scan asks no other.
+// prefix returns the prefix of the slots' keys. Its {tag} puts all slots into the lock's shard, so a scan of them
+// reads only that shard.
 func (q queue) prefix() string { return q.lock + "/waiters/{" + q.lock + "}/" }
 
 // acquire claims the lock in its turn. Without wait it returns ErrHeld if the lock has a holder or a

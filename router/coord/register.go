@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Register writes a key that lives as long as the claim, so at most a TTL longer than the process.
-// The value is stored unchanged, for readers in any language.
+// Register writes a key that lives as long as the returned claim. If the process dies, the key expires within one
+// TTL. The value is stored unchanged, for readers in any language.
 //
-// The claim is not exclusive. Register replaces the key, so that a restarted process need not wait
-// for the expiry of its predecessor's. The earlier claim is lost at its next renewal.
+// The claim is not exclusive. Register overwrites an existing key, so that a restarted process need not wait for its
+// old key to expire. The earlier claim is lost at its next renewal.
 func Register(ctx context.Context, kv *client.Client, key string, value []byte, o Options) (*Claim, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
@@ -31,11 +31,11 @@ func Register(ctx context.Context, kv *client.Client, key string, value []byte, 
 	return claim, nil
 }
 
-// StayRegistered keeps a key registered until ctx ends, and then removes it. Whenever the claim is
-// lost, it calls lost, which may be nil, and registers again as soon as it can. If another process
-// has replaced the key, it waits until that one's key is gone.
+// StayRegistered keeps a key registered until ctx ends, and then removes it. Whenever the claim is lost, it calls the
+// callback, unless that is nil, and registers again as soon as it can. If another process has overwritten the key,
+// StayRegistered waits until the key is gone.
 //
-// It returns the result of the removal, or a refusal that will not pass, such as PERMISSION_DENIED.
+// It returns the result of the removal, or a permanent refusal such as PERMISSION_DENIED.
 func StayRegistered(ctx context.Context, kv *client.Client, key string, value []byte, o Options, lost func(error)) error {
 	for {
 		claim, err := Register(ctx, kv, key, value, o)

@@ -13,7 +13,7 @@ import (
 const (
 	// anyVersion stands for the version of a removal that no event has reported.
 	anyVersion = math.MaxUint64
-	// minReadPause bounds the reads of a record that is about to expire.
+	// minReadPause is the minimum time between two reads of a record that is about to expire.
 	minReadPause = 20 * time.Millisecond
 )
 
@@ -25,7 +25,7 @@ const (
 type awaited struct {
 	kv  *client.Client
 	key []byte
-	// value, if not nil, identifies the record: one with another value has replaced it.
+	// value, if not nil, identifies the awaited record. If the key has another value, the record counts as removed.
 	value []byte
 	// ttl is the longest time between two reads of a record that has an expiry and is not renewed.
 	ttl time.Duration
@@ -78,7 +78,8 @@ type sighting struct {
 	expiry  time.Time // of a record that exists
 }
 
-// report returns a handler of events that sends a sighting for the state, and one for each change.
+// report returns a handler of watch events. The handler sends a sighting for the key's initial state, and another for
+// each change.
 func (a awaited) report(sightings chan<- sighting) func(context.Context, client.Event) {
 	var ready bool
 	var last sighting
@@ -123,8 +124,9 @@ func (a awaited) sightingOf(r client.Record) sighting {
 	return sighting{expiry: r.Expiry}
 }
 
-// readPause is the time until the expiry by this machine's clock, which may be wrong. If it is ahead,
-// the record looks overdue and the pauses double. If it is behind, the TTL bounds them.
+// readPause returns how long to wait before reading the record again: until its expiry by this machine's clock. That
+// clock may be wrong. If the clock is ahead, the pause is as long as the record seems overdue, and so doubles with
+// each read. If the clock is behind, the TTL bounds the pause.
 func (a awaited) readPause(expiry time.Time) time.Duration {
 	return max(minReadPause, min(time.Until(expiry).Abs(), a.ttl))
 }

@@ -29,12 +29,12 @@ func valuesOf[T any](views iter.Seq2[View[T], error]) iter.Seq2[T, error] {
 
 // mirror holds the values of the watched keys. The zero value has seen no event.
 type mirror struct {
-	values  map[string][]byte // nil before the first state is complete
+	values  map[string][]byte // nil until the watch has delivered all initial records
 	loading map[string][]byte // collects the new values between EventReset and EventReady
 	stale   error
 }
 
-// apply reports whether the event has changed values or stale. A renewal changes neither.
+// apply applies an event, and reports whether m.values or m.stale has changed. The renewal of a key changes neither.
 func (m *mirror) apply(event client.Event) bool {
 	switch event.Kind {
 	case client.EventReset:

@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 )
 
-// GatherLimiter bounds the values that wait for the answers of other shards: those of a BatchGet,
-// and the records that exceed the window of a scan.
+// GatherLimiter bounds the memory of values that a call holds while it waits for other shards. These are the values
+// of a BatchGet, and the records that do not fit a scan's buffer.
 //
-// A scan needs one record of every shard, however large. So one call at a time is exempt, and each
-// succeeds when it runs alone.
+// A scan must hold one record of every shard, even if those records exceed the limit. One call at a time is therefore
+// exempt from the limit, so that every call can succeed when it runs alone.
 type GatherLimiter struct {
 	budget     budget.Budget
 	exempting  atomic.Bool
@@ -34,7 +34,7 @@ func (l *GatherLimiter) Used() int64 { return l.budget.Used() }
 // Begin opens the account of one call. The caller must end it.
 func (l *GatherLimiter) Begin() *Gathering { return &Gathering{limiter: l} }
 
-// Gathering is what one call holds. It is safe for concurrent use.
+// Gathering counts the bytes that one call has charged to a GatherLimiter. It is safe for concurrent use.
 type Gathering struct {
 	limiter *GatherLimiter
 
@@ -43,7 +43,7 @@ type Gathering struct {
 	exempt, ended bool
 }
 
-// Admit charges n bytes for a response, or replaces it by a refusal.
+// Admit charges n bytes and returns r. If the bytes do not fit, it returns a refusal instead.
 func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 	if n == 0 {
 		return r

@@ -61,9 +61,9 @@ func Unwrap(response *kvpb.Response) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// ClientGone reports whether a finished context was canceled. If its deadline passed instead,
-// wait for the flight: its deadline is earlier, and it knows whether the call may have taken
-// effect.
+// ClientGone reports whether a finished context was canceled. If the context timed out instead, the caller should
+// still wait for the dispatcher's response. The request's own deadline is earlier than the context's, and the
+// response says whether the request may have taken effect.
 func ClientGone(ctx context.Context) bool { return !errors.Is(ctx.Err(), context.DeadlineExceeded) }
 
 // Deadline returns the deadline of a request. It is slightly before the client's own, so that the error reaches

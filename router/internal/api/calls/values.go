@@ -29,8 +29,9 @@ func AcquireValues(b *budget.Budget, cost int) bool {
 // ResponseCost returns the bytes to charge for a response.
 func ResponseCost(r *kvpb.Response) int { return ValueCost(request.ValueBytes(r)) }
 
-// PieceInHead returns an encoded kvpb.Piece with all elements of a small collection, or nil. It stays
-// encoded because budgets count bytes, and a decoded element takes over a hundred more.
+// PieceInHead takes the head (top-level record) of a collection. If the collection is so small that the head holds
+// all elements, it returns them as an encoded kvpb.Piece, and otherwise nil. The piece stays encoded because decoding
+// adds over a hundred bytes per element, which the memory budgets would not count.
 func PieceInHead(t kvpb.ValueType, head []byte) []byte {
 	if len(head) == 0 {
 		return nil

@@ -134,8 +134,8 @@ func (c *Console) limit(calls *rate.Limiter) *kvpb.ErrorDetail {
 }
 
 // onBehalf returns a context in which the placement driver sees the caller instead of the router. Without
-// authentication the caller's name is empty. If the driver has enabled users meanwhile, that name has no
-// permissions.
+// authentication the caller's name is empty. If authentication has been enabled at the driver meanwhile, the empty
+// name has no permissions.
 func (c *call) onBehalf() context.Context {
 	return pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr)
 }

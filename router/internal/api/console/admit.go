@@ -93,8 +93,8 @@ func (c *Console) authenticate(call *call) *kvpb.ErrorDetail {
 // checkUnidentified returns why a request is refused if it proves no identity, or "".
 func (c *Console) checkUnidentified(r *http.Request) string {
 	if r.TLS != nil && !tlsconfig.PeerOf(r.TLS).Verified {
-		// The placement driver may require a client certificate, and this caller must not get in with the
-		// router's.
+		// The placement driver may require a client certificate. A caller that has none must not reach the driver by
+		// means of the router's certificate.
 		return "in a cluster with TLS the console needs a user or a client certificate: add users (miructl auth enable), or give the browser a certificate"
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()

@@ -18,9 +18,10 @@ import (
 //go:embed static
 var static embed.FS
 
-// contentPolicy lets the page load only its own files, and turn no text into markup or code. With
-// form-action, not even a failed script can put a password into a URL. 'self' includes the values
-// of keys, which browsers refuse to run because of their media type and nosniff.
+// contentPolicy lets the page load only its own files, and forbids turning text into markup or code. form-action
+// forbids submitting forms, which could put a password into a URL if the page's script failed. Stored values are
+// served from the same origin and so match 'self', but browsers refuse to run them because of their media type and
+// nosniff.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
@@ -86,7 +87,7 @@ func (a assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body) // an error only means that the client has gone
 }
 
-// compressible is a body that is sent many times.
+// compressible holds a response body both plain and compressed, because the body is sent many times.
 type compressible struct{ plain, gzipped []byte }
 
 func compress(plain []byte) compressible {

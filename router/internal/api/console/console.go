@@ -36,12 +36,13 @@ type Console struct {
 	snapshots     *snapshots
 	namespaceList namespaceList
 	traffic       *traffic
-	// These calls run on the placement driver's coordinator. Each kind has its own limit, so that
-	// viewers cannot keep an administrator from acting.
+	// These limit the rate of two kinds of call that load the placement driver's coordinator. Each kind has its own
+	// limit, so that viewers who ask for explanations cannot keep an administrator from acting.
 	explanations, actions *rate.Limiter
 }
 
-// Calls per second to the placement driver, and their burst, besides those of the snapshot.
+// The console's calls to the placement driver are limited to this rate per second and this burst. The calls that
+// fetch the cluster snapshot do not count.
 const (
 	driverCallRate  = 5
 	driverCallBurst = 20
@@ -85,7 +86,7 @@ func (c *Console) Handler(host rest.Host) http.Handler {
 	})
 }
 
-// call is one request to the API. admit sets the fields below action.
+// call is one request to the API. Console.admit sets all fields after the field named action.
 type call struct {
 	w      http.ResponseWriter
 	r      *http.Request
@@ -126,7 +127,8 @@ func (c *call) reply(body any) *kvpb.ErrorDetail {
 	return c.send(encoded, "")
 }
 
-// send writes JSON in a content encoding, if any. The memory budget holds it until it is written.
+// send writes a JSON body that is already in the given content encoding, if any. The body is charged to the memory
+// budget until it is written.
 func (c *call) send(body []byte, encoding string) *kvpb.ErrorDetail {
 	release, d := c.host.Reserve(len(body))
 	if d != nil {

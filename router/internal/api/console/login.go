@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// sessionView tells the page what to offer. Each call is checked again.
+// sessionView tells the page which features to offer to the user. It grants nothing: the router still checks the
+// permissions for each call.
 type sessionView struct {
 	// HasUsers is true if the cluster requires authentication.
 	HasUsers   bool   `json:"has_users"`
@@ -19,7 +20,7 @@ type sessionView struct {
 	MayView    bool   `json:"may_view"`
 	// NoActions is why the caller may not change the cluster; empty if it may.
 	NoActions string `json:"no_actions"`
-	// Readable lists keys that the caller may read, unless it MayReadAll.
+	// MayReadAll says that the caller may read every key. Otherwise Readable lists keys that it may read.
 	MayReadAll bool       `json:"may_read_all"`
 	Readable   []readable `json:"readable,omitempty"`
 }

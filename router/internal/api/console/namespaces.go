@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// namespaceList fetches the namespaces for all pages together, like snapshots.
+// namespaceList fetches the list of namespaces. All open console pages share one fetch, as they do for the cluster
+// snapshot.
 type namespaceList struct {
 	fetching singleflight.Group
 	latest   atomic.Pointer[listedNamespaces]
@@ -25,7 +26,8 @@ type listedNamespaces struct {
 	err error
 }
 
-// namespaces lists those that the caller may see: all if it may view the cluster, else those that it may read.
+// namespaces lists the namespaces that the caller may see. A caller that may view the cluster sees all of them. Any
+// other caller sees those that it may read.
 func (c *Console) namespaces(call *call) *kvpb.ErrorDetail {
 	viewer, d := call.caller.View(call.action)
 	if d != nil {

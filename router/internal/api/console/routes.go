@@ -56,7 +56,8 @@ func (c *Console) routes() []route {
 	}
 }
 
-// maxForwardTime keeps a watch from outliving its session for long. The page resumes it.
+// maxForwardTime bounds a call that is forwarded to the HTTP API, so that a watch cannot outlive its login session
+// for long. The page resumes a watch that ends in this way.
 const maxForwardTime = 5 * time.Minute
 
 // forward passes a call to the HTTP API with the caller's own credentials. Keys therefore have

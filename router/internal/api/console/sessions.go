@@ -10,7 +10,7 @@ import (
 
 const (
 	maxSessions = 1024
-	// maxUserSessions keeps one user's logins from ending those of the others.
+	// maxUserSessions bounds the sessions of one user, so that one user's logins cannot evict the sessions of others.
 	maxUserSessions = 16
 	sessionIdle     = 30 * time.Minute
 	sessionLife     = 12 * time.Hour
@@ -41,7 +41,7 @@ func newSessions(now func() time.Time) *sessions {
 	return &sessions{now: now, open: map[sessionKey]*session{}}
 }
 
-// begin returns the token of a new session. At a limit it ends the least recently used one.
+// begin returns the token of a new session. If there are too many sessions, it ends the least recently used session.
 func (s *sessions) begin(user, authorization string) string {
 	token := rand.Text()
 	now := s.now()
@@ -53,7 +53,8 @@ func (s *sessions) begin(user, authorization string) string {
 	return token
 }
 
-// makeRoom leaves fewer than limit sessions that match. The caller must hold s.mu.
+// makeRoom evicts the least recently used of the matching sessions, if their number has reached the limit. The caller
+// must hold s.mu.
 func (s *sessions) makeRoom(limit int, matches func(*session) bool) {
 	var oldest sessionKey
 	n := 0

@@ -31,9 +31,9 @@ const (
 	pastOperations = 20
 )
 
-// snapshots fetches the state of the cluster when a page asks and the last one is too old. All
-// pages share one fetch and its encoded bytes, so the placement driver's load does not depend on
-// their number. Without pages it has none.
+// snapshots fetches the state of the cluster when a console page asks for it and the cached state is too old. All
+// pages share one fetch and its encoded bytes, so the placement driver's load does not depend on their number. While
+// no page is open, nothing is fetched.
 type snapshots struct {
 	driver  Driver
 	traffic *traffic

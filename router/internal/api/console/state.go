@@ -20,7 +20,7 @@ type state struct {
 	Issues   []adminview.Explanation `json:"issues"`
 	Warnings []adminview.Issue       `json:"warnings,omitempty"`
 	Notices  []adminview.Issue       `json:"notices,omitempty"`
-	// HasRates is false in the first seconds of a page.
+	// HasRates is false in the first seconds after the console is opened, because a rate needs two samples.
 	HasRates bool              `json:"has_rates"`
 	Stores   []store           `json:"stores"`
 	Shards   []shard           `json:"shards"`
@@ -50,7 +50,8 @@ type store struct {
 	Bytes   uint64 `json:"bytes"`
 }
 
-// shard is the part of adminview.Shard that the map needs, because a cluster has thousands.
+// shard has only those fields of adminview.Shard that the page's shard map needs. It is kept small because a cluster
+// can have thousands of shards.
 type shard struct {
 	ID        uint64              `json:"id"`
 	First     uint32              `json:"first"`

@@ -128,7 +128,7 @@ func (t *totals) addRequests(call, outcome string, n float64) {
 	}
 }
 
-// addLatencies adds the histogram of one call. All have the same buckets.
+// addLatencies adds the latency histogram of one kind of call. The histograms of all kinds have the same buckets.
 func (t *totals) addLatencies(call string, h *dto.Histogram) {
 	if request.CallOf(call).Access == request.Internal {
 		return

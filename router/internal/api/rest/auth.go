@@ -33,7 +33,7 @@ func (h *handler) authenticated(route route) route {
 	return route
 }
 
-// claimConnection counts a connection for the namespace of its first request.
+// claimConnection counts a connection against the connection limit of the namespace that its first request uses.
 func claimConnection(r *http.Request, caller *guard.Caller) *kvpb.ErrorDetail {
 	slot := listen.SlotOf(remoteOf(r))
 	if slot == nil || slot.Claimed() {
@@ -55,7 +55,8 @@ type remoteAddr struct{ request *http.Request }
 
 func (a remoteAddr) String() string { return a.request.RemoteAddr }
 
-// challenge names the schemes of authentication. Many clients send a password only after it.
+// challenge sets the headers that list the authentication schemes. Many clients send a password only after they have
+// received these headers.
 func challenge(w http.ResponseWriter) {
 	w.Header().Add("WWW-Authenticate", `Basic realm="miruvor", charset="UTF-8"`)
 	w.Header().Add("WWW-Authenticate", `Bearer realm="miruvor"`)

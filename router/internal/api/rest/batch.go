@@ -185,7 +185,7 @@ func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 	return all, nil
 }
 
-// withhold leaves out what was read, and the previous values.
+// withhold removes all values from a response: the results of reads, and the previous values of writes.
 func (b *batch) withhold(all *batchResponse, d *kvpb.ErrorDetail) {
 	for _, at := range b.writesAt {
 		if w, ok := all.Answers[at].(written); ok && w.Previous != nil {

@@ -15,8 +15,8 @@ import (
 // partBytes is how much of a body a client must send within each BodyTimeout.
 const partBytes = 64 << 10
 
-// body reads at most limit bytes. It charges the shared budget as bytes arrive, so a body that
-// is announced but not sent blocks no other request. release returns the charge.
+// body reads a request's body, up to the given limit. It charges the shared memory budget as bytes arrive, so a body
+// that is announced but not sent blocks no other request. The caller must call release to undo the charge.
 func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what string) (body []byte, release func(), d *kvpb.ErrorDetail) {
 	if r.Body == http.NoBody {
 		// Set no read deadline: net/http is already reading to detect a disconnect, and would cancel
@@ -113,8 +113,8 @@ func (b *bodyReader) part() error {
 
 func (b *bodyReader) release() { b.handler.budget.Release(budget.Cost(cap(b.buf))) }
 
-// maxLingerBytes bounds what is discarded of a body: several times the largest
-// that is accepted.
+// maxLingerBytes bounds how much of an unread request body linger reads and discards. It is several times the size of
+// the largest valid body.
 const maxLingerBytes = 64 << 20
 
 // linger discards the unread rest of a body after the response (RFC 9112, 9.6).

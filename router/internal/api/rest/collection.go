@@ -38,7 +38,7 @@ type element struct {
 // A page token is the version of the collection and the offset of the next piece.
 const pieceTokenBytes = 8 + 8
 
-// wordBytes is about the memory of a decoded word beside its text.
+// wordBytes is roughly the memory overhead of one decoded string of an element, such as a hash field or its value.
 const wordBytes = 160
 
 func (h *handler) collection(w http.ResponseWriter, r *http.Request) {
@@ -100,7 +100,8 @@ func pieceOf(got *kvpb.DumpResponse) piece {
 	return p
 }
 
-// elementOf reports false for the counters and the consumer groups of a stream.
+// elementOf converts the strings of one element to its JSON form. It returns false for the counters and the consumer
+// groups of a stream.
 func elementOf(t kvpb.ValueType, words [][]byte) (e element, ok bool) {
 	switch t {
 	case kvpb.ValueType_VALUE_TYPE_HASH:

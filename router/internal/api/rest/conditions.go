@@ -26,7 +26,7 @@ func setVersion(w http.ResponseWriter, version uint64) {
 //	If-Match: *          the key is present
 //	If-Match: "<etag>"   the key has that version
 //
-// It is nil if they have none.
+// It returns nil if the headers have no condition.
 func conditionOf(h http.Header) (*kvpb.Condition, *kvpb.ErrorDetail) {
 	match := h.Values("If-Match")
 	noneMatch := h.Values("If-None-Match")

@@ -75,7 +75,7 @@ type Config struct {
 	// MaxBodyBytes bounds all request bodies and unsent values together: 256 MiB. Beyond it
 	// requests fail with BUSY.
 	MaxBodyBytes int64
-	// Memory puts the budgets under the router's ceiling. It may be zero.
+	// Memory makes the server's memory budgets count towards the router's overall memory limit. It may be zero.
 	Memory memory.Accounts
 	// Metrics receives request and connection metrics. It may be nil.
 	Metrics prometheus.Registerer

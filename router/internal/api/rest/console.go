@@ -11,7 +11,8 @@ import (
 // ConsolePath is the prefix of the paths that Config.Console serves.
 const ConsolePath = "/console/"
 
-// mountConsole puts the console behind the server's limits. It authenticates its callers itself.
+// mountConsole adds the console's routes, to which the server's limits apply. The console authenticates its callers
+// itself.
 func (h *handler) mountConsole() {
 	if h.config.Console == nil {
 		return
@@ -33,8 +34,8 @@ func (h Host) NewCaller(r *http.Request, authorization string) *guard.Caller {
 // ServeAPI serves a request to a route of this package.
 func (h Host) ServeAPI(w http.ResponseWriter, r *http.Request) { h.handler.mux.ServeHTTP(w, r) }
 
-// ReadBody reads a small body within the server's timeouts. A limit above budget.FreeBytes is
-// lowered to it, because the body is not charged.
+// ReadBody reads a small body within the server's timeouts. The body does not stay charged to the memory budget, so
+// limit is capped at budget.FreeBytes, the size that needs no charge.
 func (h Host) ReadBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *kvpb.ErrorDetail) {
 	body, release, d := h.handler.body(w, r, min(limit, budget.FreeBytes), "body")
 	if d == nil {

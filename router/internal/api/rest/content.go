@@ -44,8 +44,8 @@ func (h *handler) content(w http.ResponseWriter, r *http.Request, limit int64, w
 	return body, release, true
 }
 
-// checkEncoding refuses a body that is a wrapper around the data. Headers are not
-// stored, so a reader could not unwrap it.
+// checkEncoding refuses a body that wraps the data, for example by compression. The headers that describe the
+// wrapping are not stored with a value, so a later reader could not undo it.
 func checkEncoding(w http.ResponseWriter, h http.Header) *kvpb.ErrorDetail {
 	for _, coding := range listItems(h["Content-Encoding"]) {
 		if !oneOf(coding, "identity") {

@@ -11,13 +11,13 @@ import (
 	"unicode/utf8"
 )
 
-// textPartBytes of a string are escaped at a time.
+// textPartBytes is how many bytes of a string are escaped at a time.
 const textPartBytes = 4 << 10
 
-// partEncoder writes the same JSON as encoder, without holding it. encoding/json builds a whole
-// document first, in which a control character takes six bytes.
+// partEncoder writes the same JSON as the function encoder, but in parts, to save memory. encoding/json builds the
+// whole document first, and each control character takes six bytes there.
 //
-// It knows the shapes of this package's responses: every exported field has a name in its tag.
+// partEncoder handles only this package's response types, in which every exported field has a name in its tag.
 type partEncoder struct {
 	out     *bufio.Writer // keeps the first error
 	part    bytes.Buffer

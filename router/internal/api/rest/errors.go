@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// failure is an error as JSON shows it: the same words as in every protocol.
+// failure is the JSON form of an error. Its kind and reason have the same names as in the other protocols.
 type failure struct {
 	Kind         string `json:"kind"`
 	Reason       string `json:"reason"`
@@ -47,7 +47,7 @@ func refuse(w http.ResponseWriter, d *kvpb.ErrorDetail) {
 	refuseAs(w, kvpb.RowOf(d.Reason).HTTP, d)
 }
 
-// refuseAs answers with an error that has a status of its own.
+// refuseAs sends an error with the given HTTP status, instead of the status that belongs to its reason.
 func refuseAs(w http.ResponseWriter, status int, d *kvpb.ErrorDetail) {
 	if d.RetryAfterMs > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(int(d.RetryAfterMs+999)/1000))

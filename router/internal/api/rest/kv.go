@@ -15,8 +15,8 @@ type absent struct {
 	Found bool `json:"found"` // false
 }
 
-// written is the body of a put, a delete or an increment, also of one whose
-// condition did not hold: then nothing changed, and Previous says what is there.
+// written is the response body of a put, a delete or an increment. If the write's condition did not hold, nothing has
+// changed, and Previous is the current record.
 type written struct {
 	Applied  bool      `json:"applied"`
 	Version  number    `json:"version,omitempty"`

@@ -60,15 +60,15 @@ func (m *meter) connection(_ net.Conn, state http.ConnState) {
 	}
 }
 
-// responseWriter records the status and restarts the write deadline, because the request may
-// have taken long.
+// responseWriter records the status of a response. It restarts the write deadline when the response begins, so that
+// the time spent executing the request does not count.
 type responseWriter struct {
 	http.ResponseWriter
 	timeout time.Duration
 	status  int // 0 before it is known
 }
 
-// WriteHeader notes the status on its way.
+// WriteHeader records the status and sends it.
 func (a *responseWriter) WriteHeader(status int) {
 	a.status = status
 	if status >= http.StatusBadRequest {

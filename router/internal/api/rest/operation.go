@@ -10,12 +10,13 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// maxKeyBytes is the router's limit. A batch checks it up front: the router sees
-// the reads only after the writes, and does not know the number of an operation.
+// maxKeyBytes is the router's limit on the size of a key. This package checks the keys of a batch before running any
+// of it. The router's own check would refuse a read only after the writes have run, and could not say which operation
+// is at fault.
 const maxKeyBytes = command.MaxKey
 
-// operation is one of a batch or transaction: get, put, delete or increment. A field
-// that was not given has its zero value.
+// operation is one get, put, delete or increment in a batch or transaction. A field that was not given has its zero
+// value.
 type operation struct {
 	op             string
 	key, value     []byte
@@ -80,7 +81,7 @@ func (o *operation) set(name string, v jsonValue) (err error) {
 	return err
 }
 
-// setOnce decodes bytes that can also be given under another name.
+// setOnce decodes a field that has two JSON names, such as key and key_base64. It fails if both are given.
 func setOnce(field *[]byte, decode func() ([]byte, error), other string) (err error) {
 	if *field != nil {
 		return fmt.Errorf("and %q are both given: give one", other)

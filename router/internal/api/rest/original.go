@@ -36,7 +36,7 @@ func (h *handler) originalWrite(w http.ResponseWriter, r *http.Request) {
 	h.originalPut(w, r, nil)
 }
 
-// originalUpdate writes a key that is there, and no other.
+// originalUpdate writes a key only if it already exists.
 func (h *handler) originalUpdate(w http.ResponseWriter, r *http.Request) {
 	h.originalPut(w, r, &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}})
 }

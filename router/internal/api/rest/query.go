@@ -33,7 +33,7 @@ func queryOf(r *http.Request) *query {
 	return q
 }
 
-// selectKeyspace passes the parameters namespace and database, which every route has, to the caller.
+// selectKeyspace records the URL parameters "namespace" and "database" in the guard.Caller. Every route accepts them.
 func (q *query) selectKeyspace(caller *guard.Caller) {
 	if namespace, database := q.values["namespace"], q.values["database"]; len(namespace)+len(database) > 0 {
 		caller.Select(namespace, database, nil)
@@ -178,7 +178,7 @@ func (q *query) done() *kvpb.ErrorDetail {
 	return q.err
 }
 
-// maxTimeout bounds how long a client can have a request tried.
+// maxTimeout is the longest timeout that a client may request.
 const maxTimeout = 10 * time.Minute
 
 // withTimeout applies the timeout parameter, or the given default.

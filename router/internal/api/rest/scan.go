@@ -140,8 +140,8 @@ func (o *scanOutput) record(r *kvpb.Record) error {
 	return encodeInParts(o.w, recordOf(r, o.keysOnly))
 }
 
-// flush sends the buffer. Except in line mode it keeps the final newline back, because a comma must go before
-// that if another record follows.
+// flush sends the buffer. Unless the output is NDJSON, it holds back the final newline, because a comma must precede
+// that newline if another record follows.
 func (o *scanOutput) flush() error {
 	if err := o.control.SetWriteDeadline(time.Now().Add(o.timeout)); err != nil {
 		return err

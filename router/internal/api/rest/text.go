@@ -60,7 +60,7 @@ func split(b []byte) (*string, []byte) {
 // number is a 64-bit number, written as text.
 type number uint64
 
-// MarshalJSON writes it in quotes.
+// MarshalJSON writes the number in quotes.
 func (n number) MarshalJSON() ([]byte, error) {
 	return strconv.AppendQuote(nil, strconv.FormatUint(uint64(n), 10)), nil
 }
@@ -71,5 +71,5 @@ type timestamp uint64
 
 func (m timestamp) String() string { return time.UnixMilli(int64(m)).UTC().Format(time.RFC3339Nano) }
 
-// MarshalJSON writes it as text.
+// MarshalJSON writes the timestamp as text.
 func (m timestamp) MarshalJSON() ([]byte, error) { return json.Marshal(m.String()) }

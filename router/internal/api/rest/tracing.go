@@ -28,7 +28,8 @@ func (h *handler) traced(route route) route {
 	return route
 }
 
-// failedStatus returns the status of a response, unless it is a result such as a missing key or a failed condition.
+// failedStatus returns the HTTP status of a failed request, or "". A missing key or a condition that did not hold is
+// a normal result, and not a failure.
 func failedStatus(w http.ResponseWriter) string {
 	a, ok := w.(*responseWriter)
 	if !ok || a.status < http.StatusBadRequest || a.status == http.StatusNotFound || a.status == http.StatusPreconditionFailed {

@@ -31,7 +31,8 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
 		q.fail(invalid("the parameter key is empty: leave it out to watch all keys"))
 	}
 	token, _ := q.read("resume_token")
-	if last := r.Header.Get("Last-Event-ID"); last != "" { // a reconnecting browser still has its first token in the URL
+	// The header takes precedence, because the URL of a reconnecting browser still has its original resume token.
+	if last := r.Header.Get("Last-Event-ID"); last != "" {
 		token = last
 	}
 	var err error
@@ -46,7 +47,8 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *kvpb.WatchRequest) {
-	if r.ProtoMajor > 1 { // watches have their own limit, and would keep other requests out for good
+	// Watches have a limit of their own. They never end, so they must not count against the limit on HTTP/2 requests.
+	if r.ProtoMajor > 1 {
 		h.multiplexed.Release(1)
 		defer h.multiplexed.ForceAcquire(1)
 	}
@@ -62,7 +64,8 @@ func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *k
 	}}
 	d := kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
 	if !out.begun && startsOver(request, d) {
-		// A browser cannot drop a token that is in its URL, and would present it for ever.
+		// Restart the watch here, without the resume token. A browser would reconnect with the same URL, and so with
+		// the same unusable token, forever.
 		request.ResumeToken = nil
 		d = kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
 	}
@@ -81,8 +84,9 @@ func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
 	return request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
 }
 
-// refuseRequest is refuse for a request that may be a browser's watch. An EventSource gives up for
-// good at any status but 200. So it gets a temporary refusal as an event, and connects again.
+// refuseRequest refuses a request that may be a browser's watch. A browser's EventSource never reconnects after a
+// status other than 200. A temporary refusal is therefore sent to it as an event with status 200, so that it
+// reconnects.
 func refuseRequest(w http.ResponseWriter, r *http.Request, d *kvpb.ErrorDetail) {
 	if r.URL.Path != watchPath || !isEventSource(r) || kvpb.RowOf(d.Reason).Retry == kvpb.NoRetry {
 		refuse(w, d)
@@ -143,7 +147,9 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 		return err
 	}
 	if m.StateBegins {
-		o.buf.WriteString("id:\nevent: reset\ndata: {}\n\n") // clears the ID: an older token would skip the rest of the state
+		// The empty ID clears the client's resume token. Resuming from that token would skip the rest of the initial
+		// records.
+		o.buf.WriteString("id:\nevent: reset\ndata: {}\n\n")
 	}
 	for _, c := range m.Changes {
 		if err := o.change(c); err != nil {
@@ -156,8 +162,8 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 	return o.flush()
 }
 
-// token buffers the token of a message. Firefox drops an ID that has no data, so an EventSource gets
-// some. That event has no name, because clients may take an unknown name for an error.
+// token buffers a message's resume token as an event ID. Firefox ignores the ID of an event without data, so an
+// EventSource gets placeholder data. The event has no name, because clients may take an unknown name for an error.
 func (o *eventOutput) token(m *kvpb.WatchResponse) {
 	o.buf.WriteString("id: " + base64.RawURLEncoding.EncodeToString(watch.PackToken(m.ResumeToken)) + "\n")
 	data := "data: {}\n"

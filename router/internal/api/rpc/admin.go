@@ -58,8 +58,8 @@ func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
 		service := grpc.ServiceDesc{ServiceName: all.ServiceName, HandlerType: (*any)(nil), Metadata: all.Metadata}
 		for _, m := range all.Methods {
 			method := "/" + all.ServiceName + "/" + m.MethodName
-			// The calls that are open to all, such as PD.Discover, are not forwarded: tools recognize a router
-			// by its lack of them.
+			// The calls that are open to all, such as PD.Discover, are not forwarded. Tools tell a router from a
+			// placement driver by the fact that it does not serve these calls.
 			if audience := pd.AudienceOf(method); audience != pd.ForProcesses && audience != pd.ForAll {
 				service.Methods = append(service.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.handler(method)})
 			}

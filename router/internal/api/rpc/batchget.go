@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// BatchGet asks for all keys at once; those of one store share messages.
+// BatchGet reads all keys concurrently. Reads that go to the same store share messages.
 func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
 	if len(r.Keys) > command.MaxBatch {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
@@ -111,8 +111,9 @@ func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	return &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: r.GetGet()}}
 }
 
-// response replaces each head by its piece, if that fits the message too. It runs on the goroutine of
-// the call, so that no store's stream waits for it.
+// response builds the response. It replaces the head (top-level record) of each small collection by a piece with its
+// elements, if the message has room. This work runs on the goroutine of the call, so that it delays no stream from a
+// store.
 func (b *batch) response() *kvpb.BatchGetResponse {
 	room := dispatch.MaxResponseBytes - int(b.bytes.Load())
 	for _, answer := range b.answers {

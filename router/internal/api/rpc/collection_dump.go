@@ -12,10 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Clients reach the elements of a collection only as pieces (C22), and never see the encoding of an op
-// or of a head. Dump and Load are one op each, so they have the rights, quotas and retries of a get or
-// a write. A call for each small collection would cost far more than its data. So scans and BatchGet
-// can return their pieces, and BatchLoad writes many (collection_load.go).
+// Clients read and write a collection only in pieces, which are runs of its elements (C22). They never see how ops or
+// stored collections are encoded. Dump and Load are one op each, so they have the rights, quotas and retries of a get
+// or a write.
+//
+// One call for each small collection would be mostly overhead. So scans and BatchGet can return the pieces of small
+// collections, and BatchLoad writes many pieces (collection_load.go).
 
 // Dump returns one piece of a collection, as it is now or as it was at a cut.
 func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
@@ -91,8 +93,8 @@ func dumpResponse(r *kvpb.Response) (*kvpb.DumpResponse, error) {
 	}
 }
 
-// refusalOfOp converts the error reply of a collection op. The first word of its text is an error code that only
-// Redis clients need.
+// refusalOfOp converts the error reply of a collection op. It drops the first word of the text, an error code that
+// only Redis clients need.
 func refusalOfOp(why collection.Reason, text []byte) *kvpb.ErrorDetail {
 	_, message, _ := strings.Cut(string(text), " ")
 	if why == collection.TooLarge {

@@ -31,8 +31,8 @@ func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResp
 	return loaded, nil
 }
 
-// BatchLoad sends most loads as one batch of writes. The others start at once, each with its own
-// request, so that they still share messages and log entries.
+// BatchLoad stores many pieces of collections. It sends most loads as one batch of writes. Each remaining load is a
+// request of its own. These requests start together, so that they still share messages and log entries.
 func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvpb.BatchLoadResponse, error) {
 	if d := write.Refusal(command.CheckBatch(len(r.Loads), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)
@@ -58,10 +58,11 @@ func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvp
 	return &kvpb.BatchLoadResponse{Answers: answers}, nil
 }
 
-// loadTogether sends the loads without an expiry as one batch, and returns their answers. A nil answer means
-// that the caller must send that load by itself. A load with an expiry needs a transaction. Others may be
-// refused as too large together: a condition that fails on a string returns its value, and a shard keeps no
-// large result of ops for retries (C12).
+// loadTogether sends loads as one batch, and returns their answers. A nil answer means that the caller must send that
+// load by itself. That has two causes:
+//   - The load has an expiry, and so needs a transaction.
+//   - The batch's result was too large for the shard to keep for retries (C12). A result can be large because a
+//     failed condition on a string key returns the string.
 func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadline time.Time) []*kvpb.BatchLoadAnswer {
 	answers, writes := make([]*kvpb.BatchLoadAnswer, len(loads)), &kvpb.BatchWriteRequest{}
 	var places []int
@@ -161,7 +162,8 @@ func loadResponse(r *kvpb.Response) (*kvpb.LoadResponse, *kvpb.ErrorDetail) {
 	return outcomeOfLoad(got.Answers[0].GetWrite())
 }
 
-// outcomeOfLoad converts the answer to the op itself. It is not applied if its condition did not hold.
+// outcomeOfLoad converts the answer to the op that stores a piece. The response says "not applied" if the load's
+// condition did not hold.
 func outcomeOfLoad(got *kvpb.WriteAnswer) (*kvpb.LoadResponse, *kvpb.ErrorDetail) {
 	switch result := got.GetGeneric(); {
 	case got.GetError() != nil:

@@ -35,7 +35,7 @@ type Config struct {
 	UnreadResponses *budget.Budget
 	// Gathered is charged for the values of a BatchGet until all have arrived.
 	Gathered *calls.GatherLimiter
-	// Memory puts the budgets under the router's ceiling. It may be zero.
+	// Memory makes the server's memory budgets count towards the router's overall memory limit. It may be zero.
 	Memory memory.Accounts
 	// Tracer continues the traces of clients. It may be nil.
 	Tracer *tracing.Tracer
@@ -71,11 +71,11 @@ const (
 )
 
 const (
-	// maxAdminCalls bounds the calls in flight of administrators, of monitors and of other users.
-	// Each group has its own, so that none can lock out a more privileged one.
+	// maxAdminCalls bounds the administrative calls in flight. The limit applies separately to administrators,
+	// monitors and other users, so that no group can lock out a more privileged group.
 	maxAdminCalls = 8
-	// These bound the size of a forwarded request. An administrator's largest one holds all users and roles, in
-	// up to 1 MiB. The largest one of any other user is a list of shards.
+	// These bound the size of a request that is forwarded to the placement driver. An administrator's largest request
+	// holds all users and roles, in up to 1 MiB. Any other user's largest request is a list of shards.
 	maxChangeBytes = 2 << 20
 	maxViewBytes   = 64 << 10
 )
@@ -84,7 +84,8 @@ const (
 	// maxCutTime bounds how long one CreateCut keeps trying. It outlasts an election, a split, and several of
 	// the periods for which a shard refuses cuts after a failed attempt.
 	maxCutTime = 30 * time.Second
-	// renewPinsEvery is a quarter of the time for which stores keep an unused pin (B5).
+	// renewPinsEvery is how often a cut's pins (its snapshots of the shards) are renewed. It is a quarter of the time
+	// for which stores keep an unused pin (B5).
 	renewPinsEvery = 30 * time.Second
 )
 

@@ -22,7 +22,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// cuts is a router's state for making cuts.
+// cuts is a router's state for making cuts, which are consistent snapshots of all shards.
 type cuts struct {
 	// making is a semaphore of one: two cuts at once would make each other fail.
 	making            chan struct{}
@@ -30,13 +30,13 @@ type cuts struct {
 	renewals          *renewals
 }
 
-// renewals holds when dumps have last renewed the pins of each cut.
+// renewals records, for each cut, when a read last renewed the cut's snapshots on the stores.
 type renewals struct {
 	mu sync.Mutex
 	at map[uint64]time.Time
 }
 
-// begin reports whether a renewal of the cut is due, and notes it.
+// begin reports whether a renewal of the cut is due. If so, it records the current time as that of the last renewal.
 func (r *renewals) begin(cut uint64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -58,8 +58,8 @@ func newCuts(registry prometheus.Registerer) cuts {
 	}
 }
 
-// CreateCut pins all shards at one moment. It pauses the writes of all users, so it needs admin on
-// all keys (B6).
+// CreateCut takes a snapshot of all shards at one moment. It pauses the writes of all users, so it needs admin
+// permission on all keys (B6).
 func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *kvpb.CreateCutResponse, err error) {
 	if d := s.admitCutCall(ctx, "create_cut", r.SizeVT()); d != nil {
 		return nil, kvpb.Error(d)
@@ -144,7 +144,8 @@ func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	}
 }
 
-// startStep sends a step as the router. respond gets nil if other routes have replaced the shard.
+// startStep sends one request of a cut to its shard, with the router's own permissions. It calls respond with nil if
+// the shard has been replaced in the routing table.
 func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 	ctx := guard.Trusted(context.Background())
 	if step.Store != 0 {
@@ -156,8 +157,9 @@ func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 	})
 }
 
-// awaitSteps sends renewals or releases. Their failures need no handling: a pin that was not
-// released expires, and one that was not renewed fails its next page.
+// awaitSteps sends requests that renew or release the snapshots of a cut, and waits for them. It ignores failures. A
+// snapshot that was not released expires by itself. If a snapshot expires because it was not renewed, the next read
+// of it reports that.
 func (s *service) awaitSteps(steps []*cut.Step) {
 	var open sync.WaitGroup
 	open.Add(len(steps))
@@ -167,7 +169,7 @@ func (s *service) awaitSteps(steps []*cut.Step) {
 	open.Wait()
 }
 
-// ReleaseCut ends the pins of a cut. It succeeds also if they are gone or their stores are down.
+// ReleaseCut releases the snapshots of a cut. It succeeds even if they are gone or their stores are down.
 func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (_ *kvpb.ReleaseCutResponse, err error) {
 	if d := s.admitCutCall(ctx, "release_cut", r.SizeVT()); d != nil {
 		return nil, kvpb.Error(d)

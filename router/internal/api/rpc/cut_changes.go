@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// CutChanges passes the request for a page of changed records to the store of its pin (B9). The page names
-// no range of keys, so it needs the right to read all.
+// CutChanges forwards a request for a page of changed records to the store that holds the shard's snapshot (B9). The
+// request is not limited to a range of keys, so the caller needs read permission on all keys.
 func (s *service) CutChanges(ctx context.Context, r *kvpb.CutChangesRequest) (*kvpb.CutChangesResponse, error) {
 	if d := refuseSelection(ctx, "cut_changes"); d != nil {
 		return nil, kvpb.Error(d)
@@ -36,12 +36,12 @@ func (s *service) CutChanges(ctx context.Context, r *kvpb.CutChangesRequest) (*k
 	return cut.ChangesOf(response.GetPinPage()), nil
 }
 
-// readPin sends a read to the store of a pin, with the caller's rights.
+// readPin sends a read to the store that holds a pin (one shard's snapshot in a cut), with the caller's rights.
 func (s *service) readPin(ctx context.Context, c *cut.Cut, pin cut.Pin, read *kvpb.Request) (*kvpb.Response, error) {
 	responses := make(chan *kvpb.Response, 1)
 	s.calls.Dispatcher.StartAtStore(ctx, pin.Store, pin.Shard, read, s.calls.Deadline(ctx), func(r *kvpb.Response) { responses <- r })
 	response, err := calls.AwaitResponse(ctx, responses)
-	if err == nil { // so the caller has a right to read, and the cut exists
+	if err == nil { // success proves that the caller may read, and that the cut exists
 		s.renewIfDue(c)
 	}
 	return response, err

@@ -21,15 +21,15 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// pageTimeout bounds the wait for the page of another process.
+// pageTimeout bounds the wait for a diagnostic page, such as a profile, from another process.
 const pageTimeout = 2 * diagpb.MaxProfileSeconds * time.Second
 
-// PageReader returns a page of this router, and checks no permission.
+// PageReader returns a diagnostic page of this router, such as a profile. It checks no permission.
 type PageReader func(context.Context, *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error)
 
-// diagnostics gives administrators the pages of every process, for miructl cluster report. A router does this
-// because firewalls let it reach all processes, and it knows them and the users while the placement drivers are down.
-// It calls them with its own certificate, and never passes a client's credentials on.
+// diagnostics gives administrators the diagnostic pages of every process, for miructl cluster report. A router does
+// this because firewalls let it reach all processes. It also knows the processes and the users while the placement
+// drivers are down. It calls the processes with its own certificate, and never passes a client's credentials on.
 type diagnostics struct {
 	diagpb.UnimplementedDiagnosticsServer
 
@@ -85,7 +85,7 @@ func (d *diagnostics) authorize(ctx context.Context, page diagpb.Page) error {
 	if refusal := caller.AuthorizeAdmin("get_page"); refusal != nil {
 		return kvpb.Error(refusal)
 	}
-	// Every client of an open cluster is an administrator.
+	// Without authentication every client counts as an administrator, so the role alone is not enough.
 	if caller.Standing().Identified || d.config.AdminActions && (!page.IsProfile() || tlsconfig.PeerFrom(ctx).Verified) {
 		return nil
 	}

@@ -20,7 +20,8 @@ import (
 // kvMethods begins the full names of the methods of the KV service.
 const kvMethods = "/miruvor.kv.v1.KV/"
 
-// newGate bounds what gRPC calls take before admission sees their requests.
+// newGate returns the gate, which bounds the resources that gRPC calls use before their requests reach admission
+// control.
 func (s *service) newGate() *untrusted.Gate {
 	return untrusted.NewGate(untrusted.Config{
 		Trust: trustOf, AdmitUnknown: admitUnknown, AdmitUser: claimConnection,
@@ -42,9 +43,9 @@ func trustOf(ctx context.Context) untrusted.Trust {
 	return untrusted.Unknown
 }
 
-// admitUnknown refuses the calls of the KV service at their headers. Stream refuses each request
-// instead: Go clients take the end of a stream for a lost connection, and would report an unknown
-// outcome rather than the missing credentials.
+// admitUnknown refuses an unauthenticated call of the KV service as soon as its headers arrive. KV.Stream is let
+// through, and refuses each request instead. Go clients take the end of a stream for a lost connection, and would
+// report an unknown outcome rather than the missing credentials.
 func admitUnknown(ctx context.Context, fullMethod string) error {
 	fullMethod = plainkeys.KVMethod(fullMethod)
 	method, isKV := strings.CutPrefix(fullMethod, kvMethods)
@@ -57,9 +58,9 @@ func admitUnknown(ctx context.Context, fullMethod string) error {
 	return nil
 }
 
-// claimConnection counts a connection for the namespace of its first call. Beyond the namespace's share it
-// refuses only the calls of the KV service, so health checks and miructl still work. Stream refuses each request
-// instead, for the reason that admitUnknown gives.
+// claimConnection counts a connection against the connection limit of the namespace that its first call uses. Over
+// that limit it refuses only the calls of the KV service, so health checks and miructl still work. KV.Stream is let
+// through and refuses each request instead, for the reason that admitUnknown gives.
 func claimConnection(ctx context.Context, fullMethod string) error {
 	if fullMethod == relaypb.Relay_Forward_FullMethodName {
 		return nil
@@ -71,7 +72,8 @@ func claimConnection(ctx context.Context, fullMethod string) error {
 	return nil
 }
 
-// claimSlot claims the slot of a call's connection, unless it is claimed already.
+// claimSlot counts a call's connection against the limit of the caller's namespace, unless the connection is already
+// counted for a namespace.
 func claimSlot(ctx context.Context) *kvpb.ErrorDetail {
 	slot, _ := ctx.Value(slotKey{}).(*listen.Slot)
 	if slot == nil || slot.Claimed() {
@@ -80,8 +82,8 @@ func claimSlot(ctx context.Context) *kvpb.ErrorDetail {
 	return guard.From(ctx).ClaimConnection(slot)
 }
 
-// slotKey is the context key for the slot of a call's connection. It is set only if no namespace had claimed the
-// slot when the call began.
+// slotKey is the context key for the listen.Slot of a call's connection. It is set only if the connection was not yet
+// counted for a namespace when the call began.
 type slotKey struct{}
 
 // actionOf names a method as the audit log does: BatchGet is batch_get.

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Queues finds the bounded gRPC queue in which a request takes a slot: its client's stream, or the
-// open unary calls. Requests that wait for an unavailable shard must not fill it.
+// Queues finds the bounded gRPC queue that a request occupies. Each client stream is one queue, and all unary calls
+// share another. The dispatcher uses this to keep requests that wait for an unavailable shard from filling a queue.
 type Queues struct {
 	unary budget.Budget // counts the waiting requests of unary calls
 }
@@ -23,7 +23,8 @@ func NewQueues(maxInflightBytes int64) *Queues {
 
 type queueKey struct{}
 
-// withQueue marks the requests of one client's stream; waiting counts those in a backoff.
+// withQueue returns the context for the requests of one client's stream. The given budget counts the stream's
+// requests that are waiting for a retry.
 func withQueue(ctx context.Context, waiting *budget.Budget) context.Context {
 	return context.WithValue(ctx, queueKey{}, waiting)
 }

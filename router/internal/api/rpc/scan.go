@@ -40,7 +40,8 @@ func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.
 	})
 }
 
-// sendScanned charges a message with a large record: gRPC may keep it after the scan has ended.
+// sendScanned sends one message of a scan. A message with a large record is charged to the memory budget, because
+// gRPC may still hold it after the scan has ended.
 func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) error {
 	size := 0
 	if n := len(m.Records); n > 0 {
@@ -59,7 +60,7 @@ func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) er
 	return stream.SendMsg(charged)
 }
 
-// Records charges a scan and hands its records to send.
+// Records charges a scan to the caller's quota, runs it, and calls send with each message of records.
 func (s *service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	keys, d := guard.From(ctx).Keyspace("scan")
 	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, r.SizeVT())); d != nil {

@@ -35,7 +35,7 @@ func (s describedServices) GetServiceInfo() map[string]grpc.ServiceInfo {
 	return services
 }
 
-// selectKeyspace passes the selection of a call to its caller.
+// selectKeyspace records in the guard.Caller which namespace and database the call's headers select.
 func selectKeyspace(caller *guard.Caller, call *tap.Info) {
 	namespace, database := call.Header[plainkeys.NamespaceHeader], call.Header[plainkeys.DatabaseHeader]
 	isPlainKV := strings.HasPrefix(call.FullMethodName, "/"+plainkeys.Service+"/")
@@ -44,7 +44,7 @@ func selectKeyspace(caller *guard.Caller, call *tap.Info) {
 	}
 }
 
-// confirmSelection tells a gRPC client the prefix that its selection has.
+// confirmSelection tells a gRPC client the key prefix of the namespace and database that it has selected.
 func confirmSelection(ctx context.Context, keys *plainkeys.Keyspace) {
 	if keys != nil {
 		_ = grpc.SetHeader(ctx, metadata.Pairs(plainkeys.PrefixHeader, keys.Confirmation())) // fails only without a gRPC call

@@ -106,10 +106,11 @@ func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Conte
 	return s.identify(ctx, p, call), nil
 }
 
-// KV returns the service, for HTTP, whose routes are the same calls.
+// KV returns the KV service. The HTTP listener uses it to serve its routes.
 func (f *Server) KV() KV { return f.kv }
 
-// Services registers further services behind the gate. It must be used before Serve.
+// Services returns a registrar for further services, whose calls then pass the limits of newGate. It must be used
+// before Serve.
 func (f *Server) Services() grpc.ServiceRegistrar { return f.services }
 
 // SetReady makes health checks succeed, unless SetLeaving was called.
@@ -139,8 +140,8 @@ func (f *Server) Drain(ctx context.Context) {
 // Close releases the port.
 func (f *Server) Close() { _ = f.listener.Close() }
 
-// identify adds the caller to the context of a gRPC call. It runs on the connection's reader,
-// so the credentials are checked later, by the gate.
+// identify adds the caller to the context of a gRPC call. It runs on the goroutine that reads the connection, and
+// must not block. So the credentials are checked later (see newGate).
 func (s *service) identify(ctx context.Context, p *peer.Peer, call *tap.Info) context.Context {
 	var connection *tls.ConnectionState
 	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {

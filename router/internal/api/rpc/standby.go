@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// SetMode sends a mode to all shards (B12). It is not atomic, and may be repeated.
+// SetMode sends a cluster mode, such as standby, to all shards (B12). The call is not atomic, and may be repeated.
 func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.SetModeResponse, err error) {
 	caller := guard.From(ctx)
 	if d := cmp.Or(s.calls.CheckServing(), caller.AuthorizeAdmin("set_mode"), write.CheckSetMode(r)); d != nil {
@@ -62,7 +62,8 @@ func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadlin
 	return all, nil
 }
 
-// StandbyWrite runs a call with the epoch that the shards of a standby demand (B13).
+// StandbyWrite writes to a standby cluster. The write carries the epoch of the standby mode, without which the shards
+// refuse it (B13).
 func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest) (*kvpb.StandbyWriteResponse, error) {
 	if d := refuseSelection(ctx, "standby_write"); d != nil {
 		return nil, kvpb.Error(d)

@@ -7,8 +7,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// modeObserver keeps the newest mode that shards have returned. Every change of mode passes a router, so
-// the routers' reports tell the placement driver of it, also if that was down at the time.
+// modeObserver keeps the newest cluster mode, such as standby, that shards have returned. Every change of mode goes
+// through a router, and routers report the observed mode to the placement driver. So the driver learns of a change
+// even if it was down at the time.
 type modeObserver struct {
 	mu     sync.Mutex
 	newest *pdpb.ObservedMode

@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// tracingOptions adds interceptors behind the gate, so callers without valid credentials cause no spans.
+// tracingOptions returns the interceptors for tracing. They run after the check of credentials, so callers without
+// valid credentials cause no spans.
 func (s *service) tracingOptions() []grpc.ServerOption {
 	if s.config.Tracer == nil {
 		return nil

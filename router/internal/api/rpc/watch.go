@@ -23,7 +23,8 @@ func (s *service) Watch(r *kvpb.WatchRequest, stream grpc.ServerStreamingServer[
 	}})
 }
 
-// sendState sends with the timeout of a scan, because the watch holds the slot of one.
+// sendState sends a message with a watch's initial records. The send timeout of scans applies, because the watch
+// counts against the limit on concurrent scans while it reads those records.
 func (s *service) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, charged int) error {
 	own := &kvpb.WatchResponse{Changes: append([]*kvpb.Change(nil), m.Changes...), StateBegins: m.StateBegins}
 	taken := make(chan error, 1)

@@ -93,7 +93,7 @@ func (r bitRange) in(value []byte) bitSpan {
 	return bitSpan{value, start * r.unitBits, (end + 1) * r.unitBits}
 }
 
-// bitSpan is a range of the bits of a value. It includes the offset from, and excludes the offset to.
+// bitSpan is the half-open range [from, to) of the bits of a value.
 type bitSpan struct {
 	value    []byte
 	from, to int64
@@ -124,8 +124,8 @@ func (s bitSpan) find(set bool) int64 {
 	return -1
 }
 
-// next returns the bits that begin at an offset, aligned to the high end of a word, and their number. It reads
-// 64 bits if the offset is at a byte boundary and that many remain, and otherwise one.
+// next returns the bits that begin at an offset, aligned to the high end of a word, and their number. It reads 64
+// bits if the offset is at a byte boundary and that many remain. Otherwise it reads a single bit.
 func (s bitSpan) next(at int64) (word uint64, width int64) {
 	if at%8 == 0 && s.to-at >= 64 {
 		return binary.BigEndian.Uint64(s.value[at/8:]), 64

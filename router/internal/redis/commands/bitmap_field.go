@@ -82,7 +82,7 @@ func applyBitFields(value []byte, fields []bitField) (reply collection.Value, ed
 		if n, ok := f.apply(part); ok {
 			replies[i] = intValue(n)
 		}
-		// As in Redis, a write extends the value even if it overflows.
+		// As in Redis, a write extends the string even if the field overflows.
 		if extends := f.writes() && end > int64(len(value)); !extends && string(part) == before {
 			continue
 		}

@@ -17,7 +17,7 @@ func planBitOp(p *Planner, args [][]byte) Reply {
 		var result []byte
 		held := k.job.Held()
 		for i, key := range sources {
-			k.job.ReleaseTo(held) // the previous value
+			k.job.ReleaseTo(held) // releases the memory charged for the previous value
 			value, _, err := k.get(key)
 			if err != nil {
 				return nullValue, err

@@ -29,7 +29,7 @@ type Blocking struct {
 	FirstAlone [][]byte
 	// Plan, if set, is used in place of Row.Plan. It may keep state from one try to the next.
 	Plan func(p *Planner, args [][]byte) Reply
-	// NeedsKey ends the command if a key gets another type. Other commands go on waiting.
+	// NeedsKey makes the command stop waiting if a key gets another type. Without it the command goes on waiting.
 	NeedsKey bool
 }
 

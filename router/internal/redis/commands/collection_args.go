@@ -38,7 +38,8 @@ func parseAtLeast(arg []byte, least int64, text string) (n int64, errText string
 	return n, ""
 }
 
-// parseNumKeys reads the number in args[at], and splits what follows into so many keys and the rest.
+// parseNumKeys reads the number of keys in args[at]. It returns that many of the following arguments as keys, and the
+// remaining arguments as rest.
 func parseNumKeys(args [][]byte, at int, tooFew, tooMany string) (keys, rest [][]byte, errText string) {
 	n, errText := parseAtLeast(args[at], 1, tooFew)
 	rest = args[at+1:]

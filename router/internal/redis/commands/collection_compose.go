@@ -26,7 +26,8 @@ type composer struct {
 	db    *Database // the database of the keys that the methods take
 	name  string    // the command's name
 	began time.Time // when this run began
-	// used has the full keys of the run that count towards quotas, and whether they were written.
+	// used holds the keys of this run that count towards quotas, with their database prefix. The value says whether
+	// the key was written.
 	used map[string]bool
 	move guard.Move // see moveTo
 }
@@ -43,13 +44,14 @@ type Job interface {
 	NoteLimit(errText string)
 	// Do runs a request whose rights have been checked.
 	Do(req KeyRequest) (*kvpb.Response, error)
-	// Pace counts a response of so many bytes towards quotas, and may let other jobs run.
+	// Pace counts a response of the given size towards quotas, and may let other jobs run.
 	Pace(bytes int) error
 	// CheckTime returns an error if the run is canceled, or the named command has taken too long.
 	CheckTime(name string, began time.Time) error
 	// ChargeRequests counts further requests towards quotas.
 	ChargeRequests(n int)
-	// Hold charges memory, Held returns the sum, and ReleaseTo goes back to an earlier sum.
+	// Hold charges memory to the job. Held returns the total charged so far. ReleaseTo lowers the total to an earlier
+	// result of Held.
 	Hold(bytes int) error
 	Held() int
 	ReleaseTo(held int)
@@ -118,7 +120,7 @@ func (k *composer) addStandIns(p *Planner, reads, writes [][]byte) {
 	}
 }
 
-// in returns the composer of the same run for the keys of another database.
+// in returns a copy of the composer that works on another database, within the same run of the job.
 func (k *composer) in(db *Database) *composer {
 	other := *k
 	other.db = db
@@ -207,7 +209,8 @@ func (k *composer) del(key []byte) error {
 	return err
 }
 
-// prefetch reads in one step keys that the function has derived.
+// prefetch reads several keys in one step. It is for keys that the command has computed, and that are not among its
+// arguments.
 func (k *composer) prefetch(keys [][]byte) error {
 	keys = k.db.Keys(keys)
 	if d := k.job.Caller().AuthorizeReads(k.name, keys); d != nil {
@@ -222,7 +225,7 @@ func (k *composer) exceed(text string) error {
 	return commandError(text)
 }
 
-// hold charges working memory until the function returns.
+// hold charges working memory to the job until the composed command ends.
 func (k *composer) hold(bytes int) error { return k.job.Hold(bytes) }
 
 // plan calls add, which must plan exactly one request, and runs that request in the job.

@@ -7,8 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// members returns the members of a set or sorted set, or the values of a list, from a rank on. It
-// reads them in chunks, so no limit of one op applies. The caller checks the type, and owns each chunk.
+// members yields the members of a set or sorted set, or the values of a list, starting at the given rank. It reads
+// them in chunks, so the result may be larger than the reply of one op. The caller must check the key's type, and
+// owns each chunk.
 func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		for {
@@ -32,8 +33,8 @@ func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 	}
 }
 
-// replace runs the op store, which overwrites a key with the op's arguments and replies with their number. If
-// the op has no arguments, replace deletes the key instead.
+// replace runs the given op, which must overwrite the key with the op's arguments and reply with their number. If the
+// op has no arguments, replace deletes the key instead.
 func (k *composer) replace(key []byte, store collection.Op) (collection.Value, error) {
 	if len(store.Args) == 0 {
 		return intValue(0), k.del(key)

@@ -18,7 +18,8 @@ func planOp(code collection.Code) planFunc {
 	}
 }
 
-// op plans one op on a key. It returns the usual reply, for which a plan may substitute one of onOp.
+// op plans one op on a key, and returns a Reply that writes the op's result unchanged. A command that needs another
+// reply ignores this Reply and builds its own with onOp.
 func (p *Planner) op(key []byte, op collection.Op) Reply {
 	req, err := opRequest(p.Database, key, &op)
 	if err != nil {
@@ -32,8 +33,8 @@ func (p *Planner) op(key []byte, op collection.Op) Reply {
 	return replyOp
 }
 
-// opRequest validates and encodes an op. It leaves the time to the shard, so that the clocks of
-// different routers do not meet in one stream.
+// opRequest validates and encodes an op. The shard supplies the op's time, so that one Redis stream never gets
+// timestamps from the clocks of different routers.
 func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err error) {
 	if err := op.Validate(); err != nil {
 		return req, err

@@ -8,7 +8,8 @@ import (
 // popReply writes the reply of a command whose pop has returned something.
 type popReply func(w *wire.Writer, key []byte, popped collection.Reply)
 
-// popFirst plans a pop from the first key that has an element. With one key that needs no job.
+// popFirst plans a pop from the first key that has an element. If there is only one key, the pop is a single op and
+// needs no job.
 func (p *Planner) popFirst(keys [][]byte, pop collection.Op, found popReply) Reply {
 	answer := func(w *wire.Writer, key []byte, popped collection.Reply) {
 		if v, _ := popped.Next(); isEmptyPop(v) {
@@ -38,7 +39,7 @@ func (p *Planner) popFirst(keys [][]byte, pop collection.Op, found popReply) Rep
 
 func isEmptyPop(v collection.Value) bool { return v.IsNull() || v.Kind.IsAggregate() && v.Len == 0 }
 
-// planBlockingPop plans one try of CMD key [key ...] timeout.
+// planBlockingPop plans one non-blocking attempt of a command of the form CMD key [key ...] timeout.
 func planBlockingPop(code collection.Code) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		last := len(args) - 1
@@ -62,7 +63,8 @@ func keyThenElement(w *wire.Writer, key []byte, popped collection.Reply) {
 	}
 }
 
-// multiPop is LMPOP or ZMPOP. It maps the name of an end to the op that pops there.
+// multiPop describes LMPOP or ZMPOP. It maps a direction argument, such as LEFT or MIN, to the op that pops from that
+// end.
 type multiPop map[string]collection.Code
 
 var (

@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// This file lets workers empty their queues at a quota of keys or storage (C24).
+// This file lets the consumers of an application's queues keep draining them after a quota on keys or storage has
+// been reached (C24).
 
 // checksConsumer reports whether an op must first pass permitConsumer, and so needs a job.
 func checksConsumer(caller *guard.Caller, op *collection.Op) bool {

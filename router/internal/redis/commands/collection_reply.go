@@ -17,7 +17,8 @@ func replyOp(w *wire.Writer, responses []*kvpb.Response) {
 	writeNextValue(w, r)
 }
 
-// onEncoded returns a reply that writes the error of an op or a composed command, and otherwise calls then.
+// onEncoded returns a Reply for an op or a composed command. The Reply writes the error, if there is one, and
+// otherwise passes the encoded result to the callback.
 func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		r, d := write.ReplyOf(responses[0])

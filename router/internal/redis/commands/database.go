@@ -27,16 +27,16 @@ type Database struct {
 const errReservedKey = "ERR keys that begin with __db:, __ns: or {__ns: belong to other databases and namespaces: use another name, or SELECT"
 
 // NewDatabase returns the Database of a keyspace. hasOthers says whether the cluster has any database besides
-// the root's database 0.
+// database 0 of the root namespace.
 func NewDatabase(k keyspace.Keyspace, hasOthers bool) *Database {
 	return &Database{Keyspace: k, prefix: k.Prefix(), hasOthers: hasOthers}
 }
 
-// HasOthers reports whether the cluster had databases besides the root's database 0 when d was created.
+// HasOthers reports whether, when d was created, the cluster had databases besides database 0 of the root namespace.
 func (d *Database) HasOthers() bool { return d.hasOthers }
 
-// Select returns the database of the same namespace that an argument names, or the error reply. caller
-// is nil if the result only serves to check rights.
+// Select returns the database with the given number in d's namespace, or the error reply. caller is nil if the result
+// only serves to check rights.
 func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_ *Database, errText string) {
 	n, ok := wire.ParseInt(number)
 	switch {
@@ -57,7 +57,8 @@ func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_
 	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || n > 0 && caller != nil), ""
 }
 
-// IsDatabase reports whether Redis would select a number. If Select refuses it, the cause lies in the cluster.
+// IsDatabase reports whether an argument is a valid database number for Redis. If Select refuses such a number, the
+// cause is the cluster's state and not the argument.
 func IsDatabase(number []byte) bool {
 	n, ok := wire.ParseInt(number)
 	return ok && n >= 0 && n < keyspace.Databases
@@ -100,7 +101,8 @@ func (d *Database) Span(start, end []byte) guard.Span {
 	return s
 }
 
-// Hides reports whether a full key of a Span belongs to another database. Only the root's database 0 has such keys.
+// Hides reports whether a stored key within a range from Span belongs to another database. That happens only in
+// database 0 of the root namespace, which has no key prefix.
 func (d *Database) Hides(full []byte) bool {
 	return d.prefix == nil && d.hasOthers && keyspace.Reserved(full)
 }

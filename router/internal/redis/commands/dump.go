@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// dumpCommands are composed, so that all pieces of a collection are read at one version, or written in one commit.
+// dumpCommands returns DUMP and RESTORE. They run as jobs, so that all pieces of a collection are read at one
+// version, or written in one commit.
 func dumpCommands() []Row {
 	const complexity = "O(N) where N is the size of the value"
 	row := rowsOf("generic")
@@ -74,7 +75,8 @@ func (k *composer) readPieces(key []byte) (pieces [][]byte, err error) {
 	return pieces, nil
 }
 
-// holdAndPace is hold for a long computation without requests, which must let other jobs run too.
+// holdAndPace charges memory to the job, checks the time limit, and may let other jobs run. It is for long
+// computations that make no requests.
 func (k *composer) holdAndPace(bytes int) error {
 	if err := k.job.CheckTime(k.name, k.began); err != nil {
 		return err
@@ -116,7 +118,7 @@ type restoreOptions struct{ replace, absolute bool }
 
 // parseRestoreOptions only checks IDLETIME and FREQ, because a key stores neither.
 func parseRestoreOptions(args [][]byte) (o restoreOptions, errText string) {
-	hint := "" // The two exclude each other.
+	hint := "" // IDLETIME or FREQ, which exclude each other
 	for i := 0; i < len(args); i++ {
 		switch option := wire.Lower(args[i]); {
 		case option == "replace":

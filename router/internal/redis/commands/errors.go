@@ -39,7 +39,9 @@ func errExpireTime(name string) string {
 
 // TextOf returns the Redis error reply for a failure.
 func TextOf(d *kvpb.ErrorDetail) string {
-	if d.Kind != kvpb.Kind_KIND_REFUSED { // whatever the reason, every other prefix promises that nothing was written
+	// The write may have taken effect. Only UNKNOWN says so: every other error prefix promises that nothing was
+	// written.
+	if d.Kind != kvpb.Kind_KIND_REFUSED {
 		return "UNKNOWN " + d.Message
 	}
 	if d.WrongType {
@@ -74,8 +76,8 @@ func onSuccess(r Reply) Reply {
 	}
 }
 
-// onReason returns a reply that writes text for one reason of failure, and otherwise calls r. It
-// serves the commands for which Redis words a failure differently.
+// onReason returns a Reply that writes the given error text if the command failed for the given reason, and otherwise
+// calls r. It is for commands that have their own wording of that error in Redis.
 func onReason(reason kvpb.Reason, text string, r Reply) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		if d := Failure(responses); d != nil && d.Reason == reason {

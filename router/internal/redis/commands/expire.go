@@ -120,8 +120,8 @@ func planExpireTime(unit int64) func(*Planner, [][]byte) Reply {
 	return planMoment(unit, func(r *kvpb.GetResponse) uint64 { return r.ExpiryMs })
 }
 
-// planMoment plans TTL, EXPIRETIME or their millisecond forms. The function of picks the time from the record,
-// and the reply is rounded to the nearest unit, as in Redis. unit is in milliseconds.
+// planMoment plans TTL, EXPIRETIME or their millisecond forms. The callback picks the time from the record. The reply
+// is rounded to the nearest unit, as in Redis. unit is in milliseconds.
 func planMoment(unit int64, of func(*kvpb.GetResponse) uint64) func(*Planner, [][]byte) Reply {
 	return func(p *Planner, args [][]byte) Reply {
 		p.Head(args[1])

@@ -38,7 +38,8 @@ func (a geoArea) cells() (cells []gridCell) {
 		unreached := to.east < 0 && reach.west > own.west || to.east > 0 && reach.east < own.east ||
 			to.north < 0 && reach.south > own.south || to.north > 0 && reach.north < own.north
 		cell := middle.moved(to.east, to.north)
-		// The bounds of an area that needs the coarsest grid may pass a pole, and then mean nothing.
+		// On the coarsest grid (1 bit) keep even the cells that seem out of reach. The bounds of so large an area may
+		// pass a pole, which makes them meaningless.
 		if (!unreached || middle.bits == 1) && !slices.Contains(cells, cell) {
 			cells = append(cells, cell)
 		}

@@ -19,10 +19,11 @@ type position struct{ longitude, latitude float64 }
 
 func (p position) score() float64 { return float64(p.cell(gridBits).number()) }
 
-// positionOf returns the middle of the cell that a score names. ZADD can store any score, so each has a position.
+// positionOf returns the middle of the cell that a score encodes. It accepts every score, because ZADD can put any
+// score into a geo index.
 func positionOf(score float64) position {
 	var number uint64
-	if math.Abs(score) < 1<<63 { // Go leaves the conversion of other numbers to the processor
+	if math.Abs(score) < 1<<63 { // outside this range the conversion's result depends on the processor
 		number = uint64(int64(score))
 	}
 	c := gridCell{bits: gridBits}
@@ -34,8 +35,8 @@ func positionOf(score float64) position {
 	return position{min((b.west+b.east)/2, maxLongitude), min((b.south+b.north)/2, maxLatitude)}
 }
 
-// geohash returns the standard text of a position, whose grid reaches the poles. As in Redis, the
-// eleventh character is always 0.
+// geohash returns the standard geohash string of a position. Unlike the grid of scores, the geohash grid reaches the
+// poles. As in Redis, the eleventh character is always 0.
 func (p position) geohash() []byte {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
 	c := p.cell(gridBits)
@@ -58,8 +59,8 @@ func (p position) metersTo(q position) float64 {
 	return 2 * earthRadiusMeters * arcsine(sine)
 }
 
-// arcsine is more exact than math.Asin, which loses digits near 1 and often the last one elsewhere. STOREDIST
-// shows all digits. The Taylor series serves distances up to about 120 km.
+// arcsine is more exact than math.Asin, which loses several digits near 1 and often the last digit elsewhere. That
+// matters because STOREDIST shows all digits. A Taylor series is used for distances up to about 120 km.
 func arcsine(x float64) float64 {
 	if square := x * x; square < 1e-4 {
 		return x + x*square*(1.0/6+square*(3.0/40+square*(15.0/336+square*105/3456)))
@@ -94,7 +95,7 @@ func (c gridCell) number() (n uint64) {
 	return n
 }
 
-// scores returns the range of the cell's members, whose end is open.
+// scores returns the half-open range [from, to) of the scores that lie in the cell.
 func (c gridCell) scores() (from, to float64) {
 	number, finer := c.number(), 2*(gridBits-c.bits)
 	return float64(number << finer), float64((number + 1) << finer)
@@ -117,7 +118,8 @@ type geoBounds struct{ west, east, south, north float64 }
 
 func (c gridCell) bounds() geoBounds {
 	edge := func(index uint32, limit float64) float64 {
-		return float64(math.Ldexp(float64(index), -c.bits)*2*limit) - limit // rounded twice on every processor
+		// The explicit float64 prevents a fused multiply-add, so that every processor rounds in the same way.
+		return float64(math.Ldexp(float64(index), -c.bits)*2*limit) - limit
 	}
 	return geoBounds{edge(c.column, maxLongitude), edge(c.column+1, maxLongitude), edge(c.row, maxLatitude), edge(c.row+1, maxLatitude)}
 }

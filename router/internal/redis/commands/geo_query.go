@@ -14,7 +14,8 @@ const (
 
 // geoSyntax is the form of GEOSEARCH or one of its relatives.
 type geoSyntax struct {
-	// center is fromPosition or fromMember if that and a radius follow the key. It is empty if options give them.
+	// center is fromPosition or fromMember if the center and a radius directly follow the key, as in GEORADIUS. It is
+	// empty if options give the center and the shape, as in GEOSEARCH.
 	center string
 	stores bool
 }
@@ -26,19 +27,19 @@ type geoQuery struct {
 	store  [][]byte // none, or the destination
 
 	from, by   string   // the options that have given the center and the shape
-	members    [][]byte // of each FROMMEMBER. All must exist, and the last is the center
+	members    [][]byte // members holds the argument of each FROMMEMBER. All must exist, and the last is the center.
 	area       geoArea
 	unitMeters float64
 
 	order     int   // 1 for the nearest first, -1 for the farthest, 0 for none
 	count     int64 // 0 for all
-	takesAny  bool  // the search ends at count members
+	takesAny  bool  // ANY: the search ends once it has q.count matches
 	storeDist bool
 
 	withDist, withHash, withCoord bool
 
-	// These are error replies, which Redis gives only after it has checked the key and the members. It
-	// ignores badRadius, of GEORADIUSBYMEMBER, if the key is missing.
+	// These error replies are deferred, because Redis gives them only after it has checked the key and the members.
+	// badRadius is for GEORADIUSBYMEMBER, and is ignored if the key is missing.
 	badRadius, badOptions string
 }
 

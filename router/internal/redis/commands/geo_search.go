@@ -80,8 +80,8 @@ func (q *geoQuery) reply(w *wire.Writer, r collection.Reply) {
 	}
 }
 
-// search returns the matches in the order of the reply. It reads in pages, and with COUNT keeps only
-// the best so far, so the nearest few of very many members take little memory.
+// search returns the matches in the order of the reply. It reads the members in pages. With COUNT it keeps only the
+// best matches so far, so even a search over very many members takes little memory.
 func (q *geoQuery) search(k *composer) (matches []geoMatch, err error) {
 	area, exists, err := q.locate(k)
 	if err != nil || !exists {
@@ -140,7 +140,8 @@ func (q *geoQuery) locate(k *composer) (area geoArea, exists bool, err error) {
 	return area, exists, nil
 }
 
-// readPage returns the matches among some members of a cell. The caller charges them.
+// readPage reads one page of a cell's members, and returns those in the area. The caller must charge their memory to
+// the job.
 func (q *geoQuery) readPage(k *composer, area geoArea, cell gridCell, offset int) (matches []geoMatch, more bool, err error) {
 	defer k.job.ReleaseTo(k.job.Held())
 	from, to := cell.scores()

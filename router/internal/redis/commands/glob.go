@@ -40,8 +40,7 @@ func (g Glob) Matches(key []byte) bool {
 	return len(bytes.TrimLeft(pattern, "*")) == 0
 }
 
-// one matches a single byte with what the pattern begins with, and returns the
-// rest of the pattern.
+// one matches the byte c against the first element of the pattern, and returns the rest of the pattern.
 func one(pattern []byte, c byte) (rest []byte, ok bool) {
 	if len(pattern) == 0 {
 		return nil, false

@@ -102,7 +102,8 @@ func parseDrawCount(arg []byte) (count int64, errText string) {
 	return count, ""
 }
 
-// planMemberScan plans HSCAN, SSCAN or ZSCAN, whose elements have width values each.
+// planMemberScan plans HSCAN, SSCAN or ZSCAN. width is the number of values per element, such as 2 for a field and
+// its value.
 func planMemberScan(scan, length collection.Code, width int) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		o, errText := parseScanOptions(args[2:], scan == collection.HScan)
@@ -131,7 +132,7 @@ func planMemberScan(scan, length collection.Code, width int) planFunc {
 // MATCH and NOVALUES, and rounds the cursor down. Elements beyond the rounded cursor are left to the next call,
 // so that none is returned twice.
 func (o ScanOptions) filterStep(next uint64, items []collection.Value, width int) (uint64, []collection.Value) {
-	if rounded := RoundCursor(next); rounded > o.Cursor { // or the scan would not advance
+	if rounded := RoundCursor(next); rounded > o.Cursor { // round only if the scan still advances
 		next = rounded
 	}
 	kept := items[:0]

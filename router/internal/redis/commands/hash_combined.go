@@ -12,8 +12,9 @@ import (
 
 const errNumFields = "ERR numfields should be greater than 0 and match the provided number of fields"
 
-// combinedHashCommands get or set fields, and also delete them or change their expiry. They have the syntax
-// and the errors of Valkey 9.1. Each is a function over the ops of simpler commands (C16), so stores need no op for it.
+// combinedHashCommands get or set fields, and also delete them or change their expiry. They have the syntax and the
+// errors of Valkey 9.1. The router builds each command from the ops of simpler commands (C16), so stores need no new
+// ops.
 func combinedHashCommands() []Row {
 	const since, cost = "8.0.0", "O(log N) for each field"
 	row := rowsOf("hash")
@@ -111,7 +112,8 @@ func (h *hsetEx) failsFieldTest(expiry collection.Value) bool {
 	return h.fieldTest != "" && exists != (h.fieldTest == "fxx")
 }
 
-// restoreExpiries gives the fields the times that HSet has removed, with one op for each different time.
+// restoreExpiries gives the fields back the expiry times that HSet has removed. It runs one op for each distinct
+// time.
 func (h *hsetEx) restoreExpiries(k *composer, expiries []collection.Value) error {
 	fieldsAt := map[int64][][]byte{}
 	for i, expiry := range expiries {
@@ -153,7 +155,9 @@ func planHGetEx(p *Planner, args [][]byte) Reply {
 		}
 		results, err := k.run(key, *change)
 		for i, result := range results.Items {
-			if result.Int == collection.NoSuchField { // also a repeated field that a past time has deleted
+			// This also covers a field that is listed twice, and that an expiry in the past has deleted the first
+			// time.
+			if result.Int == collection.NoSuchField {
 				values.Items[i] = nullValue
 			}
 		}
@@ -187,9 +191,9 @@ func planHGetDel(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// cutAtFields splits arguments at the word FIELDS. counted holds the number after that word and the fields, each
-// of which takes width arguments. options holds the rest. Both are empty if FIELDS is missing or is the last
-// argument.
+// cutAtFields splits arguments at the word FIELDS. The second result holds the count after that word, and the fields.
+// The first result holds the other arguments. Both are empty if FIELDS is missing or is the last argument. width is
+// the number of arguments per field.
 func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 	at := slices.IndexFunc(args[:len(args)-1], func(arg []byte) bool { return len(arg) == len("fields") && wire.Lower(arg) == "fields" })
 	if at < 0 {
@@ -201,8 +205,8 @@ func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 
 var fieldOptions = []string{"nx", "xx", "gt", "lt", "fnx", "fxx", "ex", "px", "exat", "pxat", "keepttl", "persist"}
 
-// cutTrailingOptions finds options after the counted fields, where Redis 8 accepts them too. Any other
-// word there means that the number is wrong.
+// cutTrailingOptions splits off the options that follow the list of fields, where Redis 8 accepts them too. If a word
+// there is not an option, the client's count of fields is wrong.
 func cutTrailingOptions(args [][]byte, width int) (counted, options [][]byte) {
 	n, ok := wire.ParseInt(args[0])
 	if !ok || n < 1 || n > int64((len(args)-2)/width) {
@@ -215,7 +219,7 @@ func cutTrailingOptions(args [][]byte, width int) (counted, options [][]byte) {
 	return args[:end], args[end:]
 }
 
-// parseCounted reads a number of fields, and so many groups of width arguments.
+// parseCounted reads a count of fields, followed by that many fields. width is the number of arguments per field.
 func parseCounted(args [][]byte, width int) (rest [][]byte, errText string) {
 	if len(args) == 0 {
 		return nil, errNumFields

@@ -78,7 +78,7 @@ func planOnFields(code collection.Code, unit int64) planFunc {
 	}
 }
 
-// parseFields reads FIELDS, a number and so many fields, from at least two arguments.
+// parseFields reads the word FIELDS, a count, and that many fields. args must have at least two elements.
 func parseFields(args [][]byte, errCount string) (fields [][]byte, errText string) {
 	n, ok := wire.ParseInt(args[1])
 	switch {

@@ -44,7 +44,7 @@ func planPFAdd(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// planPFCount plans a read. Redis also stores the count in the value, which would cost a write here.
+// planPFCount plans PFCOUNT as a pure read. Redis also caches the count in the value, which would cost a write here.
 func planPFCount(p *Planner, args [][]byte) Reply {
 	if len(args) == 2 {
 		p.get(args[1])

@@ -7,15 +7,17 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// keySpec says which arguments are keys. A command may have a range of them, and further keys that
-// only its other arguments locate.
+// keySpec says which arguments are keys. First, Last and Step give a fixed range of positions. The other fields
+// describe keys whose positions depend on the arguments, such as those after a count.
 type keySpec struct {
 	First, Last, Step int  // a negative last counts from the end
 	CountAt           int  // the argument that says how many keys follow it
 	CountsPairs       bool // a value follows each of those keys
-	GeoStoreFrom      int  // if set, the key after the last STORE or STOREDIST, searched from this argument on
-	AfterStreams      bool // the keys are the first half of the arguments after STREAMS
-	AfterStore        bool // a key follows the last STORE, as in SORT
+	// GeoStoreFrom, if not zero, is the argument at which the search for STORE or STOREDIST begins. A key follows the
+	// last such option.
+	GeoStoreFrom int
+	AfterStreams bool // the keys are the first half of the arguments after STREAMS
+	AfterStore   bool // a key follows the last STORE, as in SORT
 }
 
 var (
@@ -72,7 +74,8 @@ func (k keySpec) InRange(args [][]byte) [][]byte {
 	return keys
 }
 
-// Located returns the keys beyond the range, or none if the arguments are malformed.
+// Located returns the keys whose positions depend on the arguments, and not those from First to Last. It returns none
+// if the arguments are malformed.
 func (k keySpec) Located(args [][]byte) [][]byte {
 	if k.AfterStreams {
 		return keysAfterStreams(args)

@@ -9,8 +9,9 @@ const (
 	// redisValueBytes is the size of Redis's largest string. An offset beyond it is an error there too.
 	redisValueBytes = 512 << 20
 
-	// defaultScanCount and maxScanCount bound one call of SCAN, HSCAN, SSCAN or ZSCAN. COUNT is only a hint in Redis too.
-	// Redis's default is 10, but here each call is a round to all shards, and redis-cli --bigkeys sets no COUNT.
+	// defaultScanCount and maxScanCount are the default and the maximum COUNT of SCAN, HSCAN, SSCAN and ZSCAN.
+	// Capping is allowed, because COUNT is only a hint in Redis too. The default is above Redis's 10 because each
+	// SCAN asks all shards, and tools such as redis-cli --bigkeys set no COUNT.
 	defaultScanCount = 100
 	maxScanCount     = 10_000
 
@@ -20,9 +21,9 @@ const (
 	queuedCommandOverhead = 256
 )
 
-// Single commands.
+// Limits and defaults of individual commands.
 const (
-	// sortKeysPerRead bounds the derived keys that are built at once.
+	// sortKeysPerRead bounds how many keys SORT builds at once from its BY and GET patterns.
 	sortKeysPerRead = 1024
 	// geoPageMembers is how many members a geo search reads at once. They must fit into the reply of one op.
 	geoPageMembers = 1024
@@ -35,8 +36,8 @@ const (
 	// Redis's defaults for the COUNT of XAUTOCLAIM and XINFO STREAM.
 	defaultAutoClaims = 100
 	defaultInfoCount  = 10
-	// maxConsumersAtQuota bounds the consumers of a group at a quota. A worker that restarts often has a
-	// new name, so some must be allowed.
+	// maxConsumersAtQuota is how many consumers a stream's group may grow to after a quota has been reached. Some new
+	// consumers must be allowed, because an application often uses a new consumer name after a restart.
 	maxConsumersAtQuota = 128
 )
 
@@ -44,7 +45,8 @@ const (
 const (
 	// decodedValueBytes is about what a collection.Value takes.
 	decodedValueBytes = 96
-	// resultOverhead is about what a string takes beside its bytes, until it is in a reply or an op.
+	// resultOverhead is roughly the memory overhead of each string that a command collects for its reply or for an
+	// op.
 	resultOverhead = 160
 	// scoredMemberBytes is about what a member takes in a growing slice or map, beside its own bytes.
 	scoredMemberBytes = 72

@@ -183,7 +183,8 @@ func (p *Planner) moveElement(keys [][]byte, from, to listEnd, timeout [][]byte)
 		if err := k.moveTo(destination); err != nil {
 			return nullValue, err
 		}
-		// The push comes first, or a list of one element that moves within itself would lose its expiry.
+		// Push before popping. Otherwise, if source and destination are the same list of one element, the pop would
+		// delete the key and lose its expiry.
 		if _, err := k.run(destination, collection.Op{Code: to.push, Args: [][]byte{element.Bytes}}); err != nil {
 			return nullValue, err
 		}

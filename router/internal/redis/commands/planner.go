@@ -44,7 +44,7 @@ type KeyRequest struct {
 	Bytes         int            // the size of a write or op
 	HasPrevious   bool           // the response to the write may hold the previous record, or elements
 	ShowsPrevious bool           // the reply includes that record
-	WholeTag      bool           // a transaction or job, which is ordered by tags
+	WholeTag      bool           // WholeTag is set for a transaction or job. A pipeline orders those by hash tag instead of by key.
 	AnyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
 	DerivesKeys   bool           // Derive may use keys that the command does not name
 	MayExceed     bool           // a store may refuse it for a limit, depending on what the key holds

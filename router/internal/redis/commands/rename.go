@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// renameCommands write what they have read, so they are composed.
+// renameCommands run as jobs, because they must read one key and write its value to another atomically.
 func renameCommands() []Row {
 	const complexity = "O(N) where N is the size of the value"
 	row := rowsOf("generic")
@@ -168,8 +168,9 @@ func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 	return into.put(to, value, false)
 }
 
-// movesHead reports whether a collection can be renamed in place, without copying its elements (C28). That needs
-// a move within one hash, and a recent feature level. A cluster that has databases is known to have that level.
+// movesHead reports whether a collection can be renamed in place, without copying its elements (C28). The command
+// must move the key rather than copy it, both keys must have the same partition hash, and the cluster's feature level
+// must support renaming. A cluster that has databases is known to have that level.
 func (k *composer) movesHead(from, to []byte) bool {
 	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
 }
@@ -220,9 +221,9 @@ func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
 }
 
-// noWrite returns a read of a full key's metadata. A command that ends up writing nothing still uses its
-// destination in this way. Below level.Transactions, keys with different tags are thus always refused, whatever
-// they hold.
+// noWrite returns a read of a key's metadata. key includes the database's prefix. A command that ends up writing
+// nothing makes this read, so that its destination is still part of the transaction. Below level.Transactions, a
+// source and a destination with different tags are thus always refused, whatever they hold.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }

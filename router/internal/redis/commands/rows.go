@@ -10,7 +10,7 @@ import (
 // Row describes a command. COMMAND reads the same rows, so its output matches what is served.
 type Row struct {
 	Name  string // lower case; "client|id" for a subcommand
-	Arity int    // with the name; negative means at least so many
+	Arity int    // the number of arguments, including the command's name; -n means at least n
 	Flags string // as in COMMAND INFO, separated by spaces
 	Keys  keySpec
 	// Categories lists the ACL categories that do not follow from the flags.
@@ -30,7 +30,7 @@ type Row struct {
 	Solo     bool // the plan shares its batch with no other command
 	ReadsTTL bool // the reply depends on the clock, which a script's transaction must know
 
-	// Blocks makes the plan wait until it finds something.
+	// Blocks is set for a blocking command. It returns what a call with these arguments waits for.
 	Blocks func(args [][]byte) *Blocking
 	// Summarize is set for a command such as MGET, whose keys are independent. The connection may then run the plan
 	// for some keys at a time, and calls Summarize to write the reply.
@@ -49,8 +49,8 @@ func Rows() []Row {
 // planFunc turns the arguments of a command into requests, and returns what writes its reply.
 type planFunc = func(p *Planner, args [][]byte) Reply
 
-// rowsOf returns the constructor for the rows of one of Redis's groups. A row has one key, unless
-// its method on says otherwise.
+// rowsOf returns the constructor for the rows of one of Redis's command groups. Each command has one key by default;
+// use Row.on to change that.
 func rowsOf(group string) func(name string, arity int, flags, since, complexity, summary string, plan planFunc) Row {
 	return func(name string, arity int, flags, since, complexity, summary string, plan planFunc) Row {
 		return Row{
@@ -60,7 +60,7 @@ func rowsOf(group string) func(name string, arity int, flags, since, complexity,
 	}
 }
 
-// on returns the row with other keys.
+// on returns a copy of the row with the given key positions.
 func (c Row) on(keys keySpec) Row {
 	c.Keys = keys
 	if keys.Movable() && !c.HasFlag("movablekeys") {

@@ -6,11 +6,11 @@ import (
 	"strconv"
 )
 
-// RoundCursor rounds a cursor of 52 bits down to 14 significant digits. Lua 5.1 and LuaJIT write no more of
-// a number, so a client that converts any other cursor to a number and back would change it.
+// RoundCursor rounds a cursor of 52 bits down to 14 significant digits. Lua 5.1 and LuaJIT print only 14 digits of a
+// number, so a Lua client that converts an unrounded cursor to a number and back would change it.
 //
-// A cursor with fewer bits would also survive that conversion. But routers of different releases would then read
-// the same cursor as different positions in a collection, and skip elements.
+// A cursor with fewer bits would also survive that conversion. But routers of different releases would then read the
+// same cursor as different positions in a collection, and skip elements.
 func RoundCursor(cursor uint64) uint64 { return cursor - cursor%100 }
 
 // luaCursor is how Lua writes a number of 15 or 16 digits.

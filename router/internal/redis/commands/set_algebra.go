@@ -108,9 +108,9 @@ type sizedSet struct {
 	size int64
 }
 
-// measureSets returns the size of each set. It thereby checks the type of every key, as Redis does even if the
-// result is plainly empty. It drops repeated keys, but keeps one repetition of the first, which matters to
-// SDIFF.
+// measureSets returns the size of each set. It thereby checks the type of every key, as Redis does even if the result
+// is plainly empty. It drops repeated keys, except for one repetition of the first key, which makes the result of
+// SDIFF empty.
 func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
 	seen := map[string]bool{}
 	for i, key := range keys {
@@ -127,7 +127,8 @@ func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
 	return sets, nil
 }
 
-// filterSet emits the members of a set that are in all of the others, or in none.
+// filterSet emits the members of a set that are in all of the other sets if inOthers is true. Otherwise it emits the
+// members that are in none of them.
 func filterSet(k *composer, set sizedSet, others []sizedSet, inOthers bool, emit func([][]byte) bool) error {
 	for members, err := range k.members(set.key, 0) {
 		for i := 0; i < len(others) && len(members) > 0 && err == nil; i++ {

@@ -143,7 +143,7 @@ func (s sorting) selectElements(k *composer) ([][]byte, error) {
 	return elements[from:to], nil
 }
 
-// read returns the elements in a range of ranks, which includes from and excludes to.
+// read returns the elements whose ranks lie in the half-open range [from, to).
 func (s sorting) read(k *composer, from, to int64) ([][]byte, error) {
 	if from == to {
 		return nil, nil

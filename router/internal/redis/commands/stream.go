@@ -31,13 +31,14 @@ func streamCommands() []Row {
 // trimming holds the options that XADD and XTRIM share.
 type trimming struct {
 	flags     uint32
-	threshold collection.StreamID // Ms is a length with XMaxLen
+	threshold collection.StreamID // with the flag XMaxLen, threshold.Ms holds the maximum length
 	limit     int64
 	hasLimit  bool
 	exact     bool // the threshold follows "="
 }
 
-// parseOption reads the option with which args begin. It uses none of them if it does not know it.
+// parseOption reads the option at the start of args, and returns how many arguments it has consumed. That is zero for
+// an unknown option.
 func (t *trimming) parseOption(args [][]byte) (used int, errText string) {
 	is := func(name string) bool { return len(args) > 1 && bytes.EqualFold(args[0], []byte(name)) }
 	switch {
@@ -157,7 +158,8 @@ func planXAdd(p *Planner, args [][]byte) Reply {
 	return p.op(args[1], op)
 }
 
-// parseNewID reads the ID of XADD. auto is the flag for the parts that the shard chooses.
+// parseNewID reads the ID of XADD. The result auto is the op flag that says which parts of the ID the shard must
+// generate.
 func parseNewID(arg []byte) (id collection.StreamID, auto uint32, ok bool) {
 	if string(arg) == "*" {
 		return id, collection.XAutoID, true

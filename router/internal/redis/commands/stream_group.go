@@ -53,8 +53,8 @@ func streamGroupCommands() []Row {
 	}
 }
 
-// onGroupOp returns a reply that writes the error of an op, and otherwise calls r. missing is the text
-// for an absent key or group.
+// onGroupOp returns a Reply that writes the error of an op, and otherwise calls r. The first argument is the error
+// text for an absent key or group.
 func onGroupOp(missing string, r Reply) Reply { return onMissing(missing, missing, r) }
 
 func onMissing(noStream, noGroup string, r Reply) Reply {
@@ -89,8 +89,8 @@ func errSubcommandSyntax(args [][]byte) string {
 	return "ERR unknown subcommand or wrong number of arguments for '" + Shown(args[1], 128) + "'. Try " + strings.ToUpper(string(args[0])) + " HELP."
 }
 
-// hasGroup returns an op that only checks that a group exists. A command with a bad argument runs it if Redis
-// reports a missing group before that argument.
+// hasGroup returns an op that only checks that a group exists. For some invalid arguments Redis reports a missing
+// group first, so a command runs this op before it reports such an argument.
 func hasGroup(name []byte) collection.Op {
 	return collection.Op{Code: collection.XHasGroup, Args: [][]byte{name}}
 }

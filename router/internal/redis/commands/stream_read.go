@@ -109,7 +109,8 @@ func (r *streamReader) parseOption(args [][]byte) (used int, errText string) {
 	return 0, ErrSyntax
 }
 
-// plan plans one try. Several streams make a job, which takes entries from all of them or from none.
+// plan plans one non-blocking attempt of the read. A read of several streams runs as a job, so that it is atomic
+// across them.
 func (r *streamReader) plan(p *Planner, _ [][]byte) Reply {
 	if op, errText := r.op(0); len(r.keys) == 1 && errText == "" {
 		p.op(r.keys[0], op)
@@ -236,8 +237,9 @@ func skipValue(r collection.Reply) collection.Reply {
 	return r
 }
 
-// prepareRetry is called after a try has found nothing (C19). It replaces "$" with the ID for which it stood.
-// Otherwise the next try would skip the very entries that have ended the wait.
+// prepareRetry is called after an attempt of a blocking read has found nothing (C19). It replaces "$" with the
+// stream's last ID at that attempt. Otherwise the next attempt would skip the entries that were added during the
+// wait.
 func (r *streamReader) prepareRetry(replies []collection.Reply) {
 	if r.grouped {
 		r.flags |= collection.XRetry

@@ -210,7 +210,8 @@ func planGetEx(p *Planner, args [][]byte) Reply {
 		return replyValue
 	}
 	change := write.Write{Op: shardcmd.Expire, Key: args[1], Expiry: o.expiry, ReturnPrevious: true}
-	if o.expiry.GetNever() { // a key without expiry keeps its version, which WATCH compares
+	// PERSIST must not change the version of a key that has no expiry, because WATCH compares versions.
+	if o.expiry.GetNever() {
 		change.When = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE
 	}
 	p.write(&change)
@@ -224,7 +225,7 @@ func planMGet(p *Planner, args [][]byte) Reply {
 	return replyEachValue
 }
 
-// replyEachValue gives nil for a collection.
+// replyEachValue writes the value of each key, and null for a key that holds a collection.
 func replyEachValue(w *wire.Writer, responses []*kvpb.Response) {
 	for _, a := range responses {
 		if d := a.GetError(); d != nil && !d.WrongType {
@@ -331,7 +332,7 @@ func (p *Planner) putAll(pairs [][2][]byte, condition *kvpb.Condition, expiry *k
 		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: condition, Expiry: expiry})
 	}
 	if p.Refusal != "" {
-		return // Reset would forget that a limit has caused it
+		return // skip Reset, which would clear p.OverLimit
 	}
 	first := p.Requests[0].Key
 	anyKeys, hash := false, partition.Of(first)

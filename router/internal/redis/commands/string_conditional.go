@@ -49,8 +49,8 @@ func equal(value []byte) *kvpb.Condition {
 	return &kvpb.Condition{Is: &kvpb.Condition_Value{Value: value}}
 }
 
-// writeUnless plans a write that happens unless the key has a value. Writes have no such
-// condition, so it is the else branch of a Txn.
+// writeUnless plans a write that happens unless the key holds the given value. Writes have no "not equal" condition,
+// so the write is planned as the else branch of a Txn that compares the value.
 func (p *Planner) writeUnless(change *write.Write, value *kvpb.Condition, r Reply) Reply {
 	p.write(change)
 	req := &p.Requests[0]

@@ -29,7 +29,8 @@ func (p *Planner) extract(key []byte, f Extract) Reply {
 	})
 }
 
-// ReplaceValue replaces the string in the response to a get with the encoded reply. It ignores an error.
+// ReplaceValue replaces the string in the response to a get with the encoded reply. It leaves an error response
+// unchanged.
 func (f Extract) ReplaceValue(response *kvpb.Response) {
 	if got := response.GetGet(); got != nil {
 		got.Value, got.IsReply = encodeValue(f(got.Value, got.Found)), true

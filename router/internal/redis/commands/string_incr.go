@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// numberCommands are those of Redis's string group that count.
+// numberCommands are the commands of Redis's string group that increment or decrement a number.
 func numberCommands() []Row {
 	return []Row{
 		{
@@ -74,8 +74,8 @@ var replyFloat = onReason(kvpb.Reason_REASON_OVERFLOW, errNaN, onSuccess(func(w 
 	w.Text(write.ResultOf(responses[0]).Text)
 }))
 
-// isFloat reports whether an argument may be a number. It only saves a request for text that clearly is none;
-// the shard makes the exact check.
+// isFloat reports whether an argument may be a number. This rough check only avoids sending a request for text that
+// is clearly not a number. The shard makes the exact check.
 func isFloat(b []byte) bool {
 	if len(b) == 0 || len(b) > shardcmd.MaxNumber || bytes.ContainsAny(b, "_ ") {
 		return false

@@ -68,7 +68,8 @@ func parseLCS(args [][]byte) (o lcsOptions, errText string) {
 	return o, ""
 }
 
-// commonRuns returns a longest common subsequence, from its end. Of several it chooses the one that Redis does.
+// commonRuns returns a longest common subsequence as contiguous runs, last run first. If there are several such
+// subsequences, it chooses the same one as Redis.
 func commonRuns(k *composer, a, b []byte) (runs []commonRun, err error) {
 	skipsA, err := lcsChoices(k, a, b)
 	if err != nil {
@@ -91,8 +92,9 @@ func commonRuns(k *composer, a, b []byte) (runs []commonRun, err error) {
 	return runs, nil
 }
 
-// lcsChoices returns one bit for each pair of prefixes of a and b. It is set if they have more in common
-// without the last byte of a than without that of b. Of the usual table of lengths it keeps only one row.
+// lcsChoices returns one bit for each pair of prefixes a[:i] and b[:j]. The bit is set if dropping the last byte of
+// a[:i] leaves a longer common subsequence than dropping the last byte of b[:j]. Only one row of the usual table of
+// lengths is kept in memory.
 func lcsChoices(k *composer, a, b []byte) (skipsA []byte, err error) {
 	if (len(a)+1)*(len(b)+1) > maxLCSPairs {
 		return nil, commandError("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
@@ -102,7 +104,7 @@ func lcsChoices(k *composer, a, b []byte) (skipsA []byte, err error) {
 		return nil, err
 	}
 	skipsA = make([]byte, size)
-	lengths := make([]uint16, len(b)) // at most the square root of maxLCSPairs
+	lengths := make([]uint16, len(b)) // A uint16 suffices, because no length exceeds the square root of maxLCSPairs.
 	pair, paced := 0, 0
 	for i := range a {
 		var length, withoutBoth uint16

@@ -15,11 +15,11 @@ type setOptions struct {
 	test      string // the option that gave the condition, such as "nx"
 	get       bool
 	expiry    *kvpb.Expiry // nil: none was given
-	// badExpiry is what is wrong with the time that was given.
+	// badExpiry is the error reply if the given time is invalid.
 	badExpiry string
 
-	option string // the one that sets the expiry, such as "ex"
-	time   []byte // its argument
+	option string // the option that sets the expiry, such as "ex"
+	time   []byte // the argument of the expiry option
 }
 
 func parseSet(name string, args [][]byte) (setOptions, string) {

@@ -17,7 +17,8 @@ var replyLength = onString(func(w *wire.Writer, responses []*kvpb.Response) {
 	w.Int(int64(responses[0].GetGet().GetLength()))
 })
 
-// onString is onSuccess for a read without the value, which a store allows on a key of any type.
+// onString is like onSuccess, but also replies WRONGTYPE if the key is not a string. It is for reads that omit the
+// value, for which a store does not check the type.
 func onString(r Reply) Reply {
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 		if responses[0].GetGet().GetType() != kvpb.ValueType_VALUE_TYPE_STRING {
@@ -44,7 +45,7 @@ func planSetRange(p *Planner, args [][]byte) Reply {
 	case offset < 0:
 		return Fails(errOffset)
 	case len(args[3]) == 0:
-		return planStrLen(p, args) // nothing is set, so nothing is too long
+		return planStrLen(p, args) // an empty value writes nothing, so no size limit applies
 	case offset > redisValueBytes-int64(len(args[3])):
 		return Fails(errStringTooBig)
 	case offset > MaxValueBytes-int64(len(args[3])):

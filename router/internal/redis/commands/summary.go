@@ -8,14 +8,17 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Summary collects from the responses of a command with many keys what its reply needs, so that the responses
-// can be dropped.
+// Summary accumulates what is needed for the reply of a command with many keys, so that the response for each key can
+// be dropped.
 type Summary struct {
 	keys, existed, Failed int
-	First, unknown        *kvpb.ErrorDetail // the first failure, and the first that is no refusal
-	mixed                 bool              // the failures differ, so they do not stem from one atomic request
+	// First is the first failure of any kind. The field unknown is the first failure that is not a refusal.
+	First, unknown *kvpb.ErrorDetail
+	mixed          bool // the failures differ, so they do not stem from one atomic request
 
-	Values     [][]byte // of reads, nil for a missing key; collected unless the slice is nil
+	// Values holds the values that were read, with nil for a missing key. They are collected only if the slice is not
+	// nil.
+	Values     [][]byte
 	ValueBytes int
 }
 
@@ -64,8 +67,8 @@ func (s *Summary) addValue(got *kvpb.GetResponse) {
 	s.ValueBytes += len(value)
 }
 
-// writeFailure returns the error for a write in which some keys failed. A refusal promises no
-// effect, so a partly applied command must not return one.
+// writeFailure returns the error reply for a write in which some keys failed. A refusal promises that nothing was
+// written, so a partly applied command must not be reported as refused.
 func (s *Summary) writeFailure() string {
 	together := s.keys > 1 && !s.mixed
 	if s.Failed == s.keys && (s.unknown == nil || together) {

@@ -13,8 +13,9 @@ import (
 
 // scoredAlgebra is the union, the intersection or the difference of sorted sets and sets.
 //
-// It reads its inputs in pages, so no limit of one op applies to them. An intersection reads only its
-// smallest input whole and a difference only its first; both look those members up in the others.
+// It reads its inputs in pages, so they may be larger than the reply of one op. An intersection reads only its
+// smallest input completely, and a difference only its first input. Both then look up those members in the other
+// inputs.
 type scoredAlgebra struct {
 	// compute passes the members of the result to emit in chunks, until emit returns false.
 	compute func(q *scoredQuery, k *composer, emit func([]scoredMember) bool) error
@@ -83,7 +84,8 @@ func (a scoredAlgebra) collect(q *scoredQuery, k *composer) (result []scoredMemb
 		size := 0
 		for _, m := range members {
 			size += scoredMemberBytes + len(m.member)
-			result = append(result, scoredMember{bytes.Clone(m.member), m.score}) // a member would retain its page
+			// Without the copy, the member would keep its whole page in memory.
+			result = append(result, scoredMember{bytes.Clone(m.member), m.score})
 		}
 		holdErr = k.hold(size)
 		return holdErr == nil
@@ -121,7 +123,8 @@ type scoredQuery struct {
 	badOptions string
 }
 
-// A product of zero and infinity that comes second is ignored by MIN and MAX, and resets a sum.
+// scoreAggregates implements the AGGREGATE option. A weighted score is NaN if it is the product of zero and infinity.
+// If the second argument is NaN, MIN and MAX ignore it, and SUM returns zero.
 var scoreAggregates = map[string]func(total, score float64) float64{
 	"sum": func(total, score float64) float64 { return zeroIfNaN(total + score) },
 	"min": func(total, score float64) float64 {
@@ -209,8 +212,8 @@ func (q *scoredQuery) inputs(k *composer) ([]scoredInput, error) {
 	return inputs, nil
 }
 
-// smallestFirst sorts the inputs by size. Redis adds scores in that order, and the last digit of a sum depends
-// on it.
+// smallestFirst sorts the inputs by size. Redis adds scores in that order, and the order affects the rounding of a
+// floating-point sum.
 func smallestFirst(inputs []scoredInput) {
 	slices.SortStableFunc(inputs, func(a, b scoredInput) int { return cmp.Compare(a.size, b.size) })
 }
@@ -274,10 +277,11 @@ func (q *scoredQuery) subtract(k *composer, emit func([]scoredMember) bool) erro
 	return filterScored(k, inputs, emit, func(_ *scoredMember, _ scoredInput, other collection.Value) bool { return other.IsNull() })
 }
 
-// scoredFilter decides whether a member stays, from its score in another input or null. It may change the member.
+// scoredFilter decides whether a member stays in the result. It gets the member's score in another input, or null if
+// that input lacks the member. It may change the member.
 type scoredFilter func(m *scoredMember, in scoredInput, other collection.Value) bool
 
-// filterScored emits the members of the first input that keep accepts for each of the others.
+// filterScored emits the members of the first input that pass the filter against every other input.
 func filterScored(k *composer, inputs []scoredInput, emit func([]scoredMember) bool, keep scoredFilter) error {
 	for page, err := range inputs[0].pages(k) {
 		for i := 1; i < len(inputs) && len(page) > 0 && err == nil; i++ {
@@ -290,7 +294,8 @@ func filterScored(k *composer, inputs []scoredInput, emit func([]scoredMember) b
 	return nil
 }
 
-// pages yields all members with their weighted scores. The caller owns each page, and charges what it keeps.
+// pages yields all members with their weighted scores. The caller owns each page, and must charge the job for the
+// memory of the members that it keeps.
 func (in scoredInput) pages(k *composer) iter.Seq2[[]scoredMember, error] {
 	return func(yield func([]scoredMember, error) bool) {
 		for offset := int64(0); offset < in.size; {

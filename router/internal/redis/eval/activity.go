@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 )
 
-// Activity is what one run of a job has done, for INFO and MONITOR. A job may run several times, but a client
-// has sent it once. So each run collects its activity here, and only that of the last run is reported.
+// Activity is what one run of a job has done, for INFO and MONITOR. A job may run several times after conflicts, but
+// must be counted only once. So each run collects its activity here, and only the last run's activity is reported.
 type Activity struct {
 	// Calls has one entry for each command that the run's scripts have called.
 	Calls []CallCounts

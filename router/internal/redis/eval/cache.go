@@ -18,8 +18,8 @@ type scriptCache struct {
 
 	mu    sync.Mutex
 	bySHA map[string]*fairlru.Item[cachedScript]
-	// loaded orders the scripts of SCRIPT LOAD for eviction, and others orders the rest. With one list, an
-	// application that generates a new script for each EVAL would evict the loaded ones.
+	// loaded is the eviction list for the scripts of SCRIPT LOAD, and the second list is for all other scripts. With
+	// a single list, an application that generates a new script for each EVAL would evict the loaded scripts.
 	loaded, others fairlru.List[cachedScript]
 	// flushes counts how often the cache has been emptied.
 	flushes uint64

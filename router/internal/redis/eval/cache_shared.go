@@ -92,15 +92,15 @@ func (c *sharedScripts) fetch(owner, sha string) (s cachedScript, found bool) {
 	return s, false
 }
 
-// flush empties the caches of all routers. They fetch nothing between its two steps, or one of them could
-// get a script back from a router that has not flushed yet.
+// flush empties the caches of all routers. Between the begin and end messages, routers fetch no scripts from each
+// other. Otherwise a router could get a script back from another that has not flushed yet.
 func (c *sharedScripts) flush() {
 	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_BEGIN_FLUSH})
 	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_END_FLUSH})
 }
 
-// Serve answers an operation on scripts or claims that a router has sent to all routers, itself included.
-// It never compiles a script, because the sender's published messages wait behind the operation.
+// Serve answers an operation on scripts or claims that a router has sent to all routers, itself included. It never
+// compiles a script, because that would delay the Pub/Sub messages that the sender has queued behind the operation.
 func (e *Evaluator) Serve(op *relaypb.Op) *relaypb.Result {
 	switch op.Verb {
 	case relaypb.Verb_VERB_LOAD_SCRIPT:

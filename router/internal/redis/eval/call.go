@@ -20,7 +20,7 @@ type Request struct {
 	BySHA bool
 	// ReadOnly is set for EVAL_RO and EVALSHA_RO.
 	ReadOnly bool
-	// Database is the one in which the script begins.
+	// Database is the database in which the script begins.
 	Database *commands.Database
 	// Proto is the version of RESP that the client speaks.
 	Proto int
@@ -40,7 +40,7 @@ type Call struct {
 	keys, args [][]byte
 	// fullKeys are the keys with the prefix of their namespace and database, as the stores know them.
 	fullKeys [][]byte
-	// database is the one in which each run begins.
+	// database is the database in which each run begins.
 	database *commands.Database
 	// proto is the version of RESP in which the script's return value is encoded.
 	proto int
@@ -110,8 +110,8 @@ func (c *Call) Function() any { return c.script }
 // Args returns the script's ARGV, from which the runner predicts undeclared keys.
 func (c *Call) Args() [][]byte { return c.args }
 
-// MayRead reports whether the runner may read a predicted key for this call. A prediction may change any
-// part of a full key, so the key could even belong to another namespace.
+// MayRead reports whether the runner may prefetch a key that it expects this call to use. The database is checked
+// too, because a predicted key may have any prefix, even that of another namespace.
 func (c *Call) MayRead(key []byte) bool {
 	return c.database.Has(key) && c.session.caller.MayRead(key)
 }
@@ -165,7 +165,8 @@ func (c *Call) run(j *Job) (err error) {
 	return err
 }
 
-// allowed is redis.acl_check_cmd. It reports whether the user may run a command, and whether that exists.
+// allowed implements redis.acl_check_cmd. It reports whether the user may run a command, and whether the command
+// exists.
 func (c *Call) allowed(args [][]byte) (allowed, known bool) {
 	cmd, errText := c.session.conn.Find(args)
 	return errText == "" && c.session.conn.Permit(Invocation{cmd, args}) == "", errText == ""

@@ -65,8 +65,8 @@ func (c *Call) find(args [][]byte) (cmd *Command, errText string) {
 	return cmd, ""
 }
 
-// errUnknownInScript adds the command's name to Redis's error text, because the users of a library do not
-// see its scripts.
+// errUnknownInScript returns Redis's error for an unknown command, with the command's name added. The script may come
+// from a library, whose users cannot otherwise tell which command it called.
 func errUnknownInScript(name string) string {
 	return "ERR Unknown Redis command called from script: " + strconv.Quote(name)
 }
@@ -175,8 +175,8 @@ func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
 	w.OK()
 }
 
-// list runs a Listing command. It may see keys of any hash, so the pipeline must allow that first, unless
-// the whole namespace lies in one shard.
+// list runs a command on a whole database, such as SCAN. Such a command may see keys of any partition hash, so list
+// first checks that this cannot break the order of the client's pipeline. A one-shard namespace needs no check.
 func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 	if !c.selected.Namespace.OneShard() {
 		if err := j.enterAllHashes(); err != nil {

@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// AnnounceClaim asks all routers to hold back their writes to some keys and hashes, so that a job which keeps
-// losing conflicts can commit.
+// AnnounceClaim asks all routers to hold back their writes to some keys and hashes, so that a job which keeps losing
+// conflicts can commit.
 //
-// The payload begins with the fingerprints of the keys, and the cursor says how many there are. An older router
-// takes each for two more hashes, which at worst delays a write needlessly.
+// The op's Payload begins with the fingerprints of the keys, and its Cursor field holds their number. A router of an
+// older release reads each fingerprint as two more hashes, which at worst delays a write needlessly.
 func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	op := &relaypb.Op{
 		Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]),
@@ -42,8 +42,8 @@ func claimOf(op *relaypb.Op) optimistic.Claim {
 	return c
 }
 
-// ServeOnlyClaims returns the mesh's handler for a router without a Redis port. Such a router has no Evaluator,
-// but its writes must wait for the claims of the others.
+// ServeOnlyClaims returns the handler for messages from other routers, on a router without a Redis port. Such a
+// router has no Evaluator, but its writes must still wait for the claims of other routers.
 func ServeOnlyClaims(claims *optimistic.Claims) pubsub.Handler {
 	return func(op *relaypb.Op) *relaypb.Result {
 		if op.Verb == relaypb.Verb_VERB_CLAIM_TURN {

@@ -24,17 +24,19 @@ type CommandTable interface {
 	Permit(in Invocation) (errText string)
 	// PermitCommand checks that the user may run a command, whatever its keys and channels are.
 	PermitCommand(cmd *Command) (errText string)
-	// Run runs a Local command. It also runs a Publishing one, after the commit and on the connection's goroutine.
+	// Run runs a command of the kind Local or Publishing. For a Publishing command it is called after the commit, on
+	// the connection's goroutine.
 	Run(w *wire.Writer, in Invocation)
 	// Preview writes the reply of a Publishing command, but publishes nothing.
 	Preview(w *wire.Writer, in Invocation)
-	// List runs a Listing command inside the job's transaction. refusal repeats the reply if the command was
-	// not allowed. An error ends the run.
+	// List runs a Listing command, such as SCAN, inside the job's transaction. If the command is not allowed, List
+	// writes the error reply and also returns it as refusal. A non-nil err ends the run.
 	List(j *Job, db *commands.Database, w *wire.Writer, in Invocation) (refusal string, err error)
 }
 
-// Pipeline keeps a job from overtaking the commands that run concurrently with it. home is the hash of the
-// keys that the job has declared. After an error the job must not use the other hashes.
+// Pipeline keeps a job from overtaking the commands that run concurrently with it. The parameter home is the
+// partition hash of the job's declared keys. If a method returns an error, the job must not use the hashes that it
+// asked for.
 type Pipeline interface {
 	// EnterHash reserves another hash for the job. It fails if another command of the pipeline uses that hash.
 	EnterHash(home, hash partition.Hash) error

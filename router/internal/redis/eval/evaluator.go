@@ -37,8 +37,8 @@ type Config struct {
 	RequestTimeout func() time.Duration
 	// Sample reports a request of a job to the statistics of the load.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
-	// LimitErrors lists the error replies of Local commands that a limit of the router causes. Such a reply
-	// discards a script that has effects, unlike an ordinary error; see runLimits.
+	// LimitErrors lists the error replies that a command of the kind Local gives when it hits a limit of the router.
+	// Unlike an ordinary error, such a reply aborts and rolls back a script that writes or publishes; see runLimits.
 	LimitErrors []string
 	// Log receives what scripts write with redis.log.
 	Log *slog.Logger

@@ -59,7 +59,8 @@ type Job struct {
 	oneHash bool
 	// exclusive is set if the job may use any key, so that other commands of its pipeline must not overlap it.
 	exclusive bool
-	// unclassified is a script of the job whose scope this router does not know yet, or nil.
+	// unclassified is a script of the job for which this router has not yet learned whether it keeps to the hash of
+	// its declared keys. It is nil if the job has no such script.
 	unclassified *Script
 
 	// The remaining fields describe the current run, or the last one after the job has ended.
@@ -99,7 +100,7 @@ func (s *Session) CommandJob(keys [][]byte, step Step) (*Job, commands.Reply) {
 	return s.newJob(keys, []Step{step}, body, committed)
 }
 
-// newJob returns a job whose body runs these steps. committed writes the reply of a job that has succeeded.
+// newJob returns a job whose body runs these steps. The last argument writes the reply if the job succeeds.
 func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, committed commands.Reply) (*Job, commands.Reply) {
 	j := &Job{session: s, user: s.caller.Name(), keys: keys, body: body}
 	j.classify(steps)
@@ -128,8 +129,8 @@ func (j *Job) SetName(name string) { j.submission.Name = name }
 // SetCommandBytes tells the job how much memory the connection holds for its command.
 func (j *Job) SetCommandBytes(n int) { j.commandBytes = n }
 
-// RecordFoundKeys makes the job collect the keys that it sees to exist. A connection needs them while it
-// watches a key that was missing.
+// RecordFoundKeys makes the job collect the keys that it sees to exist. A connection needs them if it has run WATCH
+// on a key that was missing at the time.
 func (j *Job) RecordFoundKeys() { j.found = map[string]bool{} }
 
 // FoundKeys returns the full keys that the last run has seen to exist; see RecordFoundKeys.
@@ -147,7 +148,8 @@ func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 		j.ctx = nil
 		j.tx = nil
 		j.quotaWait = guard.Wait{}
-		// The runner may keep the job after the reply, when the arguments are no longer charged to the budget.
+		// Drop the references to the arguments. The runner may keep the job after the reply, when their memory is no
+		// longer charged to the budget.
 		j.body, j.keys, s.Keys, s.Call = nil, nil, nil, nil
 		j.storage.settle()
 		j.err = err
@@ -216,7 +218,7 @@ func (j *Job) Hold(n int) error {
 // Held returns the sum of the bytes that the run has passed to Hold and not released.
 func (j *Job) Held() int { return j.heldBytes }
 
-// ReleaseTo releases the bytes that the run has taken since Held returned held.
+// ReleaseTo releases memory until the run's total is back at an earlier result of Held.
 func (j *Job) ReleaseTo(held int) {
 	j.config().Budget.Release(costOf(j.heldBytes) - costOf(held))
 	j.heldBytes = held
@@ -231,5 +233,5 @@ func (j *Job) release() {
 // chargedBytes returns how much of the memory budget the job's command and its replies take.
 func (j *Job) chargedBytes() int { return budget.Cost(j.commandBytes) + costOf(j.heldBytes) }
 
-// costOf returns how much the memory budget is charged for a job that holds so many bytes.
+// costOf returns how much the memory budget is charged for a job that holds the given number of bytes.
 func costOf(heldBytes int) int { return max(0, heldBytes-freeJobBytes) }

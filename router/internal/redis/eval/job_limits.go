@@ -29,8 +29,9 @@ type runLimits struct {
 	refusal string
 	// publishes is set if the run has a message to publish after its commit, which counts as an effect.
 	publishes bool
-	// mayExceedQuota lets the running script write up to twice the quotas of keys and storage. As in Redis, a
-	// script may finish once it has called a command that writes. Workers could otherwise not empty their queues.
+	// mayExceedQuota lets the running script write up to twice the quotas of keys and storage. As in Redis, a script
+	// may finish once it has called a command that writes. Otherwise an application at its quota could not run the
+	// scripts that drain its queues.
 	mayExceedQuota bool
 }
 
@@ -72,7 +73,8 @@ func (j *Job) noteResponse(req *commands.KeyRequest, response *kvpb.Response) {
 
 func (j *Job) hasEffects() bool { return j.limits.publishes || j.tx.Wrote() }
 
-// checkLimits returns the error that ends a run which has both a refusal and an effect, and otherwise nil.
+// checkLimits returns an error that ends the run if a limit has refused one of its commands, and the run also writes
+// or publishes. Otherwise it returns nil.
 func (j *Job) checkLimits() error {
 	if j.limits.refusal == "" || !j.hasEffects() {
 		return nil
@@ -100,9 +102,9 @@ func (c *Call) checkQuotaAtStart(j *Job) error {
 	return nil
 }
 
-// storageCharge charges the writes of a job to the user's quotas of keys and storage. The commit does not
-// do that, because the runner sends it in the router's name. The job reserves its growth at the end of each
-// run, where a refusal leaves nothing half done.
+// storageCharge charges the writes of a job to the user's quotas of keys and storage. The commit is not charged to
+// the user, because it is sent under the router's identity. The job reserves its growth at the end of each run,
+// before the commit, so a refusal leaves nothing half done.
 type storageCharge struct {
 	// growth is how many keys and bytes the writes of the current run may add.
 	growth guard.Growth

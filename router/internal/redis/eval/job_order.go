@@ -23,13 +23,14 @@ import (
 // of the commands could break. From then on all calls of the script are exclusive.
 type Script struct {
 	*script.Script
-	// scope is one of the constants below. It only grows.
+	// scope is scopeUnknown, scopeOneHash or scopeAnyHash. It never goes back to a lower value.
 	scope atomic.Uint32
 	// writingRuns counts how many of the latest runs in a row have written. It stops at trustedRuns.
 	writingRuns atomic.Uint32
 	// hasWritten is set once a run that wrote has committed, which proves that the cluster's feature level allows
-	// transactions. Until then no call may commit as a conditional put. A lower level would accept that put, so a
-	// script could take an application's lock that no script could release afterwards.
+	// transactions. Until then no call may commit as a conditional put. A cluster without transactions would accept
+	// such a put. A script could then take an application's lock, while the script that releases the lock would be
+	// refused.
 	hasWritten atomic.Bool
 }
 
@@ -37,7 +38,7 @@ type Script struct {
 const (
 	// scopeUnknown means that no call which declared one hash has finished a run yet.
 	scopeUnknown = iota
-	// scopeOneHash means that each such call has used only keys of the hash that it declared.
+	// scopeOneHash means that each call which declared keys of one hash has used only keys of that hash.
 	scopeOneHash
 	// scopeAnyHash means that a call has used another hash, or has listed keys.
 	scopeAnyHash
@@ -61,8 +62,8 @@ func (s *Script) noteRun(j *Job) {
 	}
 }
 
-// classify decides whether a new job is exclusive. It is, unless it declares one hash and all its steps are
-// expected to keep to that.
+// classify decides whether a new job is exclusive, which means that no other command of its pipeline may overlap it.
+// A job is exclusive unless its declared keys have one hash, and no step is expected to use another hash.
 func (j *Job) classify(steps []Step) {
 	_, j.oneHash = optimistic.HashOf(j.keys)
 	j.exclusive = !j.oneHash
@@ -92,8 +93,9 @@ func (j *Job) classifyStep(s *Step) {
 // command of its pipeline.
 func (j *Job) Exclusive() bool { return j.exclusive }
 
-// UnclassifiedScript returns a script that makes the job exclusive because its scope is not known yet, or nil.
-// After this job, further calls of that script can probably run concurrently.
+// UnclassifiedScript returns a script of the job for which the router has not yet learned whether it keeps to its
+// declared hash, or nil. Such a script makes the job run alone in its pipeline. After this job, further calls of the
+// script can probably run concurrently.
 func (j *Job) UnclassifiedScript() *Script { return j.unclassified }
 
 // User returns the name of the job's user. The runner keeps jobs in order only if they have the same user.

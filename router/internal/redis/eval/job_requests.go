@@ -111,8 +111,8 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// evaluate runs a request. If its command needs only a part of a string, the response holds the command's reply in place
-// of the string, so that the job neither keeps nor copies all of it.
+// evaluate runs a request. If the command needs only a part of a string, the response holds the command's reply in
+// place of the string. The job then neither keeps nor copies the whole string.
 func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
 	if req.Extract == nil {
 		return j.tx.Do(req.Request)
@@ -122,7 +122,8 @@ func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
 		return nil, err
 	}
 	req.Extract.ReplaceValue(response)
-	// BITCOUNT may read megabytes, and no limit on replies bounds how often a transaction calls it.
+	// Let other jobs run. A command such as BITCOUNT may read megabytes for a tiny reply, so the limit on the size of
+	// replies does not bound this work.
 	if err := j.Pace(0); err != nil {
 		return nil, err
 	}
@@ -148,7 +149,7 @@ func (j *Job) list(db *commands.Database, w *wire.Writer, in Invocation) (refusa
 	return refusal, err
 }
 
-// Pace counts a response of so many bytes that a composed command has read. After every paceBytes of work
+// Pace counts the size of a response that a composed command, such as SORT, has read. After every paceBytes of work
 // it lets other jobs use the CPU.
 func (j *Job) Pace(bytes int) error {
 	j.trafficBytes += bytes
@@ -160,8 +161,8 @@ func (j *Job) Pace(bytes int) error {
 	return j.tx.Pace(nil)
 }
 
-// CheckTime returns an error if the run was canceled, or if the named command has run longer than a script
-// may. Nothing else bounds a command that names one large key many times, and other jobs wait for it.
+// CheckTime returns an error if the run was canceled, or if the named command has exceeded the time limit for
+// scripts. Without this check, a command that names one large key many times could hold up other jobs without bound.
 func (j *Job) CheckTime(name string, began time.Time) error {
 	if limit := j.config().RunTime; time.Since(began) > limit {
 		return script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit))

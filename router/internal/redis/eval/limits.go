@@ -2,7 +2,7 @@ package eval
 
 import "time"
 
-// Jobs. Package optimistic limits their keys, and package script limits the interpreter.
+// Limits on jobs. The limits on their keys are in package optimistic, and those on the interpreter in package script.
 const (
 	// maxJobReplyBytes bounds the responses to one command of a job, and also all replies that the job holds.
 	maxJobReplyBytes = 64 << 20

@@ -29,7 +29,7 @@ type Transaction struct {
 // MonitoredStep is what MONITOR shows of one step.
 type MonitoredStep struct {
 	Invocation
-	// Database is the one that was selected when the command's turn came.
+	// Database is the database that is selected at this step of the transaction.
 	Database *commands.Database
 }
 
@@ -70,7 +70,7 @@ func (t *Transaction) runSteps(j *Job) error {
 	return nil
 }
 
-// Reply writes the replies of all steps, or a null array unless the watched keys were unchanged.
+// Reply writes the replies of all steps. If a watched key has changed, it writes a null array instead.
 func (t *Transaction) Reply(w *wire.Writer, unchanged bool) {
 	if !unchanged {
 		w.NullArray()
@@ -97,8 +97,8 @@ func (t *Transaction) MayPartlyFail() bool {
 	return false
 }
 
-// RereadsString reports whether the steps read parts of one string so often that a store might refuse to return all of it
-// for each. A job reads the string once.
+// RereadsString reports whether many steps read parts of the same string. A store would return the whole string for
+// each step, and might refuse so large a response. A job reads the string only once.
 func (t *Transaction) RereadsString() bool {
 	reads := map[string]int{}
 	for i := range t.Steps {
@@ -115,8 +115,8 @@ func (t *Transaction) RereadsString() bool {
 	return false
 }
 
-// Step is one planned command of a transaction or a script. It has requests, a script, a listing, or none
-// of them. A step with none does its work in Reply, and so only once and after the commit.
+// Step is one planned command of a transaction or a script. At most one of the fields Requests, script and listing is
+// set. If none is set, the step does its work in Reply, which runs once, after the commit.
 type Step struct {
 	// Requests are those of a command on data.
 	Requests []commands.KeyRequest

@@ -19,19 +19,19 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 			txn.ThenOps = append(txn.ThenOps, write.ToTxn(r.Request))
 		}
 	}
-	// The other keys are duplicates or invalid, so there is nothing to make atomic.
+	// At most one key remains after dropping duplicates and invalid keys, so no transaction is needed.
 	if len(txn.ThenOps) < 2 {
 		e.startPerKey(c, requests)
 		return
 	}
 	x := e.newExecution(c, Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}})
 	x.atomic = requests
-	// Such a Txn is as much work as the commit of a wide job, and gets as much time (X30).
+	// A Txn with this many keys gets the same longer timeout as a job with this many keys (X30).
 	if len(txn.ThenOps) > optimistic.MaxKeys {
 		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
 	}
-	// A shard keeps only a small result for retries (T4). A large MSET needs none, because the results of puts are
-	// known.
+	// A shard stores a Txn's result to answer retries, but only if it is small (T4). A large MSET therefore asks for
+	// no results. The outcome of its puts is known without them.
 	x.quiet = len(txn.ThenOps) > command.MaxBatch && requests[0].Request.GetPut() != nil
 	x.start(false)
 }
@@ -56,9 +56,9 @@ func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	}
 }
 
-// noteNotAtomic records why a command that was meant to be atomic runs per key. A command that was too large is
-// only counted. Any other refusal means that the cluster's feature level allows no transactions over shards. The
-// runner remembers that for a while, so that the next commands run per key without trying one.
+// noteNotAtomic records why a command that was meant to be atomic runs per key. A command that was too large is only
+// counted. Any other refusal means that the cluster's feature level allows no transactions over shards. The runner
+// remembers that for a while, so that the next commands run per key without trying a transaction first.
 func (e *Executor) noteNotAtomic(why transact.Refusal) {
 	if why == transact.TooLarge {
 		e.Oversized.Add(1)
@@ -89,12 +89,12 @@ func (e *Executor) startSharedRead(c *Client, r Request) {
 	e.config.Store.StartTxn(c.Context, r.Request, transact.Options{}, func(result transact.Result) { r.Respond(result.Response) })
 }
 
-// NthRead returns the response to the op with index n of a Command.SharedRead. ops is the Txn of that command, and all
-// is the response to it.
+// NthRead returns the response to the op with index n of a Command.SharedRead, given that command's Txn and the
+// response to the whole Txn.
 //
-// If the replies did not fit into one response, or the shard's feature level is too low, NthRead runs the op alone and
-// waits for it. Call it in the order of the ops, when each reply is due, so that only one such reply is in memory at a
-// time.
+// If the replies did not fit into one response, or the shard's feature level is too low, NthRead runs the op alone
+// and waits for it. Call it in the order of the ops, when each reply is due, so that only one such reply is in memory
+// at a time.
 func (e *Executor) NthRead(c *Client, ops *kvpb.TxnRequest, all *kvpb.Response, n int) (response *kvpb.Response, ranAlone bool) {
 	if all.GetError() == nil {
 		return write.FromTxn(all.GetTxn().Answers[n]), false

@@ -16,10 +16,11 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A request that exceeds one of these limits leaves its chain, and runs by itself.
+// A chain is a sequence of pipelined commands that run as jobs and share commits (see RunChain). A request that
+// exceeds one of these limits leaves its chain, and runs by itself.
 const (
-	// maxChainedRuns bounds the runs of a request's job, and allows two attempts under a claim. Outside the chain,
-	// the request cannot conflict.
+	// maxChainedRuns bounds how often a request runs as a job of a chain. The value allows two attempts under a
+	// claim. After that the request is sent by itself, and so cannot conflict.
 	maxChainedRuns = 4
 	// maxChainedBytes bounds the responses to one command, which are kept until the chain has ended.
 	maxChainedBytes = 256 << 10
@@ -27,7 +28,8 @@ const (
 	maxEditedBytes = 4 << 10
 )
 
-// Link is one command of a chain. It has a Function, Requests that take effect together, or neither.
+// Link is one command in the sequence that RunChain runs. It has a Function, Requests that take effect together, or
+// neither.
 type Link struct {
 	Function *optimistic.Job
 	Requests []Request
@@ -39,7 +41,8 @@ type Link struct {
 	HeldBytes int
 }
 
-// errLeftChain ends the job of a link that must run by itself. No client sees it.
+// errLeftChain ends the job of a command that cannot share the commits of RunChain, and must run by itself. No client
+// sees this error.
 var errLeftChain = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the command cannot share the commit of its pipeline")
 
 // chain is the state that the jobs of one call of RunChain share.
@@ -88,8 +91,8 @@ func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	ch.pending.Wait()
 }
 
-// wrap returns a copy of the job of a link, so that the original can still be submitted after a refusal. ended is called
-// whatever the outcome is.
+// wrap returns a copy of the job of a link, so that the original can still be submitted after a refusal. The copy
+// calls the given callback when it ends, whatever the outcome is.
 func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()) *optimistic.Job {
 	j := new(*original)
 	j.Run = func(ctx context.Context, tx *optimistic.Tx) error {
@@ -133,7 +136,7 @@ type chainedRequests struct {
 	chain    *chain
 	link     *Link
 	deadline time.Time
-	// read holds the keys that the requests do not just overwrite.
+	// read holds the keys that the job must read: all keys of the requests, except those that are only overwritten.
 	read [][]byte
 	runs int
 	// responses and reservation belong to the last run.

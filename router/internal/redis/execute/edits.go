@@ -39,8 +39,8 @@ func repeatedEdits(r *kvpb.Request) (copiedBytes int, repeats bool) {
 	return copiedBytes, repeats
 }
 
-// startEdits runs a request with repeated edits either as a job or in the ordinary manner. If a limit refuses the one,
-// it tries the other.
+// startEdits runs a request that edits a string many times, either as a job or as an ordinary request. If the first
+// choice is refused for a limit, it tries the other.
 func (e *Executor) startEdits(c *Client, cmd Command, copiedBytes int) {
 	first, second := e.startOrdinary, e.startAsJob
 	if copiedBytes > maxCopiedBytes && !cmd.NeedsVersions {

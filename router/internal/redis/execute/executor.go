@@ -128,13 +128,14 @@ func (e *Executor) startOrdinary(c *Client, cmd Command) {
 		x := e.newExecution(c, cmd.Request)
 		x.ops, x.needsVersions = true, cmd.NeedsVersions
 		x.start(cmd.KeepsEachWrite)
-	// A plain request has no second strategy, so it needs no execution. That keeps GET and SET cheap.
+	// A plain request has no fallback strategy, so no execution struct is allocated for it. That keeps GET and SET
+	// cheap.
 	default:
 		e.config.Store.Start(c.Context, cmd.Request.Request, cmd.Respond)
 	}
 }
 
-// submit completes a job with the client's identity, and passes it to the runner.
+// submit fills in the client's identity in a job, and passes the job to the runner.
 func (e *Executor) submit(c *Client, j *optimistic.Job) {
 	j.Context, j.Client, j.Abandoned = c.Context, c, c.Abandoned
 	j.Namespace = c.Namespace

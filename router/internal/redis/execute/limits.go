@@ -14,6 +14,6 @@ const (
 	// maxCopiedBytes is how much a store may have to copy for the repeated edits of one request before a job is
 	// preferred. A job reads, sends and replicates the string, which costs as much as many copies.
 	maxCopiedBytes = command.MaxOutput / 4
-	// minEditsForJob is the fewest writes that can copy that much.
+	// minEditsForJob is the fewest writes that can make a store copy maxCopiedBytes.
 	minEditsForJob = maxCopiedBytes / command.MaxValue
 )

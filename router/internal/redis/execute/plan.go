@@ -54,7 +54,7 @@ type Exec struct {
 // FormOfExec chooses the cheapest form that keeps the guarantees of an EXEC.
 func (e *Executor) FormOfExec(x Exec) ExecForm {
 	switch _, oneHash := optimistic.HashOf(x.Keys); {
-	// A function can hold more commands than a Txn of one hash, because it writes each key only once.
+	// A job can hold more commands than a Txn of one hash, because a job writes each key only once.
 	case x.NeedsFunction, oneHash && len(x.Keys) > command.MaxBatch:
 		return Function
 	case !oneHash && e.config.SplitMulti && !x.Watches:

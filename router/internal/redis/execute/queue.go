@@ -11,9 +11,10 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Once a transaction has become a job, its queue holds its hashes. Further transactions that write to those hashes join
-// the queue at once, until it has drained. So do transactions on hashes that a round of any router has claimed. A write
-// to a collection joins too, because it would otherwise make the scripts in the queue conflict (C17).
+// Once a transaction has become a job, its partition hashes are assigned to that job's queue. Until the queue has
+// drained, further transactions that write to those hashes become jobs in it at once. Transactions on hashes that a
+// round of any router has claimed become jobs too. So does a write to a collection with such a hash, because it would
+// otherwise make the scripts in the queue conflict (C17).
 
 // errTooManyConflicts ends the job of a transaction that has run maxQueuedRuns times without committing.
 var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
@@ -104,8 +105,8 @@ func (x *execution) enqueue() {
 	})
 }
 
-// handleJobError passes the error of a job on to handle. The command may become a job again only if this one failed for
-// too many conflicts, and Config.RetryTime has not passed.
+// handleJobError passes the error of a job on to x.handle. The command may become a job again only if this job failed
+// because of too many conflicts, and Config.RetryTime has not passed.
 func (x *execution) handleJobError(err error) {
 	d := kvpb.DetailOf(err)
 	if d == nil {

@@ -28,7 +28,7 @@ const (
 	// perKey sends each request of the command by itself, which is not atomic (atomic.go).
 	perKey
 	// joined runs several commands of an ordered pipeline as one Txn (X28). Package resp chooses it. The Txn itself
-	// goes through the strategies above, and the row for joined applies to their final result.
+	// goes through the strategies above, and nextStrategies[joined] applies to its final result.
 	joined
 	// perCommand runs the commands of a refused joined Txn one after the other. Package resp carries that out.
 	perCommand
@@ -185,7 +185,7 @@ func (x *execution) handle(result transact.Result) {
 	go x.run()
 }
 
-// mayUse reports whether this command can follow the table to the next strategy.
+// mayUse reports whether this command may use the strategy that nextStrategies proposes.
 func (x *execution) mayUse(next strategy) bool {
 	switch next {
 	case direct:

@@ -10,14 +10,14 @@ import "time"
 // (parked.go). All other jobs continue in the next round. No new job shares their commit, because it could be contested
 // too. No attempt has had an effect, so no job takes effect twice or out of order.
 
-// contention finds the jobs of a round that cause its conflicts. A failed commit names only a hash, so contention
-// compares the versions that consecutive attempts have read.
+// contention finds the jobs of a round that cause its conflicts. A failed commit names only a partition hash, and not
+// the key that changed. The changed keys are found by comparing the versions that consecutive attempts have read.
 type contention struct {
 	// versions holds the version of each key that the previous attempt has read and used.
 	versions map[string]uint64
 	// keys holds the keys whose version has changed between two attempts.
 	keys map[string]bool
-	// jobs holds the jobs that have read one of those keys since the change was found.
+	// jobs holds the jobs that have read a key after that key was found to change between attempts.
 	jobs map[*Job]bool
 }
 
@@ -47,9 +47,10 @@ func (c *contention) noteRead(j *Job, key []byte) {
 	}
 }
 
-// backOff empties a round that has had too many conflicts, of which c was the last. It parks the contested jobs, or
-// fails them if their time for retries is over, and postpones the others. If no job is known to be contested, as after
-// conflicts with locks, all jobs that use the hash of c count as contested.
+// backOff removes all jobs from a round that has had too many conflicts. c is the last conflict. A job is contested
+// if it reads a key that keeps changing. Contested jobs are parked, or fail if their time for retries is over. The
+// other jobs move to the next round. If no job is known to be contested, as after conflicts with locks, all jobs that
+// use c.hash count as contested.
 func (r *round) backOff(contention *contention, c *conflict, conflicts int) {
 	usesHash := func(j *Job) bool { return j.usesHash(c.hash) }
 	for _, j := range r.jobs {

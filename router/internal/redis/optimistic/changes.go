@@ -46,7 +46,7 @@ var (
 	ifPresent  = &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}}
 )
 
-// accept adds the changes of the current job, which has succeeded, to the commit. They continue to count in tx.size.
+// accept adds the changes of the current job, which has succeeded, to the commit. The changes still count in tx.size.
 func (tx *Tx) accept() {
 	tx.acceptRenames()
 	for key, before := range tx.undo {

@@ -18,9 +18,11 @@ import (
 )
 
 const (
-	// ticketMark begins the ID of a claim. It sorts these IDs after those of release 0.2, which are purely random.
+	// ticketMark begins the ID of a claim. It makes the ID sort after the purely random IDs that routers of release
+	// 0.2 use.
 	ticketMark = "~"
-	// ticketDigits is the number of hexadecimal digits of the ticket, which follows ticketMark in an ID.
+	// ticketDigits is the number of hexadecimal digits of the ticket, a counter that orders claims. In a claim's ID
+	// the ticket follows ticketMark.
 	ticketDigits = 12
 )
 
@@ -46,8 +48,8 @@ type Claim struct {
 	For time.Duration
 }
 
-// Fingerprint stands for one key in a claim, or for all keys of a one-shard namespace. It is cut from a cryptographic
-// hash, so that a claim does not stop the writes of another tenant's key that merely has the same checksum.
+// Fingerprint stands for one key in a claim, or for all keys of a one-shard namespace. It is a truncated
+// cryptographic hash. With a mere checksum, a collision could let a claim stop writes to another tenant's key.
 type Fingerprint uint64
 
 // fingerprint returns the fingerprint of a key. That of a one-shard namespace is the fingerprint of its hash tag.
@@ -72,7 +74,7 @@ type Claims struct {
 	byID   map[string]*heldClaim
 	byHash claimIndex[partition.Hash]
 	byKey  claimIndex[Fingerprint]
-	// ticket is the highest ticket that this router has seen or issued.
+	// ticket is the counter that orders claims. It has the highest value that this router has seen or issued.
 	ticket uint64
 }
 
@@ -191,8 +193,9 @@ func ticketOf(id string) uint64 {
 // HasClaims reports whether any router holds a claim. If not, Yield returns at once. It costs one atomic load.
 func (r *Runner) HasClaims() bool { return r.claims.byHash.size.Load() > 0 }
 
-// Yield briefly delays plain writes of some keys while their hashes are claimed. That protects a quick round whose claim
-// names no keys, or not those of its next attempt. The longer wait for a claim on the key itself is in the dispatcher.
+// Yield briefly delays plain writes of some keys while their hashes are claimed. The delay lets a quick round commit
+// even if its claim does not list the keys that its next attempt reads. If a claim lists the written key itself, the
+// dispatcher makes the write wait longer.
 func (r *Runner) Yield(keys ...[]byte) {
 	var hashes []partition.Hash
 	for _, key := range keys {
@@ -220,7 +223,8 @@ type claimIndex[T comparable] struct {
 	claims map[T][]*heldClaim
 }
 
-// add records that a claim covers some items, up to maxClaimed for all claims. It returns the items that were new.
+// add records that a claim covers some items, and returns the items that were new. The index holds at most maxClaimed
+// items for all claims together.
 func (x *claimIndex[T]) add(held *heldClaim, items []T) (added []T) {
 	if x.claims == nil {
 		x.claims = map[T][]*heldClaim{}
@@ -235,7 +239,8 @@ func (x *claimIndex[T]) add(held *heldClaim, items []T) (added []T) {
 	return added
 }
 
-// remove deletes a claim from the items that add has returned for it.
+// remove records that a claim no longer covers the items. They must be the items that x.add has returned for that
+// claim.
 func (x *claimIndex[T]) remove(held *heldClaim, items []T) {
 	x.size.Add(-int64(len(items)))
 	for _, item := range items {

@@ -24,12 +24,12 @@ type ownClaim struct {
 	stopRefreshing func()
 }
 
-// waitBeforeReading makes a new round wait if another round has claimed one of its hashes, because anything that it
-// read now would be stale by the time it may commit. The round announces a claim of its own, and waits for the earlier
-// claims. It then calls withWaiting to add the jobs that have arrived meanwhile, and returns all jobs.
+// waitBeforeReading makes a new round wait if another round has claimed one of its hashes. Anything that the new
+// round read now would be stale by the time it may commit. The new round announces a claim of its own, and waits for
+// the earlier claims. It then calls withWaiting to add the jobs that have arrived meanwhile, and returns all jobs.
 //
-// The other side's next round finds this claim and does the same. So rounds that keep using the same keys alternate
-// without conflicts, and the claims stop as soon as one side pauses.
+// The next round of the competing queue finds this claim and does the same. So two queues that keep using the same
+// keys alternate without conflicts, and the claims stop as soon as one queue pauses.
 func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Job) []*Job {
 	if !c.runner.claims.coverAny(jobs) {
 		return jobs
@@ -51,8 +51,8 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 	return jobs
 }
 
-// addKeys extends the claim to the keys that an attempt has read. It reports whether the claim had keys before, and has
-// lacked some of these.
+// addKeys extends the claim to the keys that an attempt has read. It returns true if the claim already listed keys,
+// but lacked some that the attempt has read.
 func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 	if c.keys == nil {
 		c.keys = map[Fingerprint]bool{}
@@ -66,8 +66,8 @@ func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 	return before > 0 && len(c.keys) > before
 }
 
-// readsOutside returns the fingerprints that a claim lacks to cover all reads of the attempt. A wide job compares ranges,
-// so it needs its whole namespace.
+// readsOutside returns the fingerprints that a claim lacks to cover all reads of the attempt. The commit of a wide
+// job (one with very many keys) compares key ranges, so its claim must cover the whole namespace.
 func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint) {
 	isClaimed := func(f Fingerprint) bool { return claimed[f] }
 	if tx.wide {
@@ -81,8 +81,9 @@ func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint)
 	return missing
 }
 
-// renew claims the contested hash and the hashes of the jobs after a conflict, until the round ends (X18). A conflict
-// can cut an attempt short, so attemptTime is only a first estimate of how long that takes.
+// renew is called after a conflict. It claims the hash of that conflict and the hashes of the jobs, until the round
+// ends (X18). attemptTime is only a first estimate of how long the claim is needed, because the conflict may have cut
+// the last attempt short.
 func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
 	if c.id == "" {
 		c.begin(contested)
@@ -98,8 +99,9 @@ func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time
 	go c.runner.refresh(claim, stop)
 }
 
-// refresh announces a claim again before it expires, until it receives from stop. The duration grows with the claim's
-// age, so a long run needs few announcements. It has a limit, so the claim of a crashed router soon expires.
+// refresh keeps announcing a claim before it expires, until the stop channel is signalled. The announced duration
+// grows with the claim's age, so a long run needs few announcements. The duration is capped, so the claim of a
+// crashed router soon expires.
 func (r *Runner) refresh(c Claim, stop <-chan struct{}) {
 	began, least := time.Now(), c.For
 	for {
@@ -155,8 +157,9 @@ func (c *ownClaim) end() {
 	}
 }
 
-// awaitClaims waits for the earlier claims on all that the round writes. If one lasts too long, it returns the hash that
-// is still claimed, and false. The round holds no lock while it waits, and its jobs get the time back.
+// awaitClaims waits for the earlier claims on everything that the round writes. If a claim lasts too long, it returns
+// the hash that is still claimed, and false. The round holds no lock while it waits, and the deadlines of its jobs
+// are extended by the wait.
 func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.HasClaims() || len(r.jobs) == 0 {
 		return 0, true
@@ -174,7 +177,7 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	return 0, true
 }
 
-// waitUntil returns when a wait for other claims that begins now must end.
+// waitUntil returns the deadline for a wait for other rounds' claims, if the wait begins now.
 func (r *round) waitUntil() time.Time {
 	now, wait := time.Now(), r.runner.defaultTimeout()/100*claimWaitPercent
 	if len(r.jobs) == 1 && r.jobs[0].extended {

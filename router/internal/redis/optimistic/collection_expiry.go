@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// isCacheable reports whether a record may be used for speculative reads. A hash with expiring fields may not. Only a
-// real read makes the shard remove expired fields (C29), so a cached version could pass the comparison although a field
-// had expired before the job began.
+// isCacheable reports whether a record may be used for speculative reads. A Redis hash with expiring fields may not.
+// Only a real read makes the shard remove expired fields (C29). Without such a read the key's version stays the same,
+// so a job that saw a long-expired field in the cache could still commit.
 func isCacheable(r *kvpb.GetResponse) bool {
 	return firstFieldExpiry(r) == 0
 }
@@ -26,15 +26,16 @@ func usesFieldTTL(c *command.Command) bool {
 	return slices.ContainsFunc(c.Writes, func(part command.Command) bool { return usesFieldTTL(&part) })
 }
 
-// ensureShardTimeForFields makes sure that the time of an entry's shard is known before an op uses the TTL of a field.
-// The commit sends each op with the time at which it ran here. So a field's TTL cannot start at the commit, and it must
-// not count by the router's clock.
+// ensureShardTimeForFields makes sure that the time of an entry's shard is known before an op uses the TTL of a
+// field. The commit sends each op with the timestamp that it had in the router, and a field's TTL counts from that
+// timestamp. The timestamp must therefore come from the shard's clock, and not from the router's.
 func (tx *Tx) ensureShardTimeForFields(e *entry) error {
 	if tx.clock.shardMs(e.hash) != 0 {
 		return nil
 	}
 	nowMs := tx.reads[string(e.key)].GetNowMs()
-	// The record has no time if it was not read by itself, as after a speculative read or a blind write.
+	// The record lacks the shard's time unless it came from a get of this key. For example, it lacks the time after a
+	// speculative read, or if the key was overwritten without a read.
 	if nowMs == 0 {
 		return tx.fetchShardTime(e)
 	}
@@ -42,14 +43,14 @@ func (tx *Tx) ensureShardTimeForFields(e *entry) error {
 	return nil
 }
 
-// checkFieldExpiry returns a conflict if the attempt may have seen a field alive, and then read another key after that
-// field had expired. The commit would not notice this, because it ignores expired fields (C29). If there is no such
-// field, all reads that the commit confirms were valid together at the time of the last one.
+// checkFieldExpiry returns a conflict if the attempt may have seen a field alive, and then read another key after
+// that field had expired. The commit would not notice this, because it ignores expired fields (C29). If there is no
+// such field, all reads that the commit confirms were valid together at the time of the last read.
 //
-// The next attempt reuses all other reads, and so reads the hashes with expiring fields last. It therefore succeeds
-// even if fields expire all the time.
+// The next attempt reads only the Redis hashes with expiring fields again, and reuses all other reads. No other key
+// is then read after them, so the attempt succeeds even if fields expire all the time.
 func (tx *Tx) checkFieldExpiry() error {
-	// first is the hash whose next field expires soonest, and expiryMs is the time of that.
+	// first is the Redis hash with the field that expires soonest, and expiryMs is that field's expiry time.
 	var first entry
 	var expiryMs uint64
 	for key, r := range tx.reads {
@@ -85,8 +86,9 @@ func (tx *Tx) compares(key string) bool {
 	return used && !e.blind
 }
 
-// lastReadMs returns an upper bound for the shard's time at the attempt's last read. Pages and speculative reads carry
-// no time. For them it adds the time that has passed on the router to the time at which the given entry was read.
+// lastReadMs returns an upper bound for the shard's time at the attempt's last read. Scans and speculative reads do
+// not report the shard's time. For those, the bound is the time at which e was read, plus the time that has passed on
+// the router.
 func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	readMs := cmp.Or(tx.reads[string(e.key)].GetNowMs(), tx.clock.nowMs(e.hash))
 	boundAt := func(t time.Time) uint64 { return readMs + uint64(t.UnixMilli()) + 1 - tx.clock.routerMs }

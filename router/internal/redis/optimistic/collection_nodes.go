@@ -26,9 +26,9 @@ type nodes struct {
 	changed map[nodeID][]byte
 	// undo holds the previous content of each node that the current job has changed.
 	undo nodeUndo
-	// sweeps holds a sweep for each key of which the current job has missed a node.
+	// sweeps holds the read-ahead state of each collection for which the current job has had to fetch a node.
 	sweeps map[string]*readahead.Sweep
-	// bytes is the memory that fetched and changed take.
+	// bytes is the memory of the nodes in the two maps, fetched and changed.
 	bytes int
 	// created counts the collections that the attempt has created.
 	created int

@@ -32,7 +32,8 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if err != nil {
 		return e, err
 	}
-	// The op keeps the time at which it ran here, because the time of the commit would give other stream IDs.
+	// The commit sends the op with the time at which it ran in the router. With the time of the commit, the shard
+	// would generate other stream IDs than the job has seen.
 	if op.Time == 0 {
 		op.Time = s.Now()
 	}
@@ -82,15 +83,15 @@ func (e opsRefused) Error() string { return e.cause.Error() }
 
 func (e opsRefused) Unwrap() error { return e.cause }
 
-// errRolledBack is the error of a commit whose comparisons held, but in which a checksum or a condition failed. A
-// client sees it only after its job has run alone. That job's writes have no conditions, so the message blames the
-// checksum.
+// errRolledBack is the error of a commit whose reads were still valid, but in which a write's condition or the
+// checksum of an op's reply failed. A client sees this error only after its job has run alone. The writes of a lone
+// job have no conditions, so the message assumes a checksum mismatch.
 var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 	"a store got another result than this router for a command on a collection; nothing was written: run one release on all routers and stores")}
 
-// checkWork refuses a commit whose ops exceed a shard's limit on work (C11), because every replica would execute it
-// only to roll it back. It checks only a commit of one hash, because the limit is per shard, and other commits may be
-// spread over several.
+// checkWork refuses a commit whose ops exceed a shard's limit on work (C11). Every replica would execute such a
+// commit only to roll it back. The limit is per shard, so a commit with several hashes is not checked: its work may
+// be spread over several shards.
 func (c *commit) checkWork() error {
 	limit := command.MaxOutput
 	if c.wide {
@@ -114,8 +115,8 @@ func refusesOps(d *kvpb.ErrorDetail) bool {
 }
 
 // separateJobs handles a shared commit that was refused for its ops. It marks each job to commit alone, so that only
-// the job at fault fails, and reports whether it did. It does the same if the disks are full, because jobs that only
-// delete then succeed.
+// the job at fault fails, and reports whether it did. It does the same if the disks are full, because a job that only
+// deletes can still commit by itself.
 func (r *round) separateJobs(err error) (separated bool) {
 	if err == nil || len(r.jobs) < 2 {
 		return false

@@ -6,9 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// The writes of one job to different keys need no order, except around the rename of a collection (C28). So a rename
-// takes over the ops that the job has run on its source so far, and the commit lists all renames of a job before the
-// job's other writes.
+// The order of one job's writes to different keys matters only around the rename of a collection (C28). The job's
+// earlier ops on the source key must precede the rename, so they are stored together with it. The commit lists all
+// renames of a job before the job's other writes.
 
 // rename is the part of a commit that moves a collection to another key.
 type rename struct {
@@ -28,7 +28,8 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	}
 	e.exists, e.typ, e.value, e.tree = true, source.typ, source.value, source.treeID()
 	e.expiryMs, e.newExpiry = source.expiryMs, source.newExpiry
-	// A new expiry is set on the target, so that it cannot delete the source before the rename.
+	// If the job has given the source a new expiry, the commit sets it on the target instead. On the source it could
+	// delete the key before the rename.
 	e.change = change{expiry: source.expiry}
 
 	r := rename{bytes: source.opBytes + len(source.key) + len(e.key) + len(c.Op.Encoded)}
@@ -59,7 +60,7 @@ func (tx *Tx) acceptRenames() {
 	tx.renames = nil
 }
 
-// dropRenames discards the renames of the current job, except for the first keep of them.
+// dropRenames discards tx.renames[keep:], the latest renames of the current job.
 func (tx *Tx) dropRenames(keep int) {
 	for _, r := range tx.renames[keep:] {
 		tx.commitBytes -= r.bytes

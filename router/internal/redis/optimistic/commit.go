@@ -18,7 +18,8 @@ type commit struct {
 	txn *kvpb.TxnRequest
 	// put, if set, is sent instead of txn; see commitAsPut.
 	put *kvpb.Request
-	// hash is the hash of one of the keys. A conflict reports it unless the response names another.
+	// hash is the partition hash of one of the keys. A conflict is attributed to this hash, unless the response names
+	// another.
 	hash partition.Hash
 	// oneHash is true if all keys of txn have the same hash.
 	oneHash bool
@@ -32,7 +33,7 @@ type commit struct {
 	renames bool
 	// versionKeys are the keys whose new versions the commit returns for the cache; see requestVersions.
 	versionKeys [][]byte
-	// wide is true for the commit of a wide job (wide.go).
+	// wide is true for the commit of a wide job, which has too many keys to compare one by one (wide.go).
 	wide bool
 	// ranges are the key ranges that the commit of a wide job compares, in addition to the single keys in txn.
 	ranges []*kvpb.RangeCompare
@@ -93,8 +94,9 @@ func (tx *Tx) comparison() commit {
 		}
 	}
 	c.oneHash = !several
-	// A comparison of speculative reads is not sent as an ordinary Txn, so that it needs no log entry (X12). Nor does
-	// it return the new records, because the cache learns only from the real reads of the next attempt.
+	// Speculative reads are not validated with an ordinary Txn, because that would need a log entry (X12). Their
+	// validation also does not return the new records, because the cache learns only from the real reads of the next
+	// attempt.
 	c.small = c.oneHash && len(tx.entries) <= smallTx.keys && !tx.speculative
 	if c.small && !heads && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
 		for _, compare := range c.txn.Compare {
@@ -104,8 +106,8 @@ func (tx *Tx) comparison() commit {
 	return c
 }
 
-// Unchanged returns a comparison that holds while a key still has the record was. A nil record means that the key was
-// absent.
+// Unchanged returns a comparison that holds while a key still has the given record. A nil record means that the key
+// was absent.
 func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
 	return &kvpb.Compare{Key: key, Condition: conditionOf(was)}
 }
@@ -185,8 +187,8 @@ func (r *Runner) callOverAnyKeys(request *kvpb.Request, o transact.Options) tran
 	return <-results
 }
 
-// errorOverAnyKeys interprets the result of callOverAnyKeys. If the cluster cannot run such a transaction, it confines
-// the Runner and returns a conflict, so that the jobs run again.
+// errorOverAnyKeys interprets the result of callOverAnyKeys. If the cluster cannot run such a transaction, it
+// restricts new rounds to one hash (see Confine) and returns a conflict, so that the jobs run again.
 func (r *Runner) errorOverAnyKeys(request *kvpb.Request, result transact.Result, hash partition.Hash, hasOps bool) error {
 	if result.Conflict != nil {
 		hash = *result.Conflict

@@ -9,18 +9,20 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// Every job is answered by its deadline (X26). Everything that a round does ends by the earliest deadline of its jobs,
-// and the jobs behind it in the queue were submitted later. A round that runs out of time without an effect fails only
-// the jobs whose own time is over. Only a wide job can delay other jobs beyond their deadlines (wide.go).
+// Every job is answered by its deadline (X26). Everything that a round does ends by the earliest deadline of its
+// jobs. That also protects the jobs behind it in the queue, which were submitted later. A round that runs out of time
+// without an effect fails only the jobs whose own time is over. Only a wide job (one with very many keys) can delay
+// other jobs beyond their deadlines (wide.go).
 //
-// A long job whose first run ends in a conflict needs time for another. So a round refunds the time that it has lost to
-// conflicts and claims, up to a limit. The jobs behind it get the same refund, because they have waited as long.
+// A long job whose first run ends in a conflict needs time for another run. So a round extends its jobs' deadlines by
+// the time lost to conflicts and claims, up to a limit. This is called a refund. The jobs behind the round get the
+// same refund, because they have waited as long.
 
-// errLate ends an attempt that has reached the lastStart of one of its jobs.
+// errLate ends an attempt when one of its jobs has too little time left to run or commit (see Job.lastStart).
 var errLate = errors.New("a job of the round has no time left")
 
-// setDeadline records when the job was submitted, and computes its margin. A job without a Deadline gets the given
-// timeout.
+// setDeadline records when the job was submitted, and computes the time that is reserved for its commit. A job
+// without a Deadline gets the given timeout.
 func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 	j.submitted = now
 	if j.Deadline.IsZero() {
@@ -30,7 +32,8 @@ func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 	j.margin = j.allowed / marginShare
 }
 
-// extendDeadline multiplies the time of a job that has become wide by WideTimes. Further calls have no effect.
+// extendDeadline multiplies the job's timeout by WideTimes. It is for a job that turns out to use very many keys
+// (wide.go). Further calls have no effect.
 func (j *Job) extendDeadline() {
 	if j.extended {
 		return
@@ -57,7 +60,8 @@ func (r *round) refund(lost time.Duration) {
 	}
 }
 
-// latestDeadline returns the time beyond which no refund moves the job's deadline.
+// latestDeadline returns the limit up to which the job's deadline can be extended for time lost to conflicts and
+// claims.
 func (j *Job) latestDeadline() time.Time { return j.submitted.Add(contestedTimes * j.allowed) }
 
 // lastStart returns the latest time at which the job may run or its commit may be sent.

@@ -17,8 +17,8 @@ import (
 //     takes jobs of one hash, and a job that uses another hash fails with CROSS_SHARD.
 //   - If a shard cannot rename a collection, jobs copy its elements instead.
 
-// Confine records that a shard has refused a transaction over several hashes for its feature level. New rounds are
-// confined for the next confineTime.
+// Confine records that a shard has refused a transaction over several hashes because its feature level is too low.
+// For the next confineTime, each new round is restricted to one hash.
 func (r *Runner) Confine() { r.confinedUntil.Store(new(time.Now().Add(confineTime))) }
 
 // Confined reports whether Confine was called within the last confineTime.

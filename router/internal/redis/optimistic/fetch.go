@@ -17,8 +17,8 @@ type fetch struct {
 	inFlight int
 	// results receives the responses. Its buffer holds all reads in flight, so a fetch can be abandoned.
 	results chan fetched
-	// needed is true if the current job cannot continue without the results. Otherwise the fetch is a prefetch: it
-	// drops the results that do not fit into memory, and load reads those keys again.
+	// needed is true if the current job cannot continue without the results. Otherwise the fetch is a prefetch, and
+	// drops the results that do not fit into memory. Tx.load reads such a key again when a job uses it.
 	needed bool
 	// maxBytes is the size of the attempt's records and nodes at which a prefetch stops. The default is MaxCommitBytes.
 	maxBytes int
@@ -61,7 +61,7 @@ func (tx *Tx) prefetch(jobs []*Job) {
 			break
 		}
 	}
-	// await fails only for a needed fetch or during a run.
+	// await cannot fail here, because this is only a prefetch and no job is running.
 	_ = tx.await(&f, false)
 }
 
@@ -113,8 +113,9 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	return nil
 }
 
-// await sends the reads of a fetch and waits for them. inRun says that a running job is waiting. await may then return
-// the error suspended, if a read is slow and run slots are scarce.
+// await sends the reads of a fetch and waits for them. inRun says that a running job is waiting. In that case, if a
+// read is slow and the scheduler is short of slots for running jobs, await may return the "suspended" error. That
+// error aborts the run, and the job runs again later.
 func (tx *Tx) await(f *fetch, inRun bool) error {
 	if inRun && len(f.unsent) > 0 {
 		tx.pacer.Pause()
@@ -140,8 +141,8 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 	return nil
 }
 
-// fetchBestEffort reads keys and nodes that no job may really need. It gives up at the first failure, which it does not
-// record, and after slowRead.
+// fetchBestEffort reads keys and nodes that the jobs might not need. It gives up at the first failure, or once
+// slowRead has passed. It does not record the failure.
 func (tx *Tx) fetchBestEffort(f *fetch) {
 	slow := time.NewTimer(slowRead)
 	defer slow.Stop()
@@ -151,7 +152,7 @@ func (tx *Tx) fetchBestEffort(f *fetch) {
 			if result.response.GetError() != nil {
 				return
 			}
-			// completeRead fails only for a needed fetch.
+			// completeRead cannot fail here, because f.needed is false.
 			_ = tx.completeRead(f, result)
 		case <-slow.C:
 			return
@@ -165,7 +166,8 @@ func (tx *Tx) countWait(began time.Time) {
 	tx.waited += time.Since(began)
 }
 
-// clone copies a fetch to the heap. Only a suspended job needs that, so all other fetches can stay on the stack.
+// clone copies a fetch to the heap. That is needed only if a job's run is aborted while the fetch goes on, so all
+// other fetches can stay on the stack.
 func (f *fetch) clone() *fetch {
 	c := *f
 	return &c
@@ -193,7 +195,8 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 			tx.failed = map[partition.Hash]*kvpb.ErrorDetail{}
 		}
 		tx.failed[partition.Of(result.key)] = d
-		// The remaining reads are dropped, because each window of them might take as long to fail.
+		// The unsent reads are dropped, because each further group of fetchWindow reads might take just as long to
+		// fail.
 		f.unsent = nil
 		return nil
 	}

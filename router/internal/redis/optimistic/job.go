@@ -33,18 +33,18 @@ type Job struct {
 	// Client identifies the caller's connection. It must be comparable.
 	Client any
 	// Deadline is the latest time at which Done is called. The default is twice Config.RetryTime after Submit. The
-	// Runner extends it if the job becomes wide, or loses time to conflicts (deadline.go).
+	// Runner extends it if the job uses very many keys, or loses time to conflicts (deadline.go).
 	Deadline time.Time
 	// Keys are the declared keys, which Run is expected to use. Run may use any others too. Jobs of one User and Client
 	// take effect in the order of Submit if all their Keys have the same hash.
 	Keys [][]byte
 	// Overwrites is true if Run reads none of its Keys, so that the round need not prefetch them.
 	Overwrites bool
-	// Writes is true if Run will probably write. The round then uses cheaper, unconfirmed reads (X23). A wrong value
-	// affects only the cost.
+	// Writes is true if Run will probably write. The round then uses cheaper reads, for which a leader does not
+	// confirm its leadership (X23). A wrong value affects only the cost.
 	Writes bool
-	// JoinsOnly is true if the job joins the queue that holds its hashes, but does not hold them itself. A stream of
-	// such jobs then does not keep a queue alive (C17). They have no guaranteed order.
+	// JoinsOnly is true if the job joins the queue to which its hashes are assigned, but does not keep them assigned
+	// there. A stream of such jobs then does not keep a queue alive (C17). Such jobs have no guaranteed order.
 	JoinsOnly bool
 	// After, if set, is a job that was submitted earlier and must take effect first. Both jobs must have Keys.
 	After *Job
@@ -71,11 +71,11 @@ type Job struct {
 	user *scheduler.User
 	// submitted is the time at which Submit was called.
 	submitted time.Time
-	// allowed is the time from submitted to Deadline, without refunds.
+	// allowed is the time from submission to Deadline, without the extensions for time lost to conflicts and claims.
 	allowed time.Duration
 	// margin is the time before Deadline that is reserved for the commit.
 	margin time.Duration
-	// extended is true once Deadline has been extended for a wide job.
+	// extended is true once Deadline has been extended because the job uses very many keys (wide.go).
 	extended bool
 	// queue is the queue to which the job is assigned.
 	queue queueRef
@@ -85,10 +85,10 @@ type Job struct {
 	timesParked int
 	// alone is true if the job must not share a commit with other jobs.
 	alone bool
-	// uncontested is true if the job's round has backed off because of other jobs. A round that begins with such a job
-	// commits only such jobs (backoff.go).
+	// uncontested is true if the job's round gave up after repeated conflicts that other jobs had caused. A round
+	// that begins with an uncontested job commits only uncontested jobs (backoff.go).
 	uncontested bool
-	// hashes are the distinct hashes of the job's leading keys.
+	// hashes are the distinct hashes of the job's first maxLeadingKeys declared keys.
 	hashes []partition.Hash
 	// hashSpace backs hashes if there is only one, which saves most jobs an allocation.
 	hashSpace [1]partition.Hash
@@ -168,7 +168,8 @@ func (j *Job) enter(key []byte, hash partition.Hash) error {
 	return nil
 }
 
-// usesHash reports whether the hash belongs to a leading key of the job, or to a key that one of its runs has used.
+// usesHash reports whether the hash belongs to one of the job's first maxLeadingKeys declared keys, or to a key that
+// one of its runs has used.
 func (j *Job) usesHash(hash partition.Hash) bool {
 	return slices.Contains(j.hashes, hash) || j.entered[hash] != nil
 }

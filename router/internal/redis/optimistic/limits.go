@@ -19,7 +19,8 @@ const (
 // maxLeadingKeys is how many of a job's declared keys choose its queue and are read before it runs.
 const maxLeadingKeys = 64
 
-// MaxKeys bounds the keys of a job that is not wide, and of any other Redis transaction (X16).
+// MaxKeys bounds the keys of an ordinary job, and of any other Redis transaction (X16). Only a wide job may have more
+// (wide.go).
 const MaxKeys = command.MaxTxnKeys
 
 // These limits bound the size of a commit (size.go).
@@ -31,8 +32,8 @@ const (
 )
 
 var (
-	// smallTx is the limit of a confined round. It fits into an ordinary Txn (T1), with a comparison and a write
-	// for each key.
+	// smallTx is the limit of a round that a low feature level restricts to one hash (fallback.go). Its commit fits
+	// into an ordinary Txn (T1), with a comparison and a write for each key.
 	smallTx = limit{500, 1000}
 	// sharedTx is the limit up to which further jobs may join the first job of a commit. It is enough for a few
 	// hundred scripts of a job queue.
@@ -41,17 +42,19 @@ var (
 	largeTx = limit{MaxKeys, command.MaxTxnOps}
 )
 
-// These limits apply to wide jobs and to reading by pages (wide.go, readahead_pages.go).
+// These limits apply to wide jobs, which have too many keys to compare one by one, and to reading keys by range scans
+// (wide.go, readahead_pages.go).
 const (
 	// MaxWideKeys bounds the keys of a wide job. Absent keys that the job only reads do not count.
 	MaxWideKeys = 128 << 10
 	// WideTimes is the factor by which a wide job has more time than an ordinary job. It is chosen so that a job
 	// can use MaxWideKeys keys.
 	WideTimes = 6
-	// pagesAfterKeys is the number of keys after which a job reads by pages. It is far above the keys of an
-	// ordinary script, and far below the number of round trips for which a run has time.
+	// pagesAfterKeys is the number of keys after which a job switches from single reads to range scans. An ordinary
+	// script uses far fewer keys, and a run has time for far more single reads.
 	pagesAfterKeys = 256
-	// pagesShare limits the pages of a job that is not wide to 1/pagesShare of the memory budget.
+	// pagesShare limits the scan results that a job holds to 1/pagesShare of the memory budget. Wide jobs (wide.go)
+	// are exempt.
 	pagesShare = 8
 )
 
@@ -69,8 +72,8 @@ const (
 	// maxRunTime is how long a round runs jobs, so that slow jobs do not delay the commit of earlier ones. If a read
 	// times out, the remaining jobs thus move to the next round, and fail together in its prefetch.
 	maxRunTime = 20 * time.Millisecond
-	// runTimePerJob extends maxRunTime for each job that has run. A commit over several shards takes longer than
-	// that, so many quick jobs are better off in one round.
+	// runTimePerJob extends maxRunTime for each job that has run. A further commit over several shards would take
+	// longer than runTimePerJob, so many quick jobs are better off in one round.
 	runTimePerJob = 2 * time.Millisecond
 	// maxUncountedWait is how much waiting for reads does not count toward maxRunTime. The first jobs of a round
 	// read what all its jobs need, and a next round would have to read it again.
@@ -82,9 +85,11 @@ const (
 	// marginShare reserves the last 1/marginShare of a job's time for its commit. A commit that started later
 	// would often end with an unknown outcome.
 	marginShare = 20
-	// contestedTimes is the factor by which refunds can extend a job's time. It allows five runs of the longest script.
+	// contestedTimes is the largest factor by which a job's timeout can grow to make up for conflicts and claims. It
+	// allows five runs of the longest script.
 	contestedTimes = 3
-	// minRefund is the shortest loss of time that is worth a pass over the queue.
+	// minRefund is the shortest loss of time for which the deadlines of jobs are extended. Extending them costs a
+	// pass over the queue.
 	minRefund = 10 * time.Millisecond
 	// abandonAfter is how long a job stays in its queue although its client has left. Some clients send a script
 	// and close the connection at once, or close only their sending side.
@@ -94,8 +99,9 @@ const (
 // fetchWindow bounds the reads that a round has in flight. The memory budget is charged only when they arrive.
 const fetchWindow = 64
 
-// slowRead is the time after which a read counts as slow. A round then gives up reading ahead, and may suspend a
-// job that waits for the read. It is far above the latency of a healthy shard, and far below a read's timeout.
+// slowRead is the time after which a read counts as slow. A round then gives up reading ahead. It may also abort the
+// run of a job that waits for the read, and run that job again later. The value is far above the latency of a healthy
+// shard, and far below a read's timeout.
 const slowRead = 100 * time.Millisecond
 
 // validateEvery is the interval at which the reads of a running job are validated. An ordinary run ends long
@@ -132,31 +138,35 @@ const (
 	// drainShare makes a slow round pause for 1/drainShare of Config.RetryTime before an attempt under its claim, so that
 	// the writes in flight arrive before its reads.
 	drainShare = 50
-	// claimWaitPercent limits a wait for other claims to this part of a job's time, and of the default time. It outlasts
-	// a run of the longest script, and leaves a plain command the time to fall back to another strategy.
+	// claimWaitPercent limits a wait for other rounds' claims to this percentage of the job's timeout, and of the
+	// default timeout. Such a wait outlasts a run of the longest script, and leaves a plain command the time to fall
+	// back to another strategy.
 	claimWaitPercent = 75
 	// refreshShare makes a round announce its claim again after 1/refreshShare of the claim's duration.
 	refreshShare = 3
-	// yieldShare limits a plain write's wait for claims on its hash, but not on its key, to 1/yieldShare of
-	// Config.RetryTime. Such a write rarely causes a conflict.
+	// yieldShare limits a plain write's wait to 1/yieldShare of Config.RetryTime if a claim covers the write's hash
+	// but not its key. Such a write rarely causes a conflict.
 	yieldShare = 100
 	// maxClaimHashes bounds the hashes of one claim. It is enough for a full round of jobs with a few keys each.
 	maxClaimHashes = 4 * maxRoundJobs
-	// maxClaimKeys bounds the keys of one claim. It exceeds those of one attempt, because attempts may use different keys.
+	// maxClaimKeys bounds the keys of one claim. It is more than one attempt may use, because a round's attempts may
+	// use different keys.
 	maxClaimKeys = 2 * MaxKeys
 	// maxClaims bounds the claims that a router records. It ignores further ones.
 	maxClaims = scheduler.MaxJobs
-	// maxClaimed bounds the hashes of all those claims together, and likewise their keys.
+	// maxClaimed bounds the total number of hashes in all claims that a router records. The same bound applies to
+	// their keys.
 	maxClaimed = 1 << 18
 )
 
 // These limits apply to reading ahead (readahead_*.go). Package readahead has further ones.
 const (
-	// maxPredictions bounds the predictions of one attempt. Each is for a different script.
+	// maxPredictions bounds for how many different scripts one attempt predicts and prefetches keys.
 	maxPredictions = 8
 	// maxPrefetchedReads bounds the keys that one prediction reads.
 	maxPrefetchedReads = 1024
-	// sweepShare stops sweeps when the records and nodes of an attempt take 1/sweepShare of the memory budget.
+	// sweepShare stops reading ahead in collections when the records and nodes of an attempt take 1/sweepShare of the
+	// memory budget.
 	sweepShare = 8
 	// maxRequestedVersions bounds the versions that a commit returns for the cache, so that the shard can keep the
 	// commit's result for retries (T4).

@@ -108,8 +108,9 @@ func (r *round) moveParkedJobs() {
 	}
 }
 
-// unpark returns all parked jobs of a pipeline to their queue, in their original order. waiter is the job for which the
-// pipeline has waited. If the read for that job has failed, the job is finished with that failure instead.
+// unpark returns all parked jobs of a pipeline to their queue, in their original order. waiter is the job that caused
+// the pipeline to be parked. If the read that probed waiter's shard has failed, waiter is finished with that failure
+// instead of being queued.
 func (r *Runner) unpark(waiter *Job, failure *kvpb.ErrorDetail) {
 	r.mu.Lock()
 	jobs := r.parked[waiter.pipeline()]

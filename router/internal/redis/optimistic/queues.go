@@ -48,8 +48,8 @@ type assignment struct {
 	queue queueRef
 	// jobs counts the user's unfinished jobs that hold the hash.
 	jobs int
-	// ordered counts the unfinished jobs that declare no other hash. They must keep their order, so the hash cannot
-	// move to another queue while there are any.
+	// ordered counts the unfinished jobs that declare only this hash. Those jobs must keep their order, so the hash
+	// cannot move to another queue while the count is above zero.
 	ordered int
 }
 

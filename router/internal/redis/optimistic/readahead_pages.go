@@ -21,7 +21,7 @@ type pageReader struct {
 	hash partition.Hash
 	// usable is true if the shard's feature level allows pages, and no scan has failed.
 	usable bool
-	// used is true once a page has answered for a key.
+	// used is true once a key has been looked up in a scanned page instead of being read by itself.
 	used bool
 
 	// loaded holds the pages that have been read.
@@ -34,8 +34,8 @@ type pageReader struct {
 	readKeyBytes int
 }
 
-// open reports whether a key can be read by pages. The first call for a one-shard namespace asks the shard for its
-// feature level, and for its time, which the records of a page do not show.
+// open reports whether a key can be read by range scans. The first call for a one-shard namespace asks the shard for
+// its feature level. It also asks for the shard's time, which scans do not return.
 func (p *pageReader) open(tx *Tx, key []byte) bool {
 	if p.prefix != nil {
 		return p.usable && bytes.HasPrefix(key, p.prefix)
@@ -56,22 +56,23 @@ func (p *pageReader) open(tx *Tx, key []byte) bool {
 	return p.usable
 }
 
-// shouldUse reports whether the current job should read a key by pages. That pays only after the job has used many
-// keys.
+// shouldUse reports whether the current job should read a key by a range scan. Scanning is worthwhile only after the
+// job has used many keys.
 func (p *pageReader) shouldUse(tx *Tx, key []byte) bool {
 	many := tx.wide || len(tx.undo) >= min(pagesAfterKeys, tx.runner.config.WideAfterKeys/2)
 	return many && p.open(tx, key)
 }
 
-// replacePrefetch reports whether the keys of a command should come from pages instead of a prefetch. Many keys are
-// read faster by one prefetch, but a wide job has too many keys to compare each by itself.
+// replacePrefetch reports whether the keys of a command should come from range scans instead of a prefetch. For a
+// command with many keys a prefetch is faster. A wide job (wide.go) scans anyway, because its commit must compare
+// ranges instead of single keys.
 func (p *pageReader) replacePrefetch(tx *Tx, keys [][]byte) bool {
 	return len(keys) > 0 && p.shouldUse(tx, keys[0]) && (tx.wide || len(keys) < readahead.RecordsPerKey && p.nextLimit(tx) > 0)
 }
 
-// load adds the record of a key to tx.reads, if the job reads by pages and the record is missing. It scans if no page
-// covers the key. If that fails for a job that is not wide, it leaves the key to an ordinary read. noEntry is true if a
-// wide job has found the key absent, so that the key needs no entry.
+// load adds the record of a key to tx.reads, if the job reads by range scans and the record is missing. It scans if
+// no loaded page covers the key. If the scan fails, the key is left to an ordinary read, except in a wide job
+// (wide.go). noEntry is true if a wide job has found the key absent, so that the key need not be added to tx.entries.
 func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	if !p.shouldUse(tx, key) || tx.reads[string(key)].GetResponse != nil {
 		return false, nil

@@ -20,8 +20,9 @@ type Call interface {
 	MayRead(key []byte) bool
 }
 
-// predict prefetches what the waiting jobs will probably miss, judging by the example job, which has just had to wait
-// for a read. It considers only calls of the same script by the same user, and each script once per attempt.
+// predict prefetches the undeclared keys that the waiting jobs will probably read. It derives them from the example
+// job, which has just had to wait for a read. It considers only calls of the same script by the same user, and each
+// script once per attempt.
 func (tx *Tx) predict(example *Job, waiting []*Job) {
 	if example.Call == nil || tx.confined || len(tx.predicted) == maxPredictions || slices.Contains(tx.predicted, example.Call.Function()) {
 		return
@@ -46,7 +47,7 @@ func (j *Job) arguments() readahead.Arguments {
 	return readahead.Arguments{Keys: j.leadingKeys(), Args: j.Call.Args()}
 }
 
-// prediction implements readahead.Round for one prediction.
+// prediction is the state of one call of Tx.predict. It implements readahead.Round.
 type prediction struct {
 	tx *Tx
 	// calls are the waiting jobs that call the same script as the example.
@@ -87,7 +88,8 @@ type bestEffortNodes struct {
 	fetched bool
 }
 
-// errNodeNotFetched stops an op of a prediction that needs a node which its one fetch has not returned.
+// errNodeNotFetched stops an op that runs only to predict keys, if a tree node is still missing after the single
+// fetch that the op is allowed.
 var errNodeNotFetched = errors.New("the prediction has not fetched the node")
 
 func (n *bestEffortNodes) Node(number uint64) ([]byte, error) {

@@ -69,8 +69,9 @@ func (tx *Tx) findNode(id nodeID) []byte {
 // knows their versions and expiries. So the commit ends with a get, without the value, of each key that is to be
 // cached.
 
-// requestVersions appends those gets to a commit, unless they could bring it near a size limit. It skips a commit over
-// several hashes, which learns its versions too late (X5).
+// requestVersions appends to a commit a get for each key that is to be cached, to learn the key's new version. It
+// does nothing if the gets could bring the commit near a size limit. It also skips a commit over several hashes,
+// whose versions become known too late (X5).
 func (tx *Tx) requestVersions(c *commit) {
 	if !c.oneHash || len(c.txn.ThenOps) == 0 || len(c.txn.Compare)+len(c.txn.ThenOps) > command.MaxTxnOps/4 || tx.commitBytes > MaxCommitBytes/4 {
 		return
@@ -107,9 +108,9 @@ func (c *commit) versionsIn(response *kvpb.Response) map[string]*kvpb.GetRespons
 	return versions
 }
 
-// fillCache stores in the cache what a successful attempt has read and written. versions holds the new versions of the
-// written keys, and a written key without one is removed. All data is copied, because it may be part of a message or of
-// a connection's buffer.
+// fillCache stores in the cache what a successful attempt has read and written. A written key whose new version is
+// not in the given map is removed from the cache. All data is copied, because it may be part of a message or of a
+// connection's buffer.
 func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	if !tx.usedCache {
 		return
@@ -149,7 +150,7 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	}
 }
 
-// recordOf builds a record for the cache from the version and expiry in got, and a copy of the value.
+// recordOf builds a record for the cache from the version and expiry of a response, and a copy of the value.
 func recordOf(got *kvpb.GetResponse, t collection.Type, value []byte) *kvpb.GetResponse {
 	return &kvpb.GetResponse{Found: true, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: kvpb.ValueType(t), Value: bytes.Clone(value)}
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// sweepOf returns the current job's sweep of the collection that a shard stores under a key.
+// sweepOf returns the current job's read-ahead state for the collection that a shard stores under a key.
 func (n *nodes) sweepOf(key string) *readahead.Sweep {
 	if n.sweeps == nil {
 		n.sweeps = map[string]*readahead.Sweep{}

@@ -61,9 +61,9 @@ func (tx *Tx) get(c *command.Command, sharesValue bool) (*kvpb.Response, error) 
 	return write.AnswerGet(c, &out, tx.records.Now()), nil
 }
 
-// failsOnExistingKey reports whether c is an atomic batch that must create a key which exists, as in MSETNX. Such a
-// batch is not evaluated, and its response lists no writes. Its other keys therefore cause no conflict, and do not
-// count as created.
+// failsOnExistingKey reports whether c is an atomic batch, such as MSETNX, that fails because one of its keys already
+// exists. Such a batch is not evaluated, and its response lists no writes. Its other keys therefore cause no
+// conflict, and do not count as created.
 func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	if c.Kind != command.Batch || !c.Atomic {
 		return false, nil
@@ -97,8 +97,8 @@ func (tx *Tx) evaluate(c *command.Command, sharesValues bool) (effect.Outcome, e
 // OpRefusal returns the reason for which the op of the last request was refused, or zero if it was not.
 func (tx *Tx) OpRefusal() collection.Reason { return tx.opRefusal }
 
-// Seen returns a record that says whether a key exists which the job has used. The record also has the key's version,
-// unless the round has written the key.
+// Seen takes a key that the job has used, and returns a record that says whether the key exists. The record also has
+// the key's version, unless the round has written the key.
 func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {
 	e := tx.entries[string(key)]
 	if !e.exists || e.written {
@@ -122,8 +122,8 @@ func (tx *Tx) Holds(compares []*kvpb.Compare) (bool, error) {
 	return response.GetTxn().Succeeded, nil
 }
 
-// CopyExpiry gives the key to, which the job has just written, the expiry of the key from. The caller cannot do that
-// with an absolute time, because a TTL that was set in this round may start only at the commit.
+// CopyExpiry copies the expiry of the first key to the second key, which the job must have just written. The caller
+// cannot simply set an absolute time, because a TTL that was set in this round may start only at the commit.
 func (tx *Tx) CopyExpiry(from, to []byte) error {
 	source, e := tx.entries[string(from)], tx.entries[string(to)]
 	if source.expiryMs == 0 {

@@ -40,7 +40,8 @@ type round struct {
 	deadline time.Time
 	// began is when the first attempt started.
 	began time.Time
-	// refunded is how much of the time since then the jobs have got back (deadline.go).
+	// refunded is the total time by which the round has extended its jobs' deadlines since its first attempt
+	// (deadline.go).
 	refunded time.Duration
 	// parked holds the jobs that will wait outside the queue, for a shard's leader or for a backoff (parked.go).
 	parked []parkedJob
@@ -122,7 +123,7 @@ func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 	r.claim.renew(c.hash, r.jobs, r.attemptTime)
 	r.claim.awaitAll(r.waitUntil())
 	if r.isSlow() {
-		time.Sleep(r.runner.config.RetryTime / drainShare) // No router reports when its writes in flight have ended.
+		time.Sleep(r.runner.config.RetryTime / drainShare) // There is no signal that other routers' writes in flight have ended.
 	}
 	r.refund(time.Since(r.began) - r.refunded)
 	tx.restart(c)
@@ -177,9 +178,9 @@ func (r *round) attempt(tx *Tx) error {
 	return nil
 }
 
-// commitRequest builds the commit of an attempt. It prefers a conditional put if a conflict is unlikely. That is so in
-// the first attempt of a job that was expected to write, and whose key is so cold that no other job has joined its
-// round.
+// commitRequest builds the commit of an attempt. It prefers a conditional put if a conflict is unlikely. That is the
+// case in the first attempt of a job that was expected to write and is alone in its round. Being alone suggests that
+// its key is rarely used.
 func (r *round) commitRequest(tx *Tx) commit {
 	if tx.unconfirmed && len(r.jobs) == 1 && !tx.wide {
 		if c, ok := tx.commitAsPut(); ok {
@@ -288,8 +289,8 @@ func (r *round) runJobs(tx *Tx) error {
 	return nil
 }
 
-// failedForOthers reports whether the current job has failed only because its reads could not be validated, since a
-// shard that an earlier job of the round uses has no leader.
+// failedForOthers reports whether the current job has failed only because of an earlier job of the round. That
+// happens if the round's reads could not be validated because a shard that the earlier job uses has no leader.
 func (r *round) failedForOthers(tx *Tx, err error) bool {
 	shard := leaderlessShard(err)
 	return shard != 0 && !tx.readFailed && slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.keyIn(shard, r.runner.config.ShardOf) != nil })

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// suspended is the error that aborts a run which waits for a slow read while run slots are scarce. The job then waits
-// for the read without holding a slot or an interpreter, and runs again.
+// suspended is the error that aborts a run which waits for a slow read while the scheduler is short of slots for
+// running jobs. The job then waits for the read without holding a slot or a Lua interpreter, and runs again.
 type suspended struct{ fetch *fetch }
 
 func (suspended) Error() string { return "the job waits for a slow read" }
 
-// run runs a job on the Tx. If the run is suspended, it waits for the reads and runs the job again. It suspends a job
-// at most once, because each run may choose different keys.
+// run runs a job on the Tx. If the run is aborted because a read is slow, it waits for the reads and runs the job
+// again. A job is aborted in this way at most once, because each new run could need different keys.
 func (tx *Tx) run(j *Job) error {
 	for tx.rerun = false; ; tx.rerun = true {
 		tx.begin(j)

@@ -39,7 +39,8 @@ type Config struct {
 	CacheBytes int
 	// RetryTime bounds how long a job is retried after conflicts. The durations of claims are fractions of it.
 	RetryTime time.Duration
-	// WideAfterKeys is the number of keys beyond which a job becomes wide. Only tests set it. The default is MaxKeys.
+	// WideAfterKeys is the number of keys beyond which a job's commit compares key ranges instead of single keys
+	// (wide.go). Only tests set it. The default is MaxKeys.
 	WideAfterKeys int
 }
 
@@ -63,7 +64,7 @@ type Runner struct {
 	Commits atomic.Int64
 	// Conflicts counts the attempts that have ended in a conflict.
 	Conflicts atomic.Int64
-	// Predictions counts the predictions that have found something to read.
+	// Predictions counts how often predicting a script's keys has found something to prefetch.
 	Predictions atomic.Int64
 
 	config Config
@@ -112,7 +113,7 @@ func New(c Config) *Runner {
 func (r *Runner) Claims() *Claims { return r.claims }
 
 // Jobs returns the number of jobs that wait or run. A job with declared keys is counted and queued under one lock, so
-// Queued sees each such job that Jobs has counted.
+// once this count includes it, Runner.Queued sees it too.
 func (r *Runner) Jobs() int64 { return r.scheduler.Jobs() }
 
 // Queued reports whether a job of the user with these keys would wait for other jobs in a queue, or for a claim.
@@ -153,7 +154,7 @@ func (r *Runner) Submit(j *Job) {
 	}
 }
 
-// defaultTimeout is the time of a job that has no Deadline.
+// defaultTimeout returns the timeout of a job that has no Deadline.
 func (r *Runner) defaultTimeout() time.Duration { return 2 * r.config.RetryTime }
 
 // admit counts a job in the scheduler, and returns an error if there are too many. The job must be finished in either

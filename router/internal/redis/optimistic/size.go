@@ -22,7 +22,7 @@ type size struct {
 	acceptedKeys int
 }
 
-// replacing returns the size that results if the entry e replaces the entry old.
+// replacing returns the size that results if the second entry replaces the first.
 func (s size) replacing(old, e *entry) size {
 	before, after := old.size(), e.size()
 	s.commitBytes += after.commitBytes - before.commitBytes

@@ -15,7 +15,7 @@ import (
 
 // overwritten records the bytes that an edit in place has replaced, so that a savepoint can restore them.
 type overwritten struct {
-	// place is a part of a value, and was is a copy of its previous content.
+	// place is the edited part of a value. The field "was" is a copy of that part from before the edit.
 	place, was []byte
 }
 
@@ -46,8 +46,8 @@ func showsValues(c *command.Command) bool {
 		slices.ContainsFunc(c.Writes, func(part command.Command) bool { return showsValues(&part) })
 }
 
-// Peek is like Do for a get, but the value in the response is valid only until the job's next request. Unlike Do, it
-// does not make the next edit of that string copy it.
+// Peek is like Do for a get, but the value in the response is valid only until the job's next request. In return, the
+// next edit of that string can still happen in place, whereas after Do it must make a copy.
 func (tx *Tx) Peek(r *kvpb.GetRequest) (*kvpb.Response, error) {
 	c := write.ReadOf(r)
 	return tx.get(&c, false)

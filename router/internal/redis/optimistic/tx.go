@@ -78,13 +78,15 @@ type Tx struct {
 	job *Job
 	// limit is the size that the Tx may reach during the current job.
 	limit limit
-	// first is the key that determines the job's hash while the job is located or confined.
+	// first is the key that determines the job's hash. It is used when Runner.locate looks for the job's first key,
+	// and when the job may use only one hash.
 	first []byte
-	// rerun is true if the job has been suspended once and is running again.
+	// rerun is true if the job's previous run was aborted to wait for a slow read, and the job is running again.
 	rerun bool
 	// wrote is true if the job has written a key in this run.
 	wrote bool
-	// readFailed is true if the job has got the error of a failed read. Such an error needs no validation.
+	// readFailed is true if a read of the job has failed. That error cannot be due to stale reads, so it is reported
+	// without validating them.
 	readFailed bool
 	// ttlFromRead is true if the job has read a TTL, so that its new TTLs count from the shard's time (clock.go).
 	ttlFromRead bool
@@ -106,14 +108,15 @@ type Tx struct {
 	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold it to change reads,
 	// readBytes, entries, compared, speculative, wide, lastStart or deadline.
 	mu sync.Mutex
-	// compared counts the entries that the commit compares, which are those that are not blind.
+	// compared counts the entries whose versions the commit checks. That is all entries, except for keys that were
+	// overwritten without being read.
 	compared int
-	// validated is the value that compared had when a validation of the current run last succeeded. A run only adds
-	// entries, so it has read nothing new if the two are equal.
+	// validated is the value of tx.compared at the last successful validation of the current run. A run only adds
+	// entries, so it has read nothing new if the two counts are equal.
 	validated int
 	// speculative is true if a job of this attempt has used a speculative read.
 	speculative bool
-	// wide is true if the current job is wide (wide.go).
+	// wide is true if the current job has so many keys that its commit compares ranges (wide.go).
 	wide bool
 
 	*tables
@@ -131,8 +134,8 @@ type tables struct {
 	reads map[string]read
 	// entries holds the current state of each key that a job of this attempt has used.
 	entries map[string]entry
-	// undo holds, for each entry that the current job has stored, the entry before that job. That is the zero entry if
-	// the key was unused.
+	// undo holds the previous state of each entry that the current job has stored. For a key that no earlier job had
+	// used, it holds the zero entry.
 	undo map[string]entry
 	// grown is true if a map has held more than maxReusedKeys keys. The tables are then not reused.
 	grown bool
@@ -150,7 +153,7 @@ type read struct {
 	snapshot bool
 	// speculative is true if the record comes from the cache and not from the shard.
 	speculative bool
-	// paged is true if the record comes from a page.
+	// paged is true if the record comes from a range scan.
 	paged bool
 	// reused is true if the previous attempt has read the record, so that it is older than all reads of this attempt.
 	reused bool

@@ -48,8 +48,8 @@ func (tx *Tx) rollBack() {
 	tx.dropRenames(0)
 }
 
-// restart empties the Tx for a new attempt, and adds the records that the conflict carries. If the memory for one of
-// them is lacking, load will read that key again.
+// restart empties the Tx for a new attempt, and adds the records that the conflict carries. A record that does not
+// fit into memory is dropped, and Tx.load reads its key again.
 func (tx *Tx) restart(c *conflict) {
 	tx.reset()
 	tx.clock = newClock()
@@ -123,8 +123,8 @@ func (tx *Tx) openSavepoint() {
 
 func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
 
-// returnToSavepoint undoes the writes since openSavepoint. The commit still compares the keys that were read meanwhile,
-// because they have decided the failure.
+// returnToSavepoint undoes the writes since openSavepoint. The commit still compares the keys that were read
+// meanwhile, because the command's failure depends on their values.
 func (tx *Tx) returnToSavepoint() error {
 	tx.nodes.restore(tx.savepoint.nodes)
 	tx.dropRenames(tx.savepoint.renames)
@@ -132,8 +132,8 @@ func (tx *Tx) returnToSavepoint() error {
 		copy(o.place, o.was)
 	}
 	for _, e := range slices.Backward(tx.savepoint.entries) {
-		e.ownsValue = false // The command may have shared the value since.
-		// Such an entry stands for a key that was unused before this write.
+		e.ownsValue = false // The command may have shared the value since this entry was saved.
+		// An entry that was neither read nor written stands for a key that was unused before this write.
 		if e.blind && !e.written {
 			tx.forget(e.key)
 		} else if err := tx.store(e); err != nil {

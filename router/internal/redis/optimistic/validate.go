@@ -42,7 +42,8 @@ func (tx *Tx) validateFailure(failure error) error {
 	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.needsNoComparison() {
 		return failure
 	}
-	// Such a refusal reveals no data, and each further attempt of a wide job would take seconds.
+	// Skip the validation if a job with very many keys has hit a size limit. That error reveals no data, and each
+	// further attempt would take seconds.
 	if tx.wide && exceedsCapacity(failure) {
 		return failure
 	}
@@ -55,11 +56,12 @@ func (tx *Tx) validateFailure(failure error) error {
 	return failure
 }
 
-// validateDuring watches a long run from another goroutine until ctx ends. It cancels the run with a conflict if a read
-// turns out to be stale, and with errLate when the attempt's time is over.
+// validateDuring watches a long run from another goroutine until ctx ends. It cancels the run with a conflict if a
+// read turns out to be stale, and with errLate when the attempt's time is over.
 //
-// A stale run goes on if it has read beyond its round's claim. It cannot commit, but it shows all the keys to claim for
-// the next attempt. Otherwise each attempt would get only a few keys further than the previous one.
+// A run with stale reads is not canceled if it has read keys that its round's claim lacks. The run cannot commit, but
+// finishing it reveals all keys that the next attempt must claim. Otherwise each attempt would get only a few keys
+// further than the previous attempt.
 func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc) {
 	for stale := false; ; {
 		if tx.runIsLate(ctx) {
@@ -88,7 +90,7 @@ func (tx *Tx) runIsLate(ctx context.Context) bool {
 	return ctx.Err() == nil && tx.late()
 }
 
-// runExceedsClaim reports whether the round has claimed keys, and the watched run has read others.
+// runExceedsClaim reports whether the round has claimed keys, and the current run has read a key outside that claim.
 func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -118,8 +120,9 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	return err
 }
 
-// needsNoComparison reports whether the reads of a run that has ended are valid without a request. Unlike consistent,
-// it allows for the absent keys that a wide job has read from pages, which have no entries.
+// needsNoComparison reports whether the reads of a finished run are known to be valid without asking a shard. It is
+// stricter than tx.consistent, which sees only tx.entries. A wide job (wide.go) keeps no entry for a key that a scan
+// has shown to be absent.
 func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || !tx.pages.used) }
 
 // consistent reports whether the entries that were read are known to show one moment after all jobs of the round were

@@ -37,7 +37,7 @@ func (p part) wait(deadline time.Time) *relaypb.Result {
 	if !p.batch.released() {
 		select {
 		case <-p.batch.done:
-		case <-p.peer.mesh.ctx.Done(): // the sender has stopped
+		case <-p.peer.mesh.ctx.Done(): // the goroutine that sends to the peer has stopped
 			return nil
 		case <-time.After(time.Until(deadline)):
 			p.peer.markLagging()

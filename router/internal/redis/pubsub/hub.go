@@ -42,7 +42,7 @@ type topic struct {
 	subscribers map[*Subscriber]struct{}
 }
 
-// NewHub returns a hub that holds at most maxBytes of messages, and as much of subscriptions.
+// NewHub returns a hub that holds at most maxBytes of messages, and another maxBytes of subscriptions.
 func NewHub(maxBytes int64, match func(pattern, channel []byte) bool) *Hub {
 	h := &Hub{match: match, subscribers: map[*Subscriber]struct{}{}}
 	h.queued.Max, h.subscribed.Max = maxBytes, maxBytes

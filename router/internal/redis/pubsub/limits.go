@@ -17,7 +17,7 @@ const (
 	// maxQueueBytes bounds the backlog of one subscriber, as Redis does by default.
 	maxQueueBytes = 32 << 20
 
-	// Approximate bytes beside names and payloads.
+	// These estimate the memory of each item in bytes, in addition to its name and payload.
 	opOverhead           = 128
 	deliveryOverhead     = 32
 	subscriptionOverhead = 256
@@ -37,6 +37,7 @@ const (
 	sentinelProbeInterval = 500 * time.Millisecond
 	// sentinelDownAfter is how long a router may take to answer. A refused connection counts at once.
 	sentinelDownAfter = 3 * time.Second
-	// sentinelPause is the gap between two calls of Sentinels which shows that this process was frozen.
+	// sentinelPause detects that this process was paused. A longer gap between two calls of Mesh.Sentinels counts as
+	// such a pause.
 	sentinelPause = sentinelDownAfter / 2
 )

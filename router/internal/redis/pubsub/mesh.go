@@ -38,8 +38,9 @@ type Config struct {
 
 // Mesh joins the hubs of all routers. It is safe for concurrent use.
 //
-// Routers call each other on the port of clients, which may have users but no TLS. So each
-// router proves itself with a random token, whose hash the placement driver lists as its ID.
+// Routers call each other on the client port. That port may require authentication but have no TLS, so a certificate
+// cannot always identify a router. Each router therefore proves its identity with a random token. The placement
+// driver lists the token's hash as the router's ID.
 type Mesh struct {
 	relaypb.UnimplementedRelayServer
 	hub       *Hub
@@ -88,8 +89,8 @@ func (m *Mesh) ID() string { return m.id }
 // Hub returns this router's subscriptions.
 func (m *Mesh) Hub() *Hub { return m.hub }
 
-// SetRouters takes the placement driver's list. A router that is missing stays a peer while it
-// answers, because a new leader of the drivers starts with an empty list.
+// SetRouters updates the peers from the placement driver's list of routers. A router that is not listed stays a peer
+// as long as it answers, because a newly elected placement driver starts with an empty list.
 func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport) {
 	m.cluster.Store(uint64(cluster))
 	m.sentinel.awake.begin()
@@ -133,8 +134,8 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	}
 }
 
-// removeIfGone forgets an unreachable router that the placement driver no longer lists. It keeps a router that
-// may still retry a request, because the stored sequence number prevents a second delivery.
+// removeIfGone forgets an unreachable router that the placement driver no longer lists. It keeps a router that may
+// still retry a request. Forgetting that router's last sequence number would let the retry be delivered twice.
 func (m *Mesh) removeIfGone(p *peer) bool {
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
@@ -169,8 +170,9 @@ func (m *Mesh) AwaitJoined() {
 	}
 }
 
-// Start runs an operation on all routers with a Redis port, after those that were started before. It keeps op.
-// The caller must Wait before it starts many more: that bounds the queues to healthy routers.
+// Start runs an operation on all routers with a Redis port, after all operations that were started earlier. It
+// retains op. The caller must call Wait before it starts many more operations, because only that bounds the queues to
+// healthy routers.
 func (m *Mesh) Start(op *relaypb.Op) *Call {
 	m.AwaitJoined()
 	if op.Verb == relaypb.Verb_VERB_PUBLISH {
@@ -183,8 +185,9 @@ func (m *Mesh) broadcast(op *relaypb.Op) *Call {
 	return m.multicast(op, func(string) bool { return true })
 }
 
-// multicast runs an operation on those routers with a Redis port whose IDs are chosen, which may include this one.
-// A claim also goes to the routers without a Redis port, because it holds back the writes of all protocols.
+// multicast runs an operation on each router that has a Redis port and whose ID passes the filter. That may include
+// this router. A claim also goes to the routers without a Redis port, because it holds back the writes of all
+// protocols.
 func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
@@ -216,14 +219,14 @@ func (m *Mesh) Handle(h Handler) { m.handler.Store(&h) }
 // Do runs an operation of the Handler on the routers known so far, and waits at most MaxWait.
 func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait() }
 
-// Ask is Do on the routers whose IDs are chosen.
+// Ask is like Do, but only for the routers whose IDs pass the filter.
 func (m *Mesh) Ask(op *relaypb.Op, chosen func(id string) bool) *relaypb.Result {
 	m.AwaitJoined()
 	return m.multicast(op, chosen).Wait()
 }
 
-// Notify sends an operation to the other routers whose IDs are chosen, and does not wait. A router that
-// is behind may miss it.
+// Notify sends an operation to the other routers whose IDs pass the filter, and does not wait. The operation may be
+// dropped for a router whose queue is too long.
 func (m *Mesh) Notify(op *relaypb.Op, chosen func(id string) bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

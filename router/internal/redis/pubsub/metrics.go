@@ -2,7 +2,7 @@ package pubsub
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Register adds the metrics. None names a channel, because metrics need no credentials.
+// Register adds the metrics. No metric contains a channel name, because metrics can be read without credentials.
 func (m *Mesh) Register(r prometheus.Registerer) {
 	const prefix = "miruvor_router_pubsub_"
 	counter := func(name, help string, value func() int64) prometheus.Collector {

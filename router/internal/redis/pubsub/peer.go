@@ -29,17 +29,17 @@ type peer struct {
 	lagging bool // it has failed or was late: messages are queued, but clients do not wait
 
 	askedAt  time.Time         // when the request in flight was sent
-	probedAt time.Time         // when the last request that has ended was sent
+	probedAt time.Time         // the send time of the most recently finished request
 	sentinel *relaypb.Sentinel // from its last response
-	choices  *relaypb.Choices  // the last ones that it has sent
+	choices  *relaypb.Choices  // the masters that the peer's Sentinel has last reported
 
 	receiving  sync.Mutex
 	received   uint64 // the sequence of its last request
 	receivedAt time.Time
 }
 
-// batch holds the operations of one request to a peer. peer.mu guards it. Its ops no longer change once it is
-// sealed, and its results once it is released.
+// batch holds the operations of one request to a peer. peer.mu guards it. Once the field sealed is set, ops no longer
+// changes. Once release has been called, results no longer changes.
 type batch struct {
 	ops      []*relaypb.Op
 	bytes    int
@@ -142,7 +142,7 @@ func (p *peer) run() {
 	}
 }
 
-// next seals the first batch and returns its operations. An empty one is a probe.
+// next closes the first batch to further operations, and returns its operations. An empty batch is sent as a probe.
 func (p *peer) next() []*relaypb.Op {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -172,7 +172,7 @@ func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 		if err == nil {
 			return response.Results, nil
 		}
-		if cause == nil { // the last error may only be the deadline
+		if cause == nil { // keep the first error, because the last may be only a timeout
 			cause = err
 		}
 		p.markLagging()

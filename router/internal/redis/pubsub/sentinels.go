@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Routers with a Sentinel port describe it in each response, and probe the others more often. So each
-// knows which of them serve, without the placement driver.
+// A router with a Sentinel port describes that port in each response to another router. It also probes the other
+// routers more often. So it knows which routers serve clients, without asking the placement driver.
 
 // sentinelOffer supplies what this router tells the others about its Sentinel port. Its functions are nil
 // without that port.
@@ -22,10 +22,11 @@ type sentinelOffer struct {
 	awake    awakeClock
 }
 
-// Sentinel is a router that serves clients.
+// Sentinel describes a router that has a Sentinel port and currently serves clients.
 type Sentinel struct {
 	Addrs *relaypb.Sentinel
-	// Choices is nil for this router, and for one of a release that shares none.
+	// Choices holds the masters that the router's Sentinel names. It is nil for the local router, and for a router
+	// whose release does not report them.
 	Choices *relaypb.Choices
 }
 
@@ -35,11 +36,11 @@ func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel, choices func() *
 	m.sentinel.describe, m.sentinel.choices = describe, choices
 }
 
-// Sentinels returns the routers that serve clients and answer, with this one. It must be called
-// several times a second.
+// Sentinels returns the routers that serve clients and answer, including this router. It must be called several times
+// a second.
 //
-// After this process has started or was frozen, current is false until each router has been probed, for at most
-// sentinelDownAfter. Otherwise a router that resumes would conclude that all the others had stopped answering.
+// After this process has started or was paused, the second result is false until each router has been probed, for at
+// most sentinelDownAfter. Otherwise a router that resumes would conclude that all the others had stopped answering.
 func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 	if own := m.ownSentinel(); own != nil {
 		all = append(all, Sentinel{Addrs: own})
@@ -112,8 +113,9 @@ func (m *Mesh) probeInterval() time.Duration {
 	return sentinelProbeInterval
 }
 
-// probeOnChange probes a router as soon as its connection breaks. The clients of a killed router ask
-// for another at that moment, and node-redis keeps dialing the address that it then gets.
+// probeOnChange probes a router as soon as its connection breaks. The clients of a killed router ask Sentinel for
+// another address at that very moment. The answer must already be right, because node-redis keeps dialing the address
+// that it gets.
 func (p *peer) probeOnChange(conn *grpc.ClientConn) {
 	for {
 		state := conn.GetState()

@@ -9,10 +9,11 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// message is shared by its deliveries, and charged once while any is queued.
+// message is a published message, which all its deliveries share. Its memory is charged once, for as long as any
+// delivery is queued.
 type message struct {
 	op     *relaypb.Op
-	key    []byte // of an event
+	key    []byte // the key that a keyspace event is about, or nil
 	queued atomic.Int64
 }
 
@@ -67,11 +68,11 @@ func (h *Hub) NewSubscriber(owner string, onEvict func()) *Subscriber {
 	return s
 }
 
-// Owner returns the user whose share pays for the subscriptions.
+// Owner returns the user who is charged for the memory of the subscriptions.
 func (s *Subscriber) Owner() string { return s.owner }
 
-// Subscribe adds all names, or none if they do not fit its owner's share. One subscriber may use half
-// of the hub's memory for subscriptions. added tells which names are new.
+// Subscribe adds all names, or none if they exceed the user's share of memory. One subscriber may use half of the
+// hub's memory for subscriptions. The first result says for each name whether it is new.
 func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool) {
 	h, reserved := s.hub, 0
 	for _, name := range names {

@@ -14,8 +14,8 @@ type decoder struct {
 	out    pieceWriter
 }
 
-// Decode reads a payload whose value may take about maxBytes. A string may point into the payload.
-// The error is a Refusal, ErrTooLarge, or that of charge.
+// Decode reads a payload. maxBytes is the approximate limit on the size of the decoded value. A decoded string may
+// point into the payload. The error is a Refusal, ErrTooLarge, or an error that the Charge callback has returned.
 func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 	body, version, ok := cutFooter(payload)
 	if !ok {

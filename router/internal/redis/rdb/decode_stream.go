@@ -42,8 +42,8 @@ type streamNode struct {
 	*packed
 }
 
-// stream reads a stream. A payload has the stream's counters after its entries, but pieces need them first. So
-// the entries are decoded only after the counters have been read.
+// stream reads a stream. A payload has the stream's counters after its entries, but the decoded form must list the
+// counters first. So the entries are decoded only after the counters have been read.
 func (d *decoder) stream() {
 	var nodes []streamNode
 	for range d.counted {
@@ -99,7 +99,7 @@ func (d *decoder) entries(node streamNode, extent *streamExtent) {
 				words = append(words, node.next(), node.next())
 			}
 		}
-		node.number() // the entry's items, for walking backwards
+		node.number() // skip the entry's item count, which Redis uses to walk backwards
 		if flags&entryDeleted != 0 {
 			deleted--
 			continue
@@ -160,7 +160,8 @@ func (d *decoder) group(extent *streamExtent) {
 		d.out.add([]byte(collection.StreamConsumer), name, consumer, decimal(seen), decimal(active))
 		d.pendingEntries(name, consumer, unowned)
 	}
-	// Each pending entry needs a consumer here. Released ones get the empty name, which Redis's XPENDING shows for them.
+	// In Miruvor each pending entry needs a consumer. Entries that XNACK has released get a consumer with the empty
+	// name, which is what Redis's XPENDING shows for them.
 	if d.format >= streamReleased {
 		if len(unowned) > 0 && !consumers[""] {
 			d.out.add([]byte(collection.StreamConsumer), name, nil, decimal(0), decimal(neverActive))

@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// streamEncoder regroups the elements of a stream. Pieces list them by kind, and a payload by group.
+// streamEncoder reorders the elements of a stream. collection.Dump lists them by kind, but a payload lists them by
+// consumer group.
 type streamEncoder struct {
 	streamExtent
 	added      int64
@@ -31,7 +32,7 @@ type consumer struct {
 	pending          records
 }
 
-// records are encoded parts of a payload that follow their count.
+// records is a list of encoded items. In a payload, their count precedes them.
 type records struct {
 	count   uint64
 	encoded []byte
@@ -48,7 +49,9 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	}
 	s.nodes.closeNode()
 	f, version := s.oldestFormat()
-	if s.nodes.newTrailer { // An older server does not check listpacks by default, so the version must stop it.
+	// An older server would misread this listpack, and does not validate it by default. A higher version makes that
+	// server refuse the payload.
+	if s.nodes.newTrailer {
 		version = redis88
 	}
 	b := s.nodes.closed.appendTo(begin(f, v))
@@ -134,7 +137,8 @@ func (g *group) appendTo(b []byte, f format) []byte {
 	return b
 }
 
-// nodeWriter packs entries into nodes. Redis keeps them as they arrive, so they are about as compact as its own.
+// nodeWriter packs the entries of a stream into nodes. Redis stores restored nodes unchanged, so nodeWriter makes
+// them about as compact as Redis itself would.
 type nodeWriter struct {
 	closed     records
 	newTrailer bool // a closed node has listpackWriter.newTrailer set
@@ -209,11 +213,11 @@ func appendFixedID(b []byte, id collection.StreamID) []byte {
 }
 
 func idOf(word []byte) collection.StreamID {
-	id, _ := collection.ParseStreamID(word, 0) // Dump has written it.
+	id, _ := collection.ParseStreamID(word, 0) // cannot fail: collection.Dump wrote the word
 	return id
 }
 
 func numberOf(word []byte) int64 {
-	n, _ := strconv.ParseInt(string(word), 10, 64) // Dump has written it.
+	n, _ := strconv.ParseInt(string(word), 10, 64) // cannot fail: collection.Dump wrote the word
 	return n
 }

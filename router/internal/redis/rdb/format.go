@@ -45,7 +45,7 @@ const (
 	valkey9 = 80
 )
 
-// The lengths that stand for a score without text in zsetOfTexts.
+// In the format zsetOfTexts, these values of the length byte stand for special scores, and no text follows.
 const (
 	scoreNaN              = 253
 	scoreInfinity         = 254
@@ -78,11 +78,11 @@ const (
 // ErrTooLarge says that a payload expands beyond the limit that Decode was given.
 var ErrTooLarge = errors.New("the payload expands beyond the limit")
 
-// isAmbiguous reports whether a format may not mean what its name here says. Redis and Valkey number
-// their formats independently after streamActivity.
+// isAmbiguous reports whether a format number may mean something other than this package's constant for it. Redis and
+// Valkey number their formats independently after streamActivity.
 //
-// The version decides nothing else. A new encoding always gets a new number, and RedisShake gives
-// every payload the oldest version.
+// The payload's version is used for nothing else. It is not needed, because a new encoding always gets a new format
+// number. It is also unreliable, because RedisShake gives every payload the oldest version.
 func (f format) isAmbiguous(version uint16) bool {
 	if version >= valkey9 {
 		return f > valkeyHashExpiry

@@ -16,7 +16,7 @@ const (
 
 // These estimates decide how much memory is charged.
 const (
-	// wordBytes is about what a word of an element takes beside its bytes.
+	// wordBytes is roughly the memory overhead of each string in an element, such as a hash field or its value.
 	wordBytes = 48
 	// recordBytes is about what a stream's node, group, consumer or pending entry takes in a slice or map.
 	recordBytes = 128

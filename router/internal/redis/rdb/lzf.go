@@ -1,6 +1,6 @@
 package rdb
 
-// lzfMaxRatio is the most that LZF can expand: three bytes repeat 264.
+// lzfMaxRatio is the most that LZF can expand: a back reference of 3 bytes produces up to 264 bytes.
 const lzfMaxRatio = 88
 
 // decompress reads a string in LZF, which is a series of literals and references to earlier output. The

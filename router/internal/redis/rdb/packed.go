@@ -14,7 +14,7 @@ type packed struct {
 const (
 	// packedEnd is the last byte of a listpack or ziplist.
 	packedEnd = 0xff
-	// uncounted is the count in the header of a listpack or ziplist with at least so many items.
+	// uncounted in the header of a listpack or ziplist means that the items are too many for its 16-bit count.
 	uncounted = 1<<16 - 1
 )
 
@@ -42,7 +42,7 @@ func (p *packed) next() []byte {
 
 func (p *packed) number() int64 {
 	text := p.next()
-	if !p.require(len(text) <= len("-9223372036854775808")) { // ParseInt would copy it into its error.
+	if !p.require(len(text) <= len("-9223372036854775808")) { // ParseInt would copy an overlong text into its error.
 		return 0
 	}
 	n, err := strconv.ParseInt(string(text), 10, 64)

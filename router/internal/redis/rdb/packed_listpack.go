@@ -6,8 +6,9 @@ import (
 	"math/bits"
 )
 
-// The first byte of an item of a listpack, by the bits of its number or length. The first three include
-// the upper bits. Lower values are numbers of 7 bits.
+// These are the values of the first byte of a listpack item. Each name ends with the width in bits of the integer, or
+// of the string's length. For the first three, the same byte also holds the upper bits of that number. A byte below
+// 0x80 is itself a 7-bit integer.
 const (
 	itemString6  = 0x80
 	itemInt13    = 0xc0

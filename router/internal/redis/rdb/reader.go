@@ -19,7 +19,7 @@ func (d *decoding) fail(err error) {
 	}
 }
 
-// require refuses the payload unless a condition holds. Like spend and hold, it reports whether decoding goes on.
+// require marks the payload as malformed unless a condition holds. It reports whether decoding can go on.
 func (d *decoding) require(condition bool) bool {
 	if !condition {
 		d.fail(errMalformed)

@@ -16,7 +16,8 @@ type Value struct {
 	Pieces [][]byte
 }
 
-// Charge is told of further memory that a conversion needs. Its error ends the conversion, which returns it.
+// Charge is called before a conversion uses further memory. If it returns an error, the conversion stops and returns
+// that error.
 type Charge func(bytes int) error
 
 // FirstFieldExpiry returns the earliest expiry of a hash's fields in ms since 1970, or zero if there is none.
@@ -35,7 +36,7 @@ func (v Value) FirstFieldExpiry() (first uint64) {
 func (v Value) elements() iter.Seq[collection.Element] {
 	return func(yield func(collection.Element) bool) {
 		for _, encoded := range v.Pieces {
-			piece, _ := collection.ParsePiece(encoded) // It is valid.
+			piece, _ := collection.ParsePiece(encoded) // cannot fail: a Value holds only valid pieces
 			for _, e := range piece.Elements {
 				if !yield(e) {
 					return
@@ -58,15 +59,16 @@ func sizeOf(words [][]byte) int {
 	return size
 }
 
-// pieceWriter collects elements. It encodes each piece once it is full, because small elements take many
-// times their bytes until then.
+// pieceWriter groups the elements of a collection into pieces. It encodes each piece as soon as it is full, because
+// small elements take many times more memory unencoded.
 type pieceWriter struct {
 	*decoding
 	pieces    [][]byte
 	open      collection.Piece
 	openWords int
 	openBytes int
-	// chargedWords is the most words that were open at once. Each piece reuses that charge.
+	// chargedWords is the number of unencoded strings for which memory has been charged. Each piece reuses that
+	// charge.
 	chargedWords int
 }
 
@@ -84,10 +86,10 @@ func (w *pieceWriter) add(words ...[]byte) {
 	w.reserveWords(0)
 }
 
-// reserveWords charges for the words of the open piece and so many more.
+// reserveWords charges memory for the strings of the unfinished piece, plus the given number of further strings.
 func (w *pieceWriter) reserveWords(more int) {
 	if missing := w.openWords + more - w.chargedWords; missing > 0 {
-		missing += w.chargedWords / 4 // It saves a charge for each element.
+		missing += w.chargedWords / 4 // Charge ahead, so that not every element needs a charge.
 		w.hold(missing * wordBytes)
 		w.chargedWords += missing
 	}

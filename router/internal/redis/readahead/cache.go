@@ -24,7 +24,7 @@ import (
 type Cache struct {
 	// maxBytes bounds the memory of both generations together. Zero disables the Cache.
 	maxBytes int
-	// seed is the seed for hashing the shapes of keys.
+	// seed is the seed for hashing the shape of a key, which is the key without its words that contain a digit.
 	seed maphash.Seed
 
 	// mu guards the fields below.
@@ -69,11 +69,11 @@ func (c *Cache) Node(key string, version, number uint64) []byte {
 	return nil
 }
 
-// Store replaces the cached record of a key. The Cache keeps record, which must not be modified afterwards. If
+// Store replaces the cached record of a key. The Cache retains the record, which must not be modified afterwards. If
 // the record is a collection, Store copies as many of its nodes as fit.
 //
-// A base other than zero promises that nodes includes every node that has changed since that version of the key.
-// If the Cache holds that version, the new entry inherits its other nodes.
+// If base is not zero, it is an earlier version of the key, and the given map must include every node that has
+// changed since that version. If the Cache holds that version, the new entry inherits the unchanged nodes.
 func (c *Cache) Store(namespace uint64, key string, record *kvpb.GetResponse, nodes map[uint64][]byte, base uint64) {
 	next := &entry{record: record, namespace: namespace}
 	if record.Type == kvpb.ValueType_VALUE_TYPE_STRING || !next.copyNodes(nodes) {

@@ -17,7 +17,7 @@ const (
 
 // These limits decide when a read is speculative (speculate.go).
 const (
-	// scoreSlots is the size of the hash table of scores.
+	// scoreSlots is the size of the hash table that records how often speculative reads would have been right.
 	scoreSlots = 1 << 14
 	// AbsentAfterReads is how many reads in a row must find uncached keys of one shape absent before the Cache
 	// speculates that the next such key is absent too.
@@ -44,9 +44,9 @@ const (
 
 // These limits apply to pages (pages.go).
 const (
-	// RecordsPerKey is how many records a job may read in pages for each key that it has used, unless it is
-	// wide. Smaller pages are not read at all. That many records cost about as much as a round trip, so useless
-	// pages at most double the cost of a job's reads.
+	// RecordsPerKey is how many records a job may scan for each key that it has used. A wide job (one with very many
+	// keys) is exempt. No scan for fewer records than this is sent. Scanning this many records costs about as much as
+	// a round trip, so useless scans at most double the cost of a job's reads.
 	RecordsPerKey = 32
 	// maxPageRecords and maxPageBytes bound one page, so that a store reads it in about a millisecond.
 	maxPageRecords, maxPageBytes = 1024, 512 << 10
@@ -58,16 +58,17 @@ const (
 
 // These limits apply to sweeps (sweep.go).
 const (
-	// argsAfterMisses is the number of misses in one collection after which a job looks up its next arguments.
+	// argsAfterMisses is how many nodes of one collection a job must have had to fetch before it prefetches the
+	// fields or members that the script's next arguments name.
 	argsAfterMisses = 4
-	// argsPerMiss is how many arguments it looks up at once.
+	// argsPerMiss is how many of the script's arguments a job looks up in one such prefetch.
 	argsPerMiss = 128
 	// roundTripBytes is how much of a collection costs as much to read as one round trip over loopback.
 	roundTripBytes = 12 << 10
-	// sweepAfterMisses is the fewest misses in one collection after which a job sweeps it. Scripts without a loop
-	// stay below it.
+	// sweepAfterMisses is the fewest node fetches in one collection after which a job reads ahead through the whole
+	// collection. Scripts without a loop stay below this number.
 	sweepAfterMisses = 16
-	// segmentBytes is the intended size of a segment.
+	// segmentBytes is the intended size of a segment, the part of a collection that one read-ahead request covers.
 	segmentBytes = 64 << 10
 	// MaxSegmentBytes bounds the nodes of one request, because elements may be larger than estimated.
 	MaxSegmentBytes = 16 * segmentBytes

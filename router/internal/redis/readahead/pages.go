@@ -38,7 +38,7 @@ type page struct {
 	start, end []byte
 	// records are sorted by key.
 	records []*kvpb.Record
-	// firstUsed and lastUsed are the lowest and the highest key that the page has answered for, or nil.
+	// firstUsed and lastUsed are the lowest and the highest key that has been looked up in the page, or nil.
 	firstUsed, lastUsed []byte
 }
 
@@ -143,7 +143,8 @@ func (p *Pages) Use(key []byte) *kvpb.GetResponse {
 	return &kvpb.GetResponse{Found: true, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: r.Type, Value: r.Value}
 }
 
-// notInPage is the record of every key that a page shows to be absent. It differs from Absent, which is only assumed.
+// notInPage is the record of every key that a page shows to be absent. The variable Absent is a different pointer,
+// and marks a key that is only assumed to be absent.
 var notInPage = &kvpb.GetResponse{}
 
 // search returns the index of the first record whose key is not below the given key, and whether it has that key.
@@ -151,8 +152,8 @@ func (g *page) search(key []byte) (at int, found bool) {
 	return slices.BinarySearchFunc(g.records, key, func(r *kvpb.Record, key []byte) int { return bytes.Compare(r.Key, key) })
 }
 
-// Comparisons returns range comparisons that hold only if no key that Use has answered for has changed. They
-// leave out the unused ends of each page, where other clients may be writing.
+// Comparisons returns range comparisons that hold only if no key that was looked up with Use has changed. They leave
+// out the unused ends of each page, where other clients may be writing.
 func (p *Pages) Comparisons() (ranges []*kvpb.RangeCompare) {
 	for i := range p.sorted {
 		g := &p.sorted[i]

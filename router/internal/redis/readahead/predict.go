@@ -93,9 +93,10 @@ func (x *Example) NoteWrite(c *effect.Change) {
 
 var pops = []collection.Code{collection.LPop, collection.RPop, collection.ZPopMin, collection.ZPopMax}
 
-// Predict passes each key that a waiting call will probably miss to round.Expect. It also fetches, through
-// round.Read, the nodes of the fields and members that those calls will probably use, and reports whether there
-// were any. own are the arguments of the example call. Predict stops at the deadline, in case a read is slow.
+// Predict calls round.Expect with each key that a waiting call will probably have to fetch. It also fetches, through
+// round.Read, the nodes of the fields and members that those calls will probably use, and reports whether there were
+// any. The first parameter holds the arguments of the example call. Predict stops at the deadline, in case a read is
+// slow.
 func (x *Example) Predict(own Arguments, round Round, deadline time.Time) (predictedNodes bool) {
 	ids := idsInArguments(own, round)
 	for _, s := range x.sources {

@@ -16,9 +16,9 @@ func (all ids) add(word []byte, later func(call int) []byte) {
 	}
 }
 
-// addWords records as IDs those words of a text that differ in the first waiting call. later returns the corresponding
-// text of a waiting call. Words are matched by their position among the words, which also finds an ID inside JSON or
-// MessagePack.
+// addWords compares a text of the example call with the corresponding text of the first waiting call, and records the
+// words that differ as IDs. The callback returns that text for any waiting call. Words are matched by position, which
+// also finds an ID inside JSON or MessagePack.
 func (all ids) addWords(text []byte, later func(call int) []byte) {
 	next := later(0)
 	if bytes.Equal(text, next) {

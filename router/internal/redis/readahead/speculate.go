@@ -20,7 +20,8 @@ import (
 // Absent is the record that Speculate returns for a key that it assumes not to exist. It must not be modified.
 var Absent = &kvpb.GetResponse{}
 
-// Reader identifies the script or command that reads a key. Each Reader has its own scores.
+// Reader identifies the script or command that reads a key. The Cache tracks the success of speculative reads
+// separately for each Reader.
 type Reader struct {
 	// Namespace is the ID of the caller's namespace. A Reader gets only records that were stored with this ID.
 	Namespace uint64

@@ -20,14 +20,14 @@ import (
 type Sweep struct {
 	// misses counts the job's round trips for nodes of the collection.
 	misses uint64
-	// elements and bytes describe the leaves that those have returned.
+	// elements and bytes are the totals of the leaves that the job has had to fetch.
 	elements, bytes uint64
 	// next is the rank at which the next segment begins.
 	next uint64
 	// passedArgs counts the leading arguments of the script that have been searched or looked up.
 	passedArgs int
-	// needsRanks is true once an op other than a lookup of scores has missed. Those lookups need only the half of a
-	// sorted set that holds its members by name.
+	// needsRanks is true once an op other than ZSCORE or ZMSCORE has had to fetch a node. Those two need only the
+	// half of a sorted set that is indexed by member name.
 	needsRanks bool
 }
 
@@ -41,8 +41,9 @@ func (s *Sweep) NoteNode(number uint64, data []byte) {
 	s.bytes += leaf.Bytes
 }
 
-// AfterMiss counts a miss of an encoded op, and returns the ops whose nodes the job should now fetch, if any. t and head
-// are those of the collection as its shard stores it. args are the arguments of the script.
+// AfterMiss records that an encoded op has had to fetch a node. It returns the ops whose nodes the job should now
+// prefetch, if any. t and head are the collection's type and top-level record, as its shard stores them. args are the
+// arguments of the script.
 func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte) []collection.Op {
 	s.misses++
 	if code := collection.CodeOf(missed); code != collection.ZScore && code != collection.ZMScore && !s.needsRanks {
@@ -56,7 +57,8 @@ func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte)
 	return s.nextSegments(t, head)
 }
 
-// argsAfter returns some arguments that follow the name which an op has missed. It visits each argument at most once.
+// argsAfter takes an op that has had to fetch a node, and finds the op's field or member among the script's
+// arguments. It returns some of the arguments that follow. It visits each argument at most once.
 func (s *Sweep) argsAfter(missed []byte, args [][]byte) (names [][]byte) {
 	op, err := collection.ParseOp(missed)
 	if err != nil || len(op.Args) == 0 {

@@ -19,16 +19,16 @@ type activity struct {
 	commands []commandCounts            // by command.index
 	monitors atomic.Pointer[[]*monitor] // nil without any; replaced under mu
 	lookups  lookupTotals
-	// connections counts the connections that have entered the namespace, and rejected those that its quota has
-	// refused.
+	// connections counts the connections that have entered the namespace. The second counter is for the connections
+	// that the namespace's quota has refused.
 	connections, rejected atomic.Int64
 	second                atomic.Int64 // Unix time of the last command; changed under mu
 
 	mu     sync.Mutex
 	errors map[string]int64 // by code
 	slow   slowest
-	// callsBefore counts all commands before the time in second. rate counts the commands of the one second before
-	// that time.
+	// callsBefore counts all commands before the Unix time in the field "second". rate counts only the commands of
+	// the last second before that time.
 	callsBefore, rate int64
 	peakBytes         uint64 // the highest used_memory that INFO has shown
 }
@@ -71,8 +71,8 @@ func existing(byID map[uint64]*activity, policy *access.Policy) map[uint64]*acti
 	return kept
 }
 
-// visibleActivities returns the activity of the connection's own namespace. A monitoring user in the root gets
-// those of all namespaces.
+// visibleActivities returns the activity of the connection's own namespace. A monitoring user in the root namespace
+// gets the activities of all namespaces.
 func (c *conn) visibleActivities() []*activity {
 	all := &c.server.activities
 	all.mu.Lock()
@@ -84,11 +84,13 @@ func (c *conn) visibleActivities() []*activity {
 	return slices.Collect(maps.Values(byID))
 }
 
-// meter counts the commands of one connection. It belongs to the owner of the connection's writer.
+// meter counts the commands of one connection. Only the goroutine that currently owns the connection's writer may use
+// it.
 type meter struct {
 	*activity
-	// replying is the command that an error counts for: the one whose reply the batch writes, or else the
-	// one being dispatched. It is nil for an unknown command, and for the reply to a rejected one.
+	// replying is the command to which an error reply is attributed. That is the command whose reply the batch is
+	// writing, or else the command being dispatched. It is nil for an unknown command, and during the reply to a
+	// rejected command.
 	replying *command
 }
 
@@ -113,8 +115,8 @@ func (c *conn) recordTransaction() {
 	}
 }
 
-// accept counts a command that has passed the checks. One in a transaction counts when it is queued,
-// but monitors see it only once it has run; see runExec.
+// accept counts a command that has passed the checks. A command inside MULTI is counted when it is queued, but
+// MONITOR shows it only once it has run; see runExec.
 func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	m.commands[cmd.index].calls.Add(1)
 	if queued := c.tx.open && !cmd.immediate; !queued && !cmd.runsQueue {

@@ -13,11 +13,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// To a namespace in cluster mode, the routers are a Redis Cluster of one shard. Its nodes are their master
-// ports, and its master is the router that Sentinel names. The others are listed as replicas, because
-// libraries forget their seeds, and reload the slots from the nodes that they know.
+// For a namespace in cluster mode, the routers pose as a Redis Cluster of one shard. Each router is a node, under its
+// SentinelMasterAddr port. The master is the router that Sentinel names. The other routers are listed as replicas,
+// because client libraries forget their seed addresses, and reload the slots only from listed nodes.
 //
-// The Redis port describes the same cluster, so that it can be a seed. It never redirects, so it still
+// The ordinary Redis port describes the same cluster, so that it can be a seed. It never redirects, so it still
 // serves the clients that know nothing of clusters.
 
 const clusterSlots = 16384
@@ -27,7 +27,8 @@ const (
 	errNoMaster     = "CLUSTERDOWN no router reaches the stores: see miructl cluster health"
 )
 
-// clusterRefusal returns why the connection sees no cluster, or "".
+// clusterRefusal returns the error reply to cluster commands if the connection is not in cluster mode, and otherwise
+// "".
 func (c *conn) clusterRefusal() string {
 	switch n, _ := c.caller.Namespace(); {
 	case !n.RedisCluster, c.role.replicaOf != "":
@@ -55,8 +56,8 @@ func (c *conn) infoCluster(_ bool) []string {
 	return []string{"cluster_enabled", "0"}
 }
 
-// redirect returns the error that sends a command with keys to the master, or "". This router could run
-// it, but a client that has lost its master picks a random node for each command until it gets MOVED.
+// redirect returns the MOVED error that sends a command with keys to the master, or "". This router could run the
+// command itself. But a client that has lost its master picks a random node for each command until it gets MOVED.
 func (c *conn) redirect(in invocation) string {
 	master, own := c.server.masters.Master(c.roleNamespace())
 	if own {
@@ -113,7 +114,7 @@ func (n clusterNode) endpoint() string { return n.host + ":" + itoa(n.port) }
 // topology is the cluster as one connection sees it.
 type topology struct {
 	self  clusterNode
-	nodes []clusterNode // those that serve, beginning with the master
+	nodes []clusterNode // the routers that serve clients, master first
 }
 
 // ofTopology returns the handler of a CLUSTER subcommand that describes the topology. The handler fails while

@@ -190,7 +190,7 @@ func aclPattern(g *pdpb.Grant) string {
 
 func runACLSetUser(c *conn, w *wire.Writer, args [][]byte) {
 	name := string(args[2])
-	secrets := map[string]*pdpb.Secret{} // by password, because a conflict repeats the edit
+	secrets := map[string]*pdpb.Secret{} // The hashes are cached by password, because the edit runs again after a conflict.
 	secretOf := func(password string) (_ *pdpb.Secret, err error) {
 		if secrets[password] == nil {
 			secrets[password], err = c.secretOf(name, password)
@@ -235,9 +235,9 @@ func runACLDelUser(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// editUsers changes the policy at the placement driver, which checks and audits the change. If that fails, it
-// writes the error reply. It refuses while authentication is off: any client could make itself the future
-// administrator, and the rules would not be enforced.
+// editUsers changes the policy at the placement driver, which checks and audits the change. If that fails, editUsers
+// writes the error reply. It refuses while authentication is off, because the rules would not be enforced, and any
+// client could create an administrator for later use.
 func (c *conn) editUsers(w *wire.Writer, edit func(*pdpb.AccessPolicy) error) (ok bool) {
 	err := errors.New("authentication is off, so users would have no effect: turn it on with miructl auth enable")
 	if c.server.config.Guard.Enabled() {

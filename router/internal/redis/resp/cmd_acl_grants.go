@@ -23,16 +23,16 @@ const (
 // categoryNames is in the order of the bits.
 var categoryNames = []string{"@read", "@write", "@admin", "@pubsub"}
 
-// ruleSet is a user's rights as Redis keeps them: patterns and categories apart.
+// ruleSet is a user's rights in the form that Redis keeps: patterns and command categories separately.
 //
-// The user's grants are what both allow, and they alone are enforced. But the next ACL SETUSER
-// needs the parts: +@all after -@all must bring the patterns back. So the rules are stored too, as
-// the text of a note: a grant without rights. Every release stores and ignores such a grant, whereas
-// a new field would need a feature level (L12).
+// Only the user's grants are enforced. They are the intersection of the patterns and the categories. But the next ACL
+// SETUSER needs both parts: +@all after -@all must bring the patterns back. So the rules are also stored as text in a
+// "note", which is an extra grant without rights. Every release stores and ignores such a grant, whereas a new field
+// would need a feature level (L12).
 //
-// @admin is kept only while it has an effect, so that a pattern alone never makes an administrator.
+// @admin is kept only while it has an effect, so that adding a pattern alone never makes an administrator.
 type ruleSet struct {
-	patterns []*pdpb.Grant // with the rights of the pattern alone
+	patterns []*pdpb.Grant // their rights are not yet limited by the categories
 	allowed  category
 }
 
@@ -42,8 +42,8 @@ const (
 	ruleSeparators = " \t\n\v\f\r\x00"
 )
 
-// rulesOf returns the rules of a user's note. If there is none, or the grants were changed without
-// it, it infers the narrowest rules that give the grants.
+// rulesOf returns a user's ACL rules, which are stored as text in the user's last grant (see ruleSet). If that text
+// is missing or no longer matches the grants, it infers the narrowest rules that give the grants.
 func rulesOf(u *pdpb.User) (rules ruleSet, inferred bool) {
 	if n := len(u.Grants); n > 0 {
 		noted, ok := parseNote(u.Grants[n-1])
@@ -112,7 +112,7 @@ func (s *ruleSet) add(g *pdpb.Grant) {
 	p.Write = p.Write || g.Write || g.Admin
 }
 
-// stored returns the grants, followed by the note.
+// stored returns the grants to store, followed by an extra grant without rights that holds the rules as text.
 func (s *ruleSet) stored() []*pdpb.Grant {
 	grants, allowed := s.grants(), s.allowed
 	if !slices.ContainsFunc(grants, administers) {

@@ -82,7 +82,7 @@ func clientCommand() command {
 		return c
 	}
 	noEvict := sub("no-evict", 3, admin, "7.0.0", "Accepted; clients are never evicted", runOnOff)
-	noEvict.anyUser = true // it has no effect
+	noEvict.anyUser = true // any user may run it, because it has no effect
 	list := sub("list", -2, admin, "2.4.0", "List all connections to this router", runClientList)
 	list.ownOnly = true
 	list.Tips = "nondeterministic_output"
@@ -360,8 +360,8 @@ func parseClientType(name []byte) (matches func(*conn) bool, errText string) {
 	return nil, "ERR Unknown client type '" + commands.Shown(name, 128) + "'"
 }
 
-// describe writes a line of CLIENT LIST. Libraries expect every field of Redis 7.0, so those
-// about its buffers are there as 0.
+// describe returns the connection's line of CLIENT LIST. Libraries expect every field of Redis 7.0, so the fields
+// about Redis's buffers are included with the value 0.
 func (c *conn) describe() string {
 	now, a := time.Now(), c.getInfo()
 	cmd, flags, queued := "NULL", "", c.queued.Load()

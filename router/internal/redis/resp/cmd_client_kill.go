@@ -50,7 +50,7 @@ func runClientKill(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// killClients closes all connections that match, or none if it is refused.
+// killClients closes all connections that match the filter. If the command is refused, it closes none.
 func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail) {
 	const action = "client|kill"
 	others := slices.DeleteFunc(c.server.list(), func(other *conn) bool { return other == c || !f.matches(other) })
@@ -71,12 +71,14 @@ func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail
 	if len(others) > 0 {
 		c.caller.AuditAlways(action, target)
 	} else {
-		c.caller.Audit(action, target, nil) // or any client of an open cluster could fill the log
+		// No other connection was closed. With AuditAlways, any client of a cluster without authentication could fill
+		// the log.
+		c.caller.Audit(action, target, nil)
 	}
 	return killed, nil
 }
 
-// filterArg cuts what is too long to be an address or a user's name.
+// filterArg returns an argument of CLIENT KILL, truncated to a length that suffices for any address or user name.
 func filterArg(arg []byte) *string { return new(string(arg[:min(len(arg), maxNameBytes)])) }
 
 func (s *Server) parseKillFilter(args [][]byte) (f killFilter, errText string) {
@@ -179,7 +181,8 @@ func (c *conn) Kill() {
 	c.onClose()
 }
 
-// socketOf returns what to close at once. Closing TLS would wait for a client that does not read.
+// socketOf returns the socket below any TLS layer, which can be closed at once. Closing the TLS connection itself
+// would block if the client does not read.
 func socketOf(nc net.Conn) net.Conn {
 	if secure, ok := nc.(*tls.Conn); ok {
 		return secure.NetConn()

@@ -12,7 +12,7 @@ const (
 	repliesOn replyMode = iota
 	repliesOff
 	skipNext    // the current command is CLIENT REPLY SKIP
-	skipCurrent // the one after it
+	skipCurrent // the current command follows CLIENT REPLY SKIP
 )
 
 func runClientReply(c *conn, w *wire.Writer, args [][]byte) {

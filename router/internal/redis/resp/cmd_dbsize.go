@@ -8,7 +8,7 @@ import (
 // keyCounter counts keys with one scan at a time. Callers that arrive during a scan share the
 // next one, so a count is never older than its request.
 type keyCounter struct {
-	walking sync.Mutex // held by the walk in flight
+	walking sync.Mutex // held while a scan runs
 
 	mu   sync.Mutex
 	next *countResult // the scan not yet started; nil without waiters

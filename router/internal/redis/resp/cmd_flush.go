@@ -20,7 +20,7 @@ func runFlushAll(l *listing, w *wire.Writer, args [][]byte) {
 	l.flush(w, args, l.database.Namespace)
 }
 
-// flushed is a database or a namespace.
+// flushed is the target of FLUSHDB or FLUSHALL: a database or a namespace.
 type flushed interface {
 	Prefix() []byte
 	Ranges() []keyspace.Range
@@ -57,8 +57,8 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 	w.OK()
 }
 
-// permitFlush returns the keys to delete, or the error reply. The root's database 0 has the keys of gRPC
-// and HTTP clients too, so it needs the flag and an administrator.
+// permitFlush returns the key ranges to delete, or the error reply. Database 0 of the root namespace also holds the
+// keys of gRPC and HTTP clients, so flushing it needs Config.AllowFlush and an administrator.
 func (l *listing) permitFlush(what flushed) (spans []guard.Span, errText string) {
 	prefix, need := what.Prefix(), access.Write
 	if len(prefix) == 0 {
@@ -83,7 +83,7 @@ func prefixSpan(prefix []byte) guard.Span {
 	return guard.Span{Start: prefix, End: kvpb.PrefixEnd(prefix)}
 }
 
-// deleteSpans deletes the keys with a prefix, or without one those of the spans.
+// deleteSpans deletes all keys with the prefix. If the prefix is empty, it deletes the keys in the spans.
 func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) (err error) {
 	c := l.conn
 	defer func() { c.caller.Audit("delete_range", prefixSpan(prefix).String(), err) }()

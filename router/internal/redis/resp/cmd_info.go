@@ -77,9 +77,11 @@ func runWait(c *conn, w *wire.Writer, args [][]byte) {
 type section struct {
 	name string
 	rows func(*Server) []string // name, value, name, value, ...
-	// ownRows, if set, replaces rows in a namespace, which must not learn what other clients do.
+	// ownRows, if set, is used instead of the field rows for a client in a namespace. Such a client must not learn
+	// what the clients of other namespaces do.
 	ownRows func(*conn) []string
-	// visibleRows, if set, replaces both. named says that the client has sent more than a plain INFO.
+	// visibleRows, if set, is used instead of the fields rows and ownRows. Its second argument is true if INFO was
+	// sent with arguments.
 	visibleRows func(c *conn, named bool) []string
 	notDefault  bool
 }

@@ -84,7 +84,8 @@ func (c *conn) infoTraffic() []string {
 	return []string{"instantaneous_ops_per_sec", itoa(rate), "keyspace_hits", itoa(hits), "keyspace_misses", itoa(misses)}
 }
 
-// infoKeyspace shows the databases that the user may read entirely, and all to the role monitor.
+// infoKeyspace lists the databases in which the user may read every key. A user with the role monitor sees all
+// databases.
 func (c *conn) infoKeyspace(named bool) (rows []string) {
 	var visible []int
 	readable, _ := c.caller.ReadableSpans() // none after an error

@@ -15,7 +15,8 @@ import (
 
 // This file has the fields of INFO by which a cache is monitored: its size, limit, hits and removals.
 
-// infoMemory describes the keys of a namespace. The root has no such limit, and gets the router's own memory.
+// infoMemory reports the size of a namespace's data and its limit. The root namespace has no such limit, and is shown
+// the router's own memory instead.
 func (c *conn) infoMemory(named bool) []string {
 	s := c.server
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}}
@@ -76,7 +77,7 @@ func humanBytes(bytes uint64) string {
 	return fmt.Sprintf("%.2f%c", size, units[0])
 }
 
-// infoRemovals returns the keys of a namespace that have been evicted or have expired, whichever router has written them.
+// infoRemovals reports how many keys of a namespace have been evicted or have expired, whichever router wrote them.
 func (c *conn) infoRemovals(named bool) []string {
 	var evicted, expired uint64
 	if removals := c.server.config.Removals; removals != nil && c.server.config.Store.Ready() {
@@ -114,6 +115,6 @@ func lookupsOf(cmd *command, refs []ref, responses []*kvpb.Response) (found comm
 	return found
 }
 
-// countsLookups reports whether the reads of a command are hits and misses. Those of WATCH
-// are not. A chunk of a large MGET has no command.
+// countsLookups reports whether the reads of a command count as keyspace hits and misses. The reads of WATCH do not.
+// cmd is nil for a chunk of a large MGET, whose reads count.
 func countsLookups(cmd *command) bool { return cmd == nil || cmd.Plan != nil || cmd.runsQueue }

@@ -18,14 +18,14 @@ import (
 // each line when it writes it, because that check may wait for a password hash.
 type monitor struct {
 	activity  *activity
-	namespace uint64 // its ID
+	namespace uint64 // the namespace's ID
 	buffers   *budget.Budget
 	ready     chan struct{}
 
 	mu      sync.Mutex
 	lines   []*monitorLine
 	bytes   int // of lines, charged to buffers
-	skipped int // commands after the last of lines
+	skipped int // counts the commands that were dropped after the last queued line
 	closed  bool
 }
 
@@ -33,7 +33,8 @@ type monitor struct {
 type monitorLine struct {
 	text  string
 	bytes int
-	// A monitor must have the right to read the keys, or else the whole database. PUBLISH needs its channel instead.
+	// These fields decide which monitors may see the line. A monitor needs the right to read the keys, or the whole
+	// database if there are no keys. For PUBLISH it needs the right to the channel instead.
 	keys     [][]byte
 	database keyspace.Keyspace
 	channel  []byte
@@ -48,7 +49,7 @@ func monitorCommand() command {
 			Name: "monitor", Arity: 1, Flags: "admin noscript loading stale", Categories: "admin dangerous",
 			Group: "server", Since: "1.0.0", Summary: "Follow the commands that this router receives",
 		},
-		alone: runMonitor, notInMulti: true, anyUser: true, // each line is checked
+		alone: runMonitor, notInMulti: true, anyUser: true, // permissions are checked for each line instead
 	}
 }
 
@@ -188,7 +189,7 @@ func (m *monitor) add(skipped int, lines ...*monitorLine) {
 	}
 }
 
-// write sends the lines that wait. It ends the connection if its user has lost the namespace.
+// write sends the queued lines. It ends the connection if the user no longer belongs to the monitored namespace.
 func (m *monitor) write(c *conn) {
 	c.awaitIdentity()
 	if n, known := c.caller.Namespace(); !known || n.ID != m.namespace {

@@ -35,7 +35,8 @@ type transaction struct {
 	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
 
 	bytes int // of queue and watched, charged to the budget
-	// lasting is the part of bytes that is also charged to the owner's share of Server.lasting, until EXEC.
+	// lasting is how many of the transaction's bytes are also charged, until EXEC, to the user's share of
+	// Server.lasting. That budget bounds memory that clients can hold indefinitely.
 	lasting int
 	owner   string
 }
@@ -104,7 +105,7 @@ func runDiscard(c *conn, q wire.Command) {
 	c.addReply(commands.ReplyOK, q.Bytes)
 }
 
-// runWatch reads the versions of keys. No later command starts before it has them.
+// runWatch reads the versions of the watched keys. No later command starts until the versions have arrived.
 func runWatch(c *conn, q wire.Command) {
 	if c.tx.open {
 		c.addReply(commands.Fails("ERR WATCH inside MULTI is not allowed"), q.Bytes)
@@ -153,9 +154,9 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string)
 	return ""
 }
 
-// noticeKey is called with each full key that the client sees to exist. If WATCH found that key missing, the
-// next EXEC fails. A missing key has no version to compare, so if the key were deleted again, EXEC would
-// otherwise commit what the client has derived from it.
+// noticeKey is called with each key, including its database prefix, that the client sees to exist. If WATCH found
+// that key missing, the next EXEC fails. EXEC's own check only requires the key to be absent. It would pass if the
+// key were deleted again, and would commit what the client has derived from the key.
 func (c *conn) noticeKey(key []byte) {
 	if c.tx.watched[string(key)].GetCondition().GetAbsent() {
 		c.tx.watchLost = true
@@ -237,8 +238,8 @@ func (c *conn) endTransaction() {
 	c.tx, c.batch.observe = transaction{}, nil
 }
 
-// expireTransaction frees a transaction and makes its EXEC fail. An open one stays open, or its
-// further commands would run one by one.
+// expireTransaction frees a transaction and makes its EXEC fail. The connection stays inside MULTI if it was, because
+// the client's further commands would otherwise run one by one.
 func (c *conn) expireTransaction() {
 	open := c.tx.open
 	c.endTransaction()

@@ -11,11 +11,13 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A job commits only the last value of a string, so an APPEND in it has the keyspace event of a SET. An EXEC
-// in which only APPEND could exceed a limit (X31) therefore tries to remain a Txn. It reads the lengths
-// of those strings, and compares their versions as if they were watched.
+// An EXEC normally becomes a job if one of its commands could exceed a limit (X31). But a job commits only the last
+// value of a string, so an APPEND in it causes the keyspace event of a SET. If only APPEND could exceed a limit, the
+// EXEC therefore tries to remain a Txn. It checks the lengths of the strings first, and compares their versions as if
+// they were watched.
 
-// tryAppends reports whether it has run the execution and written its reply. Otherwise it has had no effect.
+// tryAppends tries to run an EXEC with APPEND commands as a Txn. It returns true if it has done so and written the
+// reply. Otherwise it has had no effect.
 func (x *execution) tryAppends(c *conn) (done bool) {
 	keys, addedBytes := x.appends(c)
 	if len(keys) == 0 {
@@ -45,7 +47,7 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 }
 
 // appends returns the key of each APPEND, and the bytes that all writes may add. It returns no keys if another
-// command may exceed a limit, or if the user may not compare one of them.
+// command may exceed a limit, or if the user lacks the permission to compare one of the keys.
 func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 	for _, s := range x.Steps {
 		if s.OverLimit != "" {
@@ -65,7 +67,8 @@ func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 	return keys, addedBytes
 }
 
-// compareIfShort reads full keys, and returns a comparison for each that has at most maxBytes.
+// compareIfShort reads the keys, which include their database prefix. It returns a version comparison for each key
+// whose value has at most maxBytes.
 func (c *conn) compareIfShort(keys [][]byte, maxBytes int) (compares []*kvpb.Compare) {
 	c.executeBatch() // a request that is shared with earlier writes may return no versions
 	for _, key := range keys {

@@ -16,9 +16,10 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// execution is the plan of one EXEC. Usually its commands become one Txn, which cannot conflict.
-// With a command that a Txn cannot hold, such as a script, it becomes a job of package eval. So it does
-// if a limit could refuse one command, because a Txn would still apply the others (X31).
+// execution is the plan of one EXEC. Usually its commands become one Txn, which cannot conflict. They become a job of
+// package eval instead in two cases:
+//   - A command, such as a script, cannot be part of a Txn.
+//   - A limit could refuse one command, and a Txn would still apply the others (X31).
 type execution struct {
 	eval.Transaction
 	database *commands.Database // of the next step
@@ -142,8 +143,8 @@ func errCrossSlot(keys [][]byte, maySplit bool) string {
 	return text + "; a higher feature level of the cluster allows any keys"
 }
 
-// asTxns makes one Txn over any keys, or else one for each hash. There are several only with
-// Config.SplitMulti.
+// asTxns plans the EXEC as a single Txn if anyKeys is set, and otherwise as one Txn for each hash. Only
+// Config.SplitMulti can lead to more than one Txn.
 func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	var txns []commands.KeyRequest
 	index := map[partition.Hash]int{}

@@ -108,7 +108,8 @@ func (f family) permitSubscribe(c *conn, names [][]byte) string {
 	return ""
 }
 
-// permitSubscription checks the rights for a full name.
+// permitSubscription checks the right to subscribe to a channel or pattern, whose name includes the namespace's
+// prefix.
 func (f family) permitSubscription(c *conn, full []byte) string {
 	literal := full
 	if f.kind == pubsub.Pattern {

@@ -21,9 +21,10 @@ type publication struct {
 	at   int // offset of the reply in the connection's writer; negative for a script's message
 }
 
-// publish runs in the order of replies, and so after the earlier writes of its pipeline.
+// publish is called when the command's reply is due, so the message goes out after the earlier writes of its
+// pipeline.
 func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
-	// Without copies a small queued message would keep a whole arena of the reader.
+	// Copy the arguments. Otherwise a small queued message would keep a whole buffer of the reader in memory.
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(c.namespace.fullChannel(args[1])), Payload: bytes.Clone(args[2])}
 	p := publication{call: c.server.config.Mesh.Start(op), at: -1}
 	c.sampleMessage(args)
@@ -42,7 +43,8 @@ func (f family) previewPublish(c *conn, w *wire.Writer, args [][]byte) {
 	w.Int(c.server.config.Mesh.Start(op).Wait().Count)
 }
 
-// completePublishing waits for the counts, and inserts them between the other replies.
+// completePublishing waits for the number of receivers of each published message, and inserts these replies at their
+// places among the buffered replies.
 func (c *conn) completePublishing() {
 	others, copied := bytes.Clone(c.writer.Buf), 0
 	w := wire.Writer{Buf: c.writer.Buf[:0]} // a writer without Flush, because flush calls this method

@@ -15,9 +15,10 @@ type subscriber struct {
 	*pubsub.Subscriber
 	policy <-chan struct{} // Guard.Changed when the subscriptions were last checked
 
-	eventNames int         // subscriptions that get keyspace events
-	listening  bool        // the follower knows the connection
-	readable   guard.Spans // the keys that it could read at the last check, while listening
+	eventNames int  // subscriptions that get keyspace events
+	listening  bool // the connection is registered for keyspace events
+	// readable holds the keys that the user could read at the last check. It is used only for keyspace events.
+	readable guard.Spans
 }
 
 func (f family) subscribe(c *conn, w *wire.Writer, args [][]byte) {
@@ -101,7 +102,8 @@ func (f family) count(c *conn) int64 {
 
 func (c *conn) subscribed() bool { return c.subscriber != nil && c.subscriber.Subscribed() }
 
-// subscribeOnly reports whether most commands are refused: in RESP2 a reply could pass for a message.
+// subscribeOnly reports whether the connection refuses most commands because it has subscriptions. That applies only
+// to RESP2, in which a client could mistake a reply for a message.
 func (c *conn) subscribeOnly() bool { return c.subscribed() && c.writer.Proto == 2 }
 
 func errSubscribeOnly(cmd *command) string {

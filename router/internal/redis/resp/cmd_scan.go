@@ -67,7 +67,7 @@ func writeKeys(w *wire.Writer, keys [][]byte) {
 	}
 }
 
-// resumeKey returns the first possible key past after, in a range that begins at start.
+// resumeKey returns the smallest possible key that is above the first argument and not below start.
 func resumeKey(after, start []byte) []byte {
 	next := append(after, 0)
 	if bytes.Compare(next, start) < 0 {

@@ -13,19 +13,19 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 )
 
-// cursors maps SCAN cursors to keys. A Redis cursor is a number, too small to hold the key at
-// which a scan resumes.
+// cursors maps SCAN cursors to keys. A Redis cursor is a number, too small to hold the key at which a scan resumes.
 //
-// A cursor has 52 bits, because some clients store it as a double. The first 12 are a hash of the ID of the
-// router that holds it, so any other router knows which to ask. The rest is random, so a cursor from before
-// a restart is rejected as unknown. So is one of another namespace, whose position would reveal a key.
+// A cursor has 52 bits, because some clients store it as a double. The first 12 bits are a hash of the ID of the
+// router that holds the cursor, so any other router knows which router to ask. The rest is random, so a cursor from
+// before a restart is rejected as unknown. A cursor of another namespace is rejected too, because its position would
+// reveal a key.
 //
-// A used cursor stays valid, because clients may retry. Eviction first removes cursors that their scan has
-// passed, so a fast scan cannot evict a slow one, then the least recently used. It takes from the user that
-// holds the most.
+// A used cursor stays valid, because clients may retry. Eviction takes from the user that holds the most. It first
+// removes cursors whose scan has moved on, so that a fast scan cannot evict the cursor of a slow scan. It then
+// removes the least recently used cursors.
 type cursors struct {
 	mesh     *pubsub.Mesh
-	tag      uint64 // of this router
+	tag      uint64 // the leading bits of this router's cursors
 	max      int
 	maxBytes int
 
@@ -37,7 +37,7 @@ type cursors struct {
 
 type position struct {
 	id        uint64
-	namespace uint64 // its ID
+	namespace uint64 // the namespace's ID
 	after     string // the last key that was looked at
 	from      uint64 // the previous cursor, 0 at the start
 }
@@ -107,7 +107,7 @@ func (c *cursors) find(id, namespace uint64) (after []byte, err error) {
 	return nil, errCursorRouter
 }
 
-// serve runs the operation of a router on the cursors of this one.
+// serve handles another router's request about a cursor that this router holds.
 func (c *cursors) serve(op *relaypb.Op) *relaypb.Result {
 	if op.Verb == relaypb.Verb_VERB_RETIRE_CURSOR {
 		c.retire(op.Cursor)
@@ -120,8 +120,8 @@ func (c *cursors) serve(op *relaypb.Op) *relaypb.Result {
 	return result
 }
 
-// use returns the position of a cursor that this router holds. The client has received that cursor, so
-// the one before it is retired.
+// use returns the position of a cursor that this router holds. A client that sends this cursor no longer needs the
+// previous cursor of its scan, so that previous cursor is marked for early eviction.
 func (c *cursors) use(id, namespace uint64) (after []byte, ok bool) {
 	c.mu.Lock()
 	e := c.byID[id]
@@ -138,7 +138,7 @@ func (c *cursors) use(id, namespace uint64) (after []byte, ok bool) {
 	return []byte(p.after), true
 }
 
-// retire makes a cursor the next of its user to be evicted.
+// retire marks a cursor to be evicted before the other cursors of its user.
 func (c *cursors) retire(id uint64) (held bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -36,7 +36,7 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 		return
 	}
 	if c.batch.tags.unclassified == call.Script() {
-		c.executeBatch() // its first call shows whether the others may run concurrently
+		c.executeBatch() // Finish the script's first call, which shows whether its further calls may run concurrently.
 	}
 	c.addPlan(c.planJob(c.jobs.ScriptJob(call)), q.Bytes)
 }

@@ -30,7 +30,8 @@ func databaseCommands() []command {
 	}
 }
 
-// runSelect need not wait for the earlier commands, because their requests have full keys already.
+// runSelect serves SELECT. It need not wait for earlier commands, because their requests already include the prefix
+// of their database.
 func runSelect(c *conn, q wire.Command) {
 	db, errText := c.database.Select(c.selectingCaller(), "select", q.Args[1])
 	if errText != "" {
@@ -68,7 +69,8 @@ func (c *conn) selectingCaller() *guard.Caller {
 	return c.caller
 }
 
-// planSelect changes the database of the later steps at once, and that of the connection if the transaction runs.
+// planSelect plans a SELECT inside MULTI. The later steps are planned in the new database. The connection itself
+// switches only if the transaction runs.
 func (x *execution) planSelect(c *conn, in invocation) eval.Step {
 	db, errText := x.database.Select(c.caller, in.cmd.Name, in.args[1])
 	if errText != "" {

@@ -28,7 +28,7 @@ type slowEntry struct {
 	keyBytes        int
 	addr            net.Addr
 	name            string
-	namespace       uint64 // its ID
+	namespace       uint64 // the namespace's ID
 }
 
 func (e *slowEntry) words() []string {

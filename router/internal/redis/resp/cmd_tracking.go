@@ -99,8 +99,8 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 }
 
 // parseRedirect reads the connection ID after REDIRECT. It treats another user's connection as missing, because
-// the pushes would disturb its replies. It does the same for a connection that has sent no command, and so
-// cannot have learned its own ID.
+// pushes would disturb that connection's replies. It also treats a connection as missing if it has sent no command,
+// because its client cannot have learned its ID.
 func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
 	id, ok := wire.ParseInt(arg)
 	if !ok {

@@ -20,8 +20,8 @@ func waitAOFCommand() command {
 	}
 }
 
-// runWaitAOF returns at once, like WAIT. It counts the disks that sync a write before it is acknowledged:
-// the first as the local one, and the others as replicas.
+// runWaitAOF returns at once, like WAIT. It reports how many disks sync a write before the write is acknowledged. The
+// first disk is reported as the local one, and the others as replicas.
 func runWaitAOF(c *conn, w *wire.Writer, args [][]byte) {
 	needsLocal, errText := parseWaitAOF(args)
 	disks := c.server.syncedDisks()

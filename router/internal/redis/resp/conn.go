@@ -69,33 +69,35 @@ type conn struct {
 	slot    *listen.Slot
 	// jobs creates the scripts and other jobs of the connection, in its current database.
 	jobs *eval.Session
-	// quotaWait lets one count of a quota serve all commands of a batch.
+	// quotaWait lets all commands of a batch share one wait for a quota's usage to be counted.
 	quotaWait guard.Wait
 	role      connRole
 
-	// Owned by the goroutine.
-	ctx          context.Context
-	clientCtx    context.Context // ends when the client disconnects
-	reader       *wire.Reader
-	readAhead    readAhead
-	writer       wire.Writer
-	socket       *wire.SocketWriter // belongs to the owner of writer
-	yielder      yielder            // belongs to the owner of writer too
-	batch        *batch
-	chain        chain
-	jobWait      jobWait
-	meter        meter
-	planner      commands.Planner
-	namespace    namespace          // see conn_namespace.go
-	hold         guard.Hold         // delays the namespace's removal while commands are under way
-	database     *commands.Database // of the next command; those in the batch may have another
-	quit         bool               // close after the pending replies
-	tx           transaction
-	replies      replyMode
-	subscriber   *subscriber // nil without subscriptions
-	tracker      *tracker    // nil without CLIENT TRACKING
-	monitor      *monitor    // nil without MONITOR
-	pushing      bool        // the goroutine reads, and the pusher owns the writer
+	// The fields below belong to the connection's goroutine.
+	ctx       context.Context
+	clientCtx context.Context // ends when the client disconnects
+	reader    *wire.Reader
+	readAhead readAhead
+	writer    wire.Writer
+	socket    *wire.SocketWriter // used only by the goroutine that owns c.writer
+	yielder   yielder            // used only by the goroutine that owns c.writer
+	batch     *batch
+	chain     chain
+	jobWait   jobWait
+	meter     meter
+	planner   commands.Planner
+	namespace namespace  // see conn_namespace.go
+	hold      guard.Hold // delays the namespace's removal while commands are under way
+	// database is the database of the next command. Commands that are already in the batch may use another.
+	database   *commands.Database
+	quit       bool // close after the pending replies
+	tx         transaction
+	replies    replyMode
+	subscriber *subscriber // nil without subscriptions
+	tracker    *tracker    // nil without CLIENT TRACKING
+	monitor    *monitor    // nil without MONITOR
+	// pushing is set while the connection's goroutine reads, and a second goroutine owns the writer to send pushes.
+	pushing      bool
 	publishing   publishing
 	err          error // set once the connection has failed, as in a write
 	readDeadline readDeadline
@@ -113,7 +115,7 @@ type conn struct {
 	clientInfo clientInfo
 
 	// Used by connections that redirect their invalidations to this one.
-	inbox       atomic.Pointer[inbox] // nil before the first
+	inbox       atomic.Pointer[inbox] // nil until an invalidation is redirected here
 	interrupted bool                  // see interruptRead; guarded by mu
 }
 
@@ -121,7 +123,7 @@ type conn struct {
 type clientInfo struct {
 	name, libName, libVersion string
 	proto                     int
-	namespace                 uint64 // its ID
+	namespace                 uint64 // the namespace's ID
 	db                        int
 
 	channels, patterns, shardChannels int // subscriptions
@@ -187,7 +189,7 @@ func (c *conn) runOnce() bool {
 		c.writer.Fail(protocolErr.Error())
 	}
 	if c.tracker != nil {
-		c.writeInvalidations() // those of its own writes leave together with the replies
+		c.writeInvalidations() // Send the invalidations for the connection's own writes together with the replies.
 	}
 	c.flush()
 	if protocolErr != nil || c.ending() || c.server.stopping.Load() {
@@ -200,8 +202,8 @@ func (c *conn) runOnce() bool {
 // ending reports whether the connection closes after the pending replies.
 func (c *conn) ending() bool { return c.quit || c.err != nil || c.batch.order.inDoubt }
 
-// awaitRoom delays reading a large argument while the budget is scarce. A connection that holds
-// part of the budget goes on, or it would wait for itself.
+// awaitRoom delays reading a large argument while the memory budget is scarce. A connection that already holds part
+// of the budget is not delayed, because it could end up waiting for its own memory.
 func (c *conn) awaitRoom() {
 	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.chunks) > 0 {
 		return
@@ -236,7 +238,8 @@ func (c *conn) read() bool {
 	if c.server.stopping.Load() {
 		return false // the deadline that Stop set may just have been overwritten
 	}
-	idle := !begun && c.readDeadline.set // fill clears the deadline if it writes pushes at its end
+	// Compute this before c.fill, which clears the deadline if it writes pushes at its end.
+	idle := !begun && c.readDeadline.set
 	err := c.fill()
 	if err != nil && errors.Is(err, os.ErrDeadlineExceeded) && c.resumeRead() {
 		return true
@@ -292,7 +295,8 @@ func (c *conn) dispatch(q wire.Command) {
 	c.recordCommand(cmd)
 	c.planner.Name, c.planner.Caller = cmd.Name, c.caller
 	c.planner.Refusal = ""
-	if errText := c.chargePlan(cmd, &q); errText != "" { // first, because a check of rights may plan
+	// Charge the plan's memory first, because checking the rights may plan the command.
+	if errText := c.chargePlan(cmd, &q); errText != "" {
 		c.reject(q, errText)
 		return
 	}
@@ -374,7 +378,7 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	if c.planner.NeedsJob && c.planner.Refusal == "" {
 		step := eval.Step{Requests: c.planner.Requests, Reply: r}
 		p = c.planJob(c.jobs.CommandJob(c.database.Keys(cmd.keysOf(q.Args)), step))
-		c.planner.Requests = nil // the step keeps them
+		c.planner.Requests = nil // the step now owns the requests
 	}
 	c.addPlan(p, q.Bytes)
 	c.planner.Reset()
@@ -415,7 +419,7 @@ func (c *conn) send(chunk []byte) (int, error) {
 	timeout := c.server.config.WriteTimeout
 	switch _, secure := c.net.(*tls.Conn); {
 	case c.pushing, !c.server.dropsSlowClients():
-	case secure: // TryWrite has not tried
+	case secure: // TryWrite does not try to write to a TLS connection
 		timeout = fullSocketTime
 	default:
 		c.server.config.Log.Warn("disconnecting a Redis client", "client", c.net.RemoteAddr(), "cause", errOverdrawn,

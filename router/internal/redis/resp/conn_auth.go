@@ -46,7 +46,7 @@ func (c *command) classify() {
 	}
 }
 
-// handshake gives the client's certificate to the caller.
+// handshake completes the TLS handshake, if any, and records the client's certificate in c.caller.
 func (c *conn) handshake() error {
 	secure, ok := c.net.(*tls.Conn)
 	if !ok {
@@ -96,7 +96,9 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.checkRole(invocation{cmd, args}); errText != "" {
 		return errText
 	}
-	if cmd.runsScript { // before the script writes its other keys, or delays the scripts of this one
+	// Check the declared keys now. Otherwise a script with a forbidden key could write its other keys, or delay the
+	// scripts that may use that key.
+	if cmd.runsScript {
 		if d := c.caller.AuthorizeDeclared(cmd.Name, c.database.Keys(cmd.keysOf(args))); d != nil {
 			return commands.RefusalText(d)
 		}
@@ -112,16 +114,16 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	return c.charge(cmd, args)
 }
 
-// mustReconnect reports whether a refusal ends the connection. Pools authenticate only when they
-// connect, so a revoked connection must end. So must one that is refused for now: after a refused
-// MULTI, its commands could run one by one.
+// mustReconnect reports whether a refusal ends the connection. Connection pools authenticate only when they connect,
+// so a connection whose credentials were revoked must end. A temporary refusal ends it too. If the refused command
+// was MULTI, the commands after it could otherwise run one by one.
 func (c *conn) mustReconnect() bool {
 	err := c.caller.Err()
 	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
 }
 
-// charge counts a command towards the user's rate quotas, and returns the error reply or "". In a transaction
-// only the first metered command can be refused, because a long transaction could otherwise never pass.
+// charge counts a command towards the user's rate quotas, and returns the error reply or "". In a transaction, only
+// the first command that counts towards the quotas can be refused. Otherwise a long transaction could never succeed.
 func (c *conn) charge(cmd *command, args [][]byte) string {
 	keys := max(1, len(cmd.keysOf(args)))
 	bytes := commands.ArgBytes(args)
@@ -132,8 +134,8 @@ func (c *conn) charge(cmd *command, args [][]byte) string {
 	return commands.RefusalText(c.caller.Charge(func() (string, int, int) { return cmd.Name, keys, bytes }))
 }
 
-// admitted reports whether the transaction has already queued a metered command. It searches from the end, so
-// that all calls together scan a long transaction only once.
+// admitted reports whether the transaction has already queued a command that counts towards the rate quotas. It
+// searches from the end, so that all calls together scan a long transaction only once.
 func (t *transaction) admitted() bool {
 	for _, in := range slices.Backward(t.queue) {
 		if in.cmd.needs.metered {
@@ -200,13 +202,14 @@ func runAuth(c *conn, w *wire.Writer, args [][]byte) {
 	w.OK()
 }
 
-// login changes the connection's user. After a failure it keeps the one it had.
+// login changes the connection's user. After a failure the connection keeps its previous user.
 func (c *conn) login(action string, credentials access.Credentials) string {
 	defer c.checkTrackingRights()
 	defer c.recordNamespace()
 	p := c.server.config.Guard.Policy()
 	if p == nil && (credentials.User == "" || credentials.User == access.DefaultUser) {
-		// Clients of an open cluster send these too, and treat an error as final.
+		// Accept the credentials now and check them later. Clients send credentials even to a cluster without
+		// authentication, and treat an error as final.
 		c.caller.LoginLater(credentials)
 		return ""
 	}

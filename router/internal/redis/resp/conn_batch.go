@@ -50,14 +50,15 @@ type batch struct {
 	// observe, if set, sees each response before its reply is written.
 	observe func(req *batchRequest, response *kvpb.Response)
 
-	calls    []call
-	refs     []ref
-	slots    []*slot // those beyond used are kept for the next batch
-	used     int
-	reserved int // requests beyond ownRequests that buffers pays for
+	calls []call
+	refs  []ref
+	slots []*slot // slots[used:] are kept for reuse by the next batch
+	used  int
+	// reserved is the number of requests, beyond the free ownRequests, for which memory is reserved in b.buffers.
+	reserved int
 	begun    int // how many slots have been started
-	// byKey finds the slot of a key by the key's hash. It is filled lazily, up to the slot indexed, because most
-	// batches have one command and never need it.
+	// byKey finds the slot of a key by the key's hash. It covers only slots[:indexed]. It is filled lazily, because
+	// most batches have one command and never need it.
 	byKey      map[uint64]*slot
 	indexed    int
 	order      totalOrder
@@ -67,7 +68,7 @@ type batch struct {
 	growth     batchGrowth
 	dropsJobs  bool // jobs fail without running, because the client has left
 	waited     bool // the batch has waited for a response since it last read the clock
-	lastWanted int  // bytes of the last call that got noMemory
+	lastWanted int  // the bytes that the last call which got noMemory would have needed
 
 	small      atomic.Int64 // bytes of the values of small responses
 	missing    atomic.Int64
@@ -87,14 +88,14 @@ type call struct {
 	publishes bool
 }
 
-// ref is the response to one request: that of a slot, or the nth of a slot that
-// carries several writes.
+// ref locates the response to one request. It names a slot and, if the slot carries several writes, the index of the
+// write.
 type ref struct {
 	slot *slot
 	nth  int
 }
 
-// slot is one request on its way.
+// slot holds one request that the batch sends to a store, and later its response.
 type slot struct {
 	batchRequest
 	at       int                     // its place in the batch
@@ -130,7 +131,8 @@ func (b *batch) add(p commandPlan, c call) bool {
 	if !b.empty() && !b.admits(&p) {
 		return false
 	}
-	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
+	// The first command of a batch runs even if its memory cannot be reserved.
+	b.reserve(min(len(p.requests), maxBatchRequests))
 	if p.job != nil {
 		c.describeTo(p.job)
 	}
@@ -141,7 +143,8 @@ func (b *batch) add(p commandPlan, c call) bool {
 	return true
 }
 
-// admits reports whether no request would overtake another of its key.
+// admits reports whether a command may join the batch. It must fit, and none of its requests may be able to overtake
+// an earlier request on the same key.
 func (b *batch) admits(p *commandPlan) bool {
 	if !b.hasRoom(p) {
 		return false
@@ -176,7 +179,7 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	case s.group != req.group:
 		return false // a group fails as a whole, and may return no versions
 	case s.Level != req.Level && !b.executor.HasCollections():
-		return false // a shard below the higher level would refuse both
+		return false // a shard that lacks the feature level for one write would refuse both
 	case s.Write && req.Write && req.ShowsPrevious && s.HasPrevious:
 		return false // one response cannot hold several large values
 	case s.Write && req.Write:
@@ -189,7 +192,7 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	return false
 }
 
-// place gives a request a slot, that of its key if it may share it.
+// place assigns a request to a slot. It uses the existing slot of the request's key if that can be shared.
 func (b *batch) place(req batchRequest) ref {
 	if req.WholeTag {
 		b.tags.add(&req)
@@ -219,7 +222,7 @@ func (b *batch) place(req batchRequest) ref {
 	return ref{s, len(s.merged.Writes) - 1}
 }
 
-// find looks for the slot of a key, or of one whose hash is the same.
+// find returns the slot of a key, or nil. After a hash collision the slot may belong to another key.
 func (b *batch) find(key []byte) *slot {
 	if b.used == 0 {
 		return nil
@@ -340,7 +343,7 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 	b.clear()
 }
 
-// start starts requests until upTo have been started.
+// start starts the requests in slots[:upTo] that have not been started yet.
 func (b *batch) start(upTo int) {
 	upTo = min(upTo, b.used)
 	if b.begun >= upTo {

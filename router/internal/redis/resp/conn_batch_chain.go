@@ -46,7 +46,8 @@ func (ch *chain) follows(p *commandPlan) bool {
 	return hasJob && b.used > 0 && b.used <= maxRequestsPerSwitch
 }
 
-// begin starts to collect, unless the connection needs versions, which the responses inside a job lack.
+// begin starts to collect commands for the chain. It does not do so if the connection needs the versions of keys,
+// which the responses inside a job lack.
 func (ch *chain) begin() {
 	c := ch.conn
 	ch.collecting = c.tracker == nil && c.batch.observe == nil && !c.batch.order.inDoubt && !c.server.runner.Confined()
@@ -64,7 +65,7 @@ func (ch *chain) add(p commandPlan, c call) bool {
 		ch.execute()
 		return false
 	}
-	p.requests = slices.Clone(p.requests) // the planner uses them again
+	p.requests = slices.Clone(p.requests) // the planner reuses the slice
 	ch.links = append(ch.links, link{p, c})
 	ch.requests += len(p.requests)
 	return true
@@ -134,8 +135,8 @@ func (ch *chain) moveToBatch(l link) {
 	}
 }
 
-// answer writes the reply of a link that has run. It uses the batch, which counts and records each reply.
-// Only the first link counts as having waited.
+// answer writes the reply of a command that has run in the chain. It goes through the batch, which counts and records
+// each reply. The time waited is attributed only to the chain's first command.
 func (ch *chain) answer(l link, began time.Time, first bool) {
 	c, b := ch.conn, ch.conn.batch
 	c.executeBatch()
@@ -175,7 +176,8 @@ func sameKind(a, b *commandPlan) bool {
 	return a.job.Exclusive() == b.job.Exclusive() && a.job.DeclaresKeys() == b.job.DeclaresKeys()
 }
 
-// run runs the links as jobs. The requests of those that have run get their responses as Known.
+// run runs the chain's commands as jobs. For each command that has run, it stores the responses in the Known fields
+// of the command's requests.
 func (ch *chain) run(links []link) []execute.Link {
 	c, all := ch.conn, make([]execute.Link, len(links))
 	for i, l := range links {

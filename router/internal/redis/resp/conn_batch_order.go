@@ -22,14 +22,15 @@ import (
 //
 // A batch of plain commands computes no hashes.
 type tagOrder struct {
-	active        bool         // the batch has a WholeTag request
-	unknown       bool         // the tag of such a request is unknown
-	hasJobs       bool         // such a request is a job
-	user          string       // of the jobs; a new policy can change it between two commands
+	active  bool // the batch has a WholeTag request
+	unknown bool // the batch has a WholeTag request whose tag is unknown
+	hasJobs bool // the batch has a job
+	// user is the user of the batch's jobs. A new access policy can change a connection's user between two commands.
+	user          string
 	lastExclusive *eval.Job    // if set, the batch has only exclusive jobs
 	unclassified  *eval.Script // the first script that is exclusive only because it has never run
 	uses          map[partition.Hash]tagUse
-	indexed       int // slots in uses
+	indexed       int // how many slots have been entered into o.uses
 }
 
 type tagUse uint8
@@ -54,7 +55,7 @@ func (req *batchRequest) tagUnknown() bool { return req.WholeTag && len(req.Key)
 
 func (req *batchRequest) exclusive() bool { return req.job != nil && req.job.Exclusive() }
 
-// keys yields a key for each hash that a request other than an exclusive job declares.
+// keys yields a key for each hash that the request declares. It is not meant for a job that may use any key.
 func (req *batchRequest) keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if !req.AnyKeys || !req.WholeTag {
@@ -116,19 +117,21 @@ func (o *tagOrder) add(req *batchRequest) {
 	}
 }
 
-// hashOwners settles which concurrent jobs of a running batch may leave their hash. The other commands
-// may have taken effect already, so a job cannot be put in order with them any more. It may use
-// only a hash that none of them has declared or entered. The jobs' goroutines share the table.
+// hashOwners decides whether a job in a running batch may use a hash that it has not declared. The batch's other
+// commands may have taken effect already, so it is too late to order the job with them. The job may therefore use
+// only a hash that no other command has declared or begun to use. The jobs' goroutines share the table.
 type hashOwners struct {
-	mu     sync.Mutex
-	owners map[partition.Hash]partition.Hash // maps each hash in use to the declared hash of its users; nil until a job leaves its hash
+	mu sync.Mutex
+	// owners maps each hash in use to the hash that the commands which use it have declared. It is nil until a job
+	// needs an undeclared hash.
+	owners map[partition.Hash]partition.Hash
 }
 
 var errOutOfOrder = kvpb.Errorf(kvpb.Reason_REASON_BUSY,
 	"the script used a key that it had not declared, with the tag of another command of its pipeline; nothing was written: send it again")
 
-// enter reserves another hash for the jobs that have declared the hash home. It fails if any other command of
-// the batch uses that hash.
+// enter reserves a further hash for the jobs whose declared hash equals home. It fails if any other command of the
+// batch uses the further hash.
 func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -54,10 +54,11 @@ type run struct {
 	manyHashes                  bool
 }
 
-// notRun is the response to each request that follows a write in doubt.
+// notRun is the response to each request that follows a write with an unknown outcome.
 var notRun = commands.Refused(kvpb.Reason_REASON_BUSY, "the outcome of an earlier command is unknown, so this one did not run: connect again")
 
-// addInOrder is add for an ordered pipeline. Each request gets a slot of its own, unless it repeats a read.
+// addInOrder is the form of batch.add for an ordered pipeline. Each request gets a slot of its own, unless it repeats
+// a read.
 func (b *batch) addInOrder(p commandPlan, c call) bool {
 	o := &b.order
 	if o.inDoubt && len(p.requests) > 0 {
@@ -79,9 +80,10 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	if shares {
 		o.run = longer
 	}
-	leads := c.publishes && b.used+len(p.requests) == 0 // such a message need not wait for any commit
+	leads := c.publishes && b.used+len(p.requests) == 0 // A message that no request precedes need not wait for any commit.
 	o.closed = o.closed || leads || len(p.requests) > 0 && !shares
-	b.reserve(min(len(p.requests), maxBatchRequests)) // a first command runs even without room
+	// The first command of a batch runs even if its memory cannot be reserved.
+	b.reserve(min(len(p.requests), maxBatchRequests))
 	if p.job != nil {
 		c.describeTo(p.job)
 	}
@@ -112,7 +114,7 @@ func (b *batch) repeatsLastRead(req *batchRequest) bool {
 
 // withoutRunning changes a command so that it does not run, and replies with notRun.
 func withoutRunning(p commandPlan, c call) (commandPlan, call) {
-	if p.job != nil { // its reply frees what a run in a chain may have left
+	if p.job != nil { // End the job, so that its reply frees any memory that is left from an earlier run in a chain.
 		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(notRun.GetError()))
 		c.refs = 0
 		return commandPlan{}, c
@@ -124,14 +126,15 @@ func withoutRunning(p commandPlan, c call) (commandPlan, call) {
 	return p, c
 }
 
-// followsJobs reports whether a job joins the queue of those in the batch, behind them.
+// followsJobs reports whether a job would join the same queue as the batch's jobs, and so would run after them.
 func (b *batch) followsJobs(p *commandPlan) bool {
 	first, req := b.slots[0], p.request(0)
 	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.exclusive() || partition.Of(req.Key) == partition.Of(first.Key))
 }
 
-// extend returns the run with a further command, and whether one Txn can hold it. If needsVersions is true, the
-// run must stay within one hash, because a transaction over several hashes returns no versions.
+// extend returns the description of the batch's shared Txn with one more command, and whether one Txn can still hold
+// all the commands. If needsVersions is true, the Txn must stay within one hash, because a transaction over several
+// hashes returns no versions.
 func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool) {
 	if p.job != nil || len(p.requests) == 0 {
 		return r, false
@@ -183,8 +186,8 @@ func (o *totalOrder) addOperation(r *run, key []byte, bytes int) bool {
 	return r.operations <= shardcmd.MaxBatch && r.bytes <= maxMergedBytes
 }
 
-// sendRun sends all slots as one Txn, and gives them their responses. It returns false, without effect,
-// if the commands may succeed singly.
+// sendRun sends all slots as one Txn, and gives them their responses. It returns false if the Txn was refused without
+// effect, but the commands may still succeed one by one.
 func (b *batch) sendRun() bool {
 	slots := b.slots[:b.used]
 	txn, writes, ops := joinSlots(slots, b.order.run.operations)
@@ -261,7 +264,7 @@ func overwrites(txn *kvpb.TxnRequest) bool {
 	return false
 }
 
-// executeOneByOne gives each command of a run a batch of its own.
+// executeOneByOne runs each of the batch's commands in a batch of its own, instead of in one shared Txn.
 func (b *batch) executeOneByOne(w *wire.Writer) {
 	calls, refs := slices.Clone(b.calls), b.refs
 	plans := make([]commandPlan, len(calls))
@@ -282,7 +285,8 @@ func (b *batch) executeOneByOne(w *wire.Writer) {
 	}
 }
 
-// beginReply notes a write in doubt, and keeps the later commands from publishing.
+// beginReply records whether a write has had an unknown outcome. After such a write it keeps later commands from
+// publishing.
 func (o *totalOrder) beginReply(c *call, refs []ref) {
 	if !o.on {
 		return

@@ -6,10 +6,10 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Different reading ops on one key cannot share a response, and sent side by side the later one
-// might see the older state. So their slot carries them as one Txn, which reads one moment (X12).
+// Two different read ops on one key cannot share a response. If they were sent concurrently, the second op might see
+// an older state than the first. So they share a slot, and are sent as one Txn that reads a single snapshot (X12).
 
-// addRead adds a reading op to the slot of another.
+// addRead adds a read op to a slot that already holds a read op on the same key.
 func (s *slot) addRead(req *commands.KeyRequest) ref {
 	if s.reads == nil {
 		s.reads = &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{write.ToTxn(s.Request)}}

@@ -34,7 +34,7 @@ type blockedCall struct {
 	conn *conn
 	cmd  *command
 	args [][]byte
-	// awaited has the full key for each of Keys, or nil for one that the database cannot have.
+	// awaited has each of Keys with its database prefix. An element is nil if the key is invalid in the database.
 	awaited [][]byte
 	waiter  waiter
 
@@ -72,7 +72,8 @@ func (c *conn) block(cmd *command, q wire.Command) {
 	}
 	b.runWhileConnected(q.Bytes)
 	if reply := b.output.Buf; len(reply) > 0 {
-		c.server.budget.ForceAcquire(budget.Cost(len(reply))) // what was popped exists nowhere else
+		// Charge the reply even beyond the budget, because dropping it would lose the popped element.
+		c.server.budget.ForceAcquire(budget.Cost(len(reply)))
 		c.writer.Raw(reply)
 		c.server.budget.Release(budget.Cost(len(reply)))
 	}
@@ -162,7 +163,7 @@ func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, comman
 	}, ""
 }
 
-// refuse makes an error the reply, unless it is "".
+// refuse replaces the command's reply with errText, unless errText is empty.
 func (b *blockedCall) refuse(errText string) (refused bool) {
 	if errText != "" {
 		b.output.Reset()
@@ -214,7 +215,8 @@ func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]by
 	c.batch.execute(b.output)
 }
 
-// tryAgain is try after a wakeup. wakeups holds the positions of the keys that may have changed.
+// tryAgain runs the command again after a wakeup, like b.try. wakeups holds the positions of the keys that may have
+// changed.
 func (b *blockedCall) tryAgain(wakeups []int) (done bool) {
 	done = b.try(wakeups[0] == 0)
 	if !done || b.NeedsKey || !bytes.HasPrefix(b.output.Buf, []byte("-WRONGTYPE")) {
@@ -239,8 +241,9 @@ func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
 	return found || len(b.output.Buf) > 0 // a refusal
 }
 
-// versionsSeen returns the version that a try has seen of each key, or nil if they are unknown. A try is either
-// one op on one key, or a composed command, whose first response is followed by one for each key that it reads.
+// versionsSeen returns the version of each key that an attempt of a blocking command has seen, or nil if the versions
+// are unknown. The attempt was either one op on one key, or a job. A job's first response is its reply, and is
+// followed by one response for each key that it reads.
 func versionsSeen(responses []*kvpb.Response, keys int) (versions []uint64) {
 	switch {
 	case commands.Failure(responses) != nil:

@@ -35,7 +35,7 @@ import (
 // The mutex guards all keys, queues and places. No request starts under it.
 type waitQueues struct {
 	store Store
-	bytes budget.Shared // of the blocked commands and their places
+	bytes budget.Shared // the memory of blocked commands and their queue entries
 
 	blocked    atomic.Int64 // clients whose first try has found nothing
 	emptyTries atomic.Int64 // tries after the first that have found nothing
@@ -50,7 +50,7 @@ type waitKey struct {
 	name    []byte
 	queues  map[commands.QueueID]*waitQueue
 	version uint64
-	cancel  context.CancelFunc // of its Wait; nil without one
+	cancel  context.CancelFunc // cancels the key's Wait request; nil if none is in flight
 }
 
 type waitQueue struct {
@@ -58,28 +58,29 @@ type waitQueue struct {
 	id     commands.QueueID
 	places list.List
 	due    bool   // the key may have changed since the last wakeup began
-	wakeup *place // nil unless a waiter has it
+	wakeup *place // the entry of the waiter whose turn it is to retry, or nil
 
-	begun     int64           // how many wakeups have begun a try
-	lastEmpty int64           // the number of the last of those tries that found nothing
+	begun     int64           // counts the retries that this queue's wakeups have started
+	lastEmpty int64           // the sequence number of the last retry that found nothing
 	yielding  map[*place]bool // the places to wake when lastEmpty changes
 }
 
-// waiter is a blocked command. It has one try in flight, for all the wakeups that it had when the try began.
+// waiter is a blocked command. It has at most one attempt in flight, which answers all wakeups that it had received
+// when the attempt began.
 type waiter struct {
-	caller *guard.Caller // its share pays for the Waits that the waiter starts
+	caller *guard.Caller // the user who is charged for the waiter's Wait requests
 	places []*place
 	woken  chan struct{} // capacity 1
 }
 
-// place is a waiter in one queue.
+// place is the entry of one waiter in one queue.
 type place struct {
 	waiter  *waiter
 	nth     int // the position of the queue's key among the command's keys
 	queue   *waitQueue
 	element *list.Element
 	trying  bool  // the try in flight uses the queue's wakeup
-	awaits  int64 // the number of the queue's try to which it yields, or 0
+	awaits  int64 // awaits is the sequence number of the queue's retry that must go before this waiter, or 0.
 }
 
 func (w *waiter) wake() {
@@ -89,7 +90,8 @@ func (w *waiter) wake() {
 	}
 }
 
-// join puts a waiter at the end of a queue of each key. It must try afterwards.
+// join puts a waiter at the end of a queue of each key. The caller must then try the command, so that no earlier
+// write is missed.
 func (t *waitQueues) join(w *waiter, keys [][]byte, id commands.QueueID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -119,8 +121,8 @@ func (t *waitQueues) queue(name []byte, id commands.QueueID) *waitQueue {
 	return k.queues[id]
 }
 
-// begin starts a try, and returns the positions of the keys whose wakeup the waiter has. It
-// returns nil if the waiter has none or must yield; it is then woken again.
+// begin starts an attempt of the blocked command, and returns the positions of the keys that have woken the waiter.
+// It returns nil if no key has, or if earlier waiters must go first. The waiter is then woken again later.
 func (t *waitQueues) begin(w *waiter) (wakeups []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,9 +140,9 @@ func (t *waitQueues) begin(w *waiter) (wakeups []int) {
 	return wakeups
 }
 
-// yield lets earlier waiters go first. A try could pop from any key before the last one that has woken this
-// waiter. So yield gives a wakeup to each queue of those keys in which another waiter is ahead. It reports
-// whether this waiter must wait, because one of them may still find an element.
+// yield lets earlier waiters go first. A command pops from its first non-empty key, which may come before the keys
+// that have woken this waiter. For each such earlier key, yield wakes the queue if another waiter is ahead in it. It
+// returns true if this waiter must wait, because one of those other waiters may still find an element.
 func (w *waiter) yield() (waits bool) {
 	beforeWakeup := false
 	for _, p := range slices.Backward(w.places) {
@@ -161,7 +163,8 @@ func (w *waiter) yield() (waits bool) {
 	return waits
 }
 
-// foundNothing ends a try. versions are those that it saw, one for each key, or nil if they are unknown.
+// foundNothing ends an attempt that has found no element. versions holds the version that the attempt saw for each
+// key, or is nil if they are unknown.
 func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	var starts []func()
 	t.mu.Lock()
@@ -175,7 +178,7 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 		if q.wakeup != nil || k.cancel != nil {
 			continue
 		}
-		if versions != nil && len(k.queues) == 1 { // it saves a Wait that would end at once
+		if versions != nil && len(k.queues) == 1 { // Recording the version avoids a Wait request that would return at once.
 			k.version = versions[p.nth]
 		}
 		ctx, cancel := context.WithCancel(guard.With(context.Background(), w.caller))
@@ -205,8 +208,8 @@ func (q *waitQueue) offerWakeup() {
 	}
 }
 
-// startWait asks the key's leader to report when the key's version may differ from seen, and then wakes the
-// key's queues. It does not block, and the wait ends with ctx.
+// startWait asks the key's leader to report when the key's version may differ from the given version, and then wakes
+// the key's queues. It does not block, and the wait ends with ctx.
 func (t *waitQueues) startWait(ctx context.Context, k *waitKey, seen uint64) {
 	t.store.StartWait(ctx, k.name, seen, func(changed bool, version uint64, err *kvpb.ErrorDetail) {
 		switch {

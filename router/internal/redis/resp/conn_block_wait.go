@@ -87,7 +87,9 @@ func (b *blockedCall) mayTry() bool {
 		c.quit = c.mustReconnect()
 		return false
 	}
-	if n, known := c.caller.Namespace(); known && n.ID != c.namespace.ID { // no right is lost while authentication is off
+	// Check the namespace separately, because while authentication is off no permission check would notice the
+	// change.
+	if n, known := c.caller.Namespace(); known && n.ID != c.namespace.ID {
 		b.refuse(errNamespaceChanged)
 		c.quit = true
 		return false
@@ -95,8 +97,8 @@ func (b *blockedCall) mayTry() bool {
 	return true
 }
 
-// pushWhileBlocked lets the pusher own the writer until stop returns. If the client does not take
-// the pushes, stop calls onStall before it waits for that.
+// pushWhileBlocked hands the writer to a second goroutine, which sends pushes until stop is called. stop waits for
+// that goroutine. If the client is not reading the pushes, stop calls onStall first.
 func (c *conn) pushWhileBlocked() (stop func(onStall func()) (stalled bool)) {
 	if c.subscriber == nil && c.tracker == nil && c.inbox.Load() == nil {
 		return func(func()) bool { return false }
@@ -145,8 +147,8 @@ func runClientUnblock(c *conn, w *wire.Writer, args [][]byte) {
 	w.Truth(unblocked)
 }
 
-// unblock ends a blocking command. It waits for a try in flight, and reports false if that has ended
-// the command instead. Any goroutine but the connection's may call it.
+// unblock ends a blocking command. If an attempt of the command is in flight, it waits for the attempt, and returns
+// false if the attempt has completed the command. Any goroutine but the connection's own may call it.
 func (c *conn) unblock(errText string) bool {
 	b := c.blocked.Load()
 	if b == nil {

@@ -15,9 +15,9 @@ var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and
 
 var errClientGone = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the client disconnected while the command waited; nothing was written")
 
-// jobWait measures how long the jobs of the current input have waited for each other. The runner drops a waiting
-// job whose client has left, but it does not see a job until the earlier batches have ended. So the connection
-// must check for that itself.
+// jobWait measures how long the jobs of the current input have waited for each other. The runner drops a waiting job
+// whose client has left, but it does not see a job until the earlier batches have ended. So between batches the
+// connection itself must check whether the client has left.
 type jobWait struct{ began time.Time }
 
 // clientIsGone reports, before a batch with jobs, whether the client has left. It tests the connection by
@@ -38,7 +38,7 @@ func (w *jobWait) clientIsGone(c *conn) bool {
 	return c.err != nil
 }
 
-// startReadAhead reads in the background from stallTime on, until stopReadAhead.
+// startReadAhead begins to read input in the background once stallTime has passed, until stopReadAhead is called.
 func (c *conn) startReadAhead() {
 	c.clearReadDeadline()
 	c.stall.Reset(stallTime)
@@ -72,7 +72,7 @@ func (c *conn) handleReadAheadEnd(err error) {
 	}
 }
 
-// whileConnected runs do and cancels it if the client disconnects. Otherwise a client that
+// whileConnected calls a function with a context that is canceled if the client disconnects. Otherwise a client that
 // times out and reconnects would fill all scan slots with abandoned scans.
 func (c *conn) whileConnected(do func(context.Context) error) error {
 	c.startReadAhead()

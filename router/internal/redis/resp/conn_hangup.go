@@ -48,9 +48,10 @@ func peerClosed(fd uintptr) bool {
 	}
 }
 
-// watchHangUp ends clientCtx when the client hangs up. It watches from stallTime on, until stop is called, and
-// the connection must not read meanwhile. Read-ahead would notice a hang-up too, but needs a buffer for each of
-// thousands of blocked clients. If interruptRead is called meanwhile, watchHangUp calls interrupted.
+// watchHangUp cancels clientCtx when the client hangs up. It begins to watch once stallTime has passed, and ends when
+// stop is called. The connection must not read meanwhile. Read-ahead would notice a hang-up too, but would need a
+// buffer for each of thousands of blocked clients. If interruptRead is called meanwhile, watchHangUp calls the given
+// callback.
 func (c *conn) watchHangUp(interrupted func()) (stop func()) {
 	raw := c.rawConn()
 	if raw == nil {

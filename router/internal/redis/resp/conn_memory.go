@@ -18,7 +18,8 @@ const (
 	errIdleTransaction = "ERR it was idle for %v while other clients needed its memory: send it without pauses"
 )
 
-// fullKeyBytes is the most that the copy of a declared key with its prefix takes beside the key.
+// fullKeyBytes is the most memory that a copy of a declared key with its database prefix takes, in addition to the
+// key's own length.
 const fullKeyBytes = 128
 
 // chargePlan charges the requests that a command will become, by the key positions of its row.
@@ -44,7 +45,7 @@ func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
 	return c.chargeKeys(held, keys)
 }
 
-// chargeKeys adds the requests for so many keys to the bytes that a command holds.
+// chargeKeys charges the memory of one request per key, and adds it to the command's total in *held.
 func (c *conn) chargeKeys(held *int, keys int) string {
 	total := *held + keys*requestBytes
 	switch {
@@ -57,13 +58,13 @@ func (c *conn) chargeKeys(held *int, keys int) string {
 	return ""
 }
 
-// takesWhole reports whether a command with so many keys may be planned at once. If so, it must
-// be added to the batch.
+// takesWhole reports whether a command with this many keys may be planned at once instead of in chunks. If so, memory
+// may have been reserved, and the caller must add the command to the batch.
 func (b *batch) takesWhole(keys int) bool {
 	return keys <= ownRequests || keys <= maxBatchRequests && b.reserve(keys)
 }
 
-// reserve reports whether there is room for more requests, and keeps it until the batch has run.
+// reserve reserves memory for more requests until the batch has run, and reports whether it could.
 func (b *batch) reserve(requests int) bool {
 	missing := len(b.refs) + requests - ownRequests - b.reserved
 	if missing <= 0 {
@@ -91,7 +92,7 @@ func (b *batch) hold(s *slot, n int) bool {
 			return true
 		}
 	}
-	if s.Write { // the value that a write replaced exists nowhere else
+	if s.Write { // A write's response must not be dropped, because it has the only copy of the replaced value.
 		b.budget.ForceAcquire(n)
 	} else if !b.budget.TryAcquire(n) {
 		return false
@@ -100,9 +101,9 @@ func (b *batch) hold(s *slot, n int) bool {
 	return true
 }
 
-// returningWrites limits the writes of a batch that return values, such as GETDEL. Their responses
-// cannot be refused, and only a store knows their size. So a connection starts with few at once,
-// and goes by the responses that it has seen.
+// returningWrites limits the writes of a batch that return values, such as GETDEL. Their responses cannot be dropped
+// for lack of memory, and their size is not known in advance. So a connection starts with a low limit, and adapts it
+// to the size of the responses that it has seen.
 type returningWrites struct {
 	count int
 	extra int // allowed beyond minReturningWrites

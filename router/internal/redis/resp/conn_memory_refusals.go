@@ -24,8 +24,8 @@ func neverFits(cmd *command, what string, limit int64) string {
 	return fmt.Sprintf("%s needs more memory than this router has for %s (%d bytes): use less at once, or raise --redis-max-held-bytes", subject, what, limit)
 }
 
-// errNoRoom returns the error reply for a command that needs so many bytes in all, and did not get them. It
-// advises a retry only if they can ever fit.
+// errNoRoom returns the error reply for a command that could not get the given total of memory. The reply advises a
+// retry only if that total can ever fit the budget.
 func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	if s.budget.Exceeds(bytes) {
 		return "ERR " + neverFits(cmd, "commands and replies", s.budget.Max)
@@ -33,7 +33,8 @@ func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	return wire.ErrTooMuchHeld
 }
 
-// explainRefusals replaces noMemory among the responses of a call, if they can never fit together.
+// explainRefusals checks a call that got noMemory, a response that advises a retry. If the call's responses can never
+// fit the budget together, it replaces the first noMemory with a permanent error.
 func (b *batch) explainRefusals(c *call, refs []ref, responses []*kvpb.Response) {
 	first := slices.Index(responses, noMemory)
 	if first < 0 {

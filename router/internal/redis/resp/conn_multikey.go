@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// runInChunks runs a command such as MGET for some of its keys at a time, and keeps only a summary
-// of the responses. A request takes twenty times the memory of a short key.
+// runInChunks runs a command such as MGET for some of its keys at a time, and keeps only a summary of the responses.
+// Planning all keys at once would be costly, because a request takes twenty times the memory of a short key.
 func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	c.executeBatch()
 	if errText := c.checkChunks(cmd, q.Args); errText != "" {
@@ -21,7 +21,8 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	}
 	began, firstKey := time.Now(), q.Args[1]
 	held, writes := q.Bytes, cmd.HasFlag("write")
-	s := &commands.Summary{Values: q.Args[1:1]} // each value takes the place of a key that is done
+	// The values reuse the array of arguments. Each value overwrites a key that is no longer needed.
+	s := &commands.Summary{Values: q.Args[1:1]}
 	collect := func(_ *wire.Writer, responses []*kvpb.Response) { s.Add(responses) }
 	chunkKeys := func() int {
 		if c.batch.takesWhole(maxBatchRequests) {
@@ -74,7 +75,7 @@ func (c *conn) checkChunks(cmd *command, args [][]byte) (errText string) {
 	return ""
 }
 
-// planChunks yields the requests of each chunk. They are valid until the next.
+// planChunks yields the requests of each chunk of keys. The requests are valid only until the next chunk.
 func (c *conn) planChunks(cmd *command, args [][]byte, chunkKeys func() int) iter.Seq[[]commands.KeyRequest] {
 	return func(yield func([]commands.KeyRequest) bool) {
 		defer c.planner.Reset()

@@ -20,7 +20,7 @@ func (c *conn) followNamespace(cmd *command) string {
 	mustNotMove := n.ID != c.namespace.ID && (c.namespace.settled || c.holdsNames())
 	switch {
 	case !known && (cmd.needs.metered || cmd.Group == "pubsub"):
-		return errLoading // it must not run in the root instead
+		return errLoading // the command must not fall back to the root namespace
 	case !known, mustNotMove && cmd.needs.public: // a login or RESET may follow
 		return ""
 	case mustNotMove:
@@ -39,14 +39,16 @@ func (c *conn) followNamespace(cmd *command) string {
 		c.quit = true
 		return errNamespaceChanged
 	}
-	if c.database.DB > 0 && !c.database.HasOthers() && cmd.needs.metered { // it was selected before the first policy
+	// The database was selected before this router knew that the cluster has only database 0.
+	if c.database.DB > 0 && !c.database.HasOthers() && cmd.needs.metered {
 		return commands.RefusalText(c.caller.AuthorizeDatabases(cmd.Name))
 	}
 	return ""
 }
 
-// holdNamespace delays the namespace's removal until the connection waits for input. That covers what
-// the router does in its own name, such as the commit of a script. It fails if the namespace is gone.
+// holdNamespace delays the namespace's removal until the connection next waits for input. The delay also covers
+// requests that the router sends under its own identity, such as the commit of a script. It returns false if the
+// namespace is gone.
 func (c *conn) holdNamespace() (held bool) {
 	if c.namespace.IsRoot() || c.hold.Held() {
 		return true
@@ -95,7 +97,7 @@ func (c *conn) inNamespace() bool {
 	return known && !n.IsRoot()
 }
 
-// sees reports whether the connection may learn of the clients of the namespace with an ID.
+// sees reports whether the connection may see information about the clients of the namespace with the given ID.
 func (c *conn) sees(namespace uint64) bool {
 	return namespace == c.namespace.ID || c.namespace.IsRoot() && c.caller.Administers()
 }

@@ -20,7 +20,8 @@ type commandPlan struct {
 // addReply puts a command without requests into the batch.
 func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{reply: r}, held) }
 
-// addPlan puts a command into the batch or the chain, after what it must not overtake.
+// addPlan puts a command into the batch or the chain. If the command could overtake an earlier command there, the
+// earlier commands are executed first.
 func (c *conn) addPlan(p commandPlan, held int) {
 	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held, publishes: p.publishes}
 	if c.chain.collecting && c.chain.add(p, next) || c.batch.add(p, next) {

@@ -11,8 +11,8 @@ import (
 
 var errRevoked = errors.New("the user has lost the right to a subscription")
 
-// fill reads input. While a connection that gets pushes waits for it, a second goroutine owns the
-// writer and sends them. So no push lands inside a reply, and other connections need no lock.
+// fill reads input. If the connection gets pushes, a second goroutine owns the writer during the read and sends the
+// pushes. So no push lands inside a reply, and connections without pushes need no lock.
 func (c *conn) fill() error {
 	if c.subscriber != nil && !c.subscriber.Subscribed() {
 		if c.writer.Proto == 3 { // an UNSUBSCRIBE inside EXEC may have left messages
@@ -42,7 +42,7 @@ func (c *conn) fill() error {
 		c.stopReadAhead()
 	}
 	c.pushing = false
-	c.writePushes() // those that were due before a command precede its reply
+	c.writePushes() // pushes that were due before a command precede its reply
 	if err != nil {
 		c.flush()
 	}
@@ -113,7 +113,8 @@ func (c *conn) checkSubscriptions() {
 	c.checkEventRights()
 }
 
-// requireSubscribe fails the connection, with an audit line, unless it may subscribe to all full names.
+// requireSubscribe fails the connection and writes an audit line, unless the user may subscribe to all the names. The
+// names include the namespace's prefix.
 func (c *conn) requireSubscribe(f family, names [][]byte) {
 	c.awaitIdentity()
 	forbidden := func(full []byte) bool { return !c.namespace.owns(full) || f.permitSubscription(c, full) != "" }
@@ -130,8 +131,8 @@ func (c *conn) awaitIdentity() {
 	}
 }
 
-// writeMessages writes the queued messages. It checks each, because tokens expire and AUTH
-// changes the user without a new policy.
+// writeMessages writes the queued messages. It checks the permission for each message, because rights can change
+// without a new policy: a token can expire, and AUTH can change the user.
 func (c *conn) writeMessages() {
 	mode := c.setReplyMode(repliesOn)
 	defer c.setReplyMode(mode)

@@ -7,10 +7,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 )
 
-// claimSlot counts a connection for the namespace of its caller. It returns the error reply or "".
+// claimSlot counts the connection against the connection limit of its user's namespace. It returns the error reply or
+// "".
 func (c *conn) claimSlot() string {
 	if d := c.caller.ClaimConnection(c.slot); d != nil {
-		n, _ := c.caller.Namespace() // the connection may not have entered it
+		n, _ := c.caller.Namespace() // c.namespace may not have been updated yet
 		c.server.activityOf(n.ID).rejected.Add(1)
 		return commands.ErrMaxClients + ": " + d.Message
 	}
@@ -45,7 +46,8 @@ func (s *Server) acquireLasting(owner string, n int) bool {
 	return true
 }
 
-// withShare names a user's share in an error reply, between its cause and its remedy.
+// withShare inserts a description of the user's share of a memory budget into an error reply of the form "cause:
+// remedy", after the cause.
 func withShare(errText string, room *budget.Shared, owner string) string {
 	return strings.Replace(errText, ": ", room.Explain(owner, "bytes")+": ", 1)
 }

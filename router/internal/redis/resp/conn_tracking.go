@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// tracker is the state of a connection with CLIENT TRACKING on. tracking.Table explains why no
-// cached value stays stale. The connection has two duties for that: it tracks a command while it
-// plans it, before a request starts, and it writes invalidations only while its batch is empty.
+// tracker is the state of a connection with CLIENT TRACKING on. tracking.Table explains why no cached value stays
+// stale. That guarantee needs two things from the connection. It must track a command's keys during planning, before
+// any request starts. And it must write invalidations only while its batch is empty.
 type tracker struct {
 	*tracking.Client
 	trackingMode
@@ -26,8 +26,10 @@ type tracker struct {
 	afterClient    bool // the previous command was CLIENT
 	redirectBroken bool
 
-	readable guard.Spans     // the keys that the user could read at the last check of permissions
-	policy   <-chan struct{} // Guard.Changed at that time; nil if the user had no rights at all
+	readable guard.Spans // the keys that the user could read at the last check of permissions
+	// policy is the result of Guard.Changed at the last check of permissions. It is nil if the user had no rights at
+	// all.
+	policy <-chan struct{}
 }
 
 // beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because libraries treat
@@ -55,8 +57,8 @@ func (c *conn) endTracking() (mayCache bool) {
 	return mayCache
 }
 
-// closeTracking runs when the connection ends. A cache behind REDIRECT outlives it, and may not
-// know that its keys are no longer tracked.
+// closeTracking runs when the connection ends. With REDIRECT it tells the target connection to flush its cache. That
+// cache outlives this connection, and its client may not know that the keys are no longer tracked.
 func (c *conn) closeTracking() {
 	if t := c.tracker; c.endTracking() && t.redirect != 0 {
 		c.server.redirect(t.redirect, nil)
@@ -120,14 +122,15 @@ func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response)
 		t.wrote(req.Key, 0)
 	case !result.Applied, result.Op == shardcmd.Delete && !result.Existed:
 	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange || result.Op == shardcmd.Collection):
-		// If these change nothing, they return the version of another client's write.
+		// Ignore the version of these ops. If they change nothing, they return the version of the key's previous
+		// write, which may be another client's.
 	default:
 		t.wrote(req.Key, result.Version)
 	}
 }
 
-// wrote handles a write of the connection itself. NOLOOP can leave out only a change whose version
-// is known: any other might be that of another client.
+// wrote handles a write by the connection itself. NOLOOP can suppress the invalidation only if the write's version is
+// known. Otherwise the change cannot be told from that of another client.
 func (t *tracker) wrote(key []byte, version uint64) {
 	switch {
 	case !t.noLoop:
@@ -203,8 +206,8 @@ func (c *conn) checkTrackingPolicy() {
 	}
 }
 
-// checkTrackingRights flushes the cache if the user may read fewer keys than before. It will not
-// be told of their changes any more.
+// checkTrackingRights flushes the client's cache if the user may read fewer keys than before. The client would get no
+// more invalidations for the keys that it may no longer read.
 func (c *conn) checkTrackingRights() {
 	t := c.tracker
 	if t == nil {
@@ -217,7 +220,7 @@ func (c *conn) checkTrackingRights() {
 	}
 }
 
-// writeInvalidations sends those that are due now. The batch must be empty.
+// writeInvalidations sends the pending invalidations. The batch must be empty.
 func (c *conn) writeInvalidations() {
 	t := c.tracker
 	c.checkTrackingPolicy()

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// inbox holds the invalidations that other connections have redirected to one.
+// inbox holds the invalidations that other connections have redirected to this connection.
 type inbox struct {
 	ready   chan struct{}
 	buffers *budget.Budget
@@ -15,12 +15,12 @@ type inbox struct {
 	mu       sync.Mutex
 	messages [][]string
 	bytes    int  // of messages, charged to buffers
-	all      bool // a flush replaces the messages
+	all      bool // if set, one invalidation of all keys replaces the messages
 	closed   bool
 }
 
-// redirect queues an invalidation for a connection, as sendInvalidation takes it. It reports whether
-// the connection exists.
+// redirect queues an invalidation of the keys, or of all keys if keys is nil, for the connection with the given ID.
+// It reports whether that connection exists.
 func (s *Server) redirect(id int64, keys []string) bool {
 	target := s.find(id)
 	if target == nil {
@@ -71,7 +71,8 @@ func (b *inbox) take() (messages [][]string, bytes int) {
 	return messages, bytes
 }
 
-// writeRedirected writes the inbox. AUTH may have changed the user since REDIRECT was checked.
+// writeRedirected writes the invalidations that other connections have redirected here. It checks the right to read
+// their keys, because AUTH may have changed the user since REDIRECT was checked.
 func (c *conn) writeRedirected(b *inbox) {
 	messages, bytes := b.take()
 	defer b.buffers.Release(bytes)
@@ -96,7 +97,8 @@ func (c *conn) closeInbox() {
 	b.messages, b.bytes = nil, 0
 }
 
-// interruptRead ends a read that began without a pusher, so that the next one has one.
+// interruptRead ends a read that began while the connection expected no pushes. The next read then starts the
+// goroutine that sends pushes.
 func (c *conn) interruptRead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,8 +17,9 @@ const (
 	keyspacePrefix = "__keyspace@"
 	keyeventPrefix = "__keyevent@"
 	eventInfix     = "__:"
-	// eventPatternPrefix begins every pattern that gets events. A program that subscribes to * wants
-	// what clients publish, and must neither get every write of the cluster nor be disconnected at a gap.
+	// eventPatternPrefix must begin a pattern for it to receive keyspace events. A program that subscribes to * wants
+	// only what clients publish. It must not get an event for every write in the cluster, nor be disconnected when
+	// events were lost.
 	eventPatternPrefix = "__key"
 )
 
@@ -129,7 +130,8 @@ func (s *Server) publishEvents(changes []*kvpb.Change) {
 	s.stats.events.Add(delivered)
 }
 
-// publishEventsOf publishes in the namespace of a changed key, whose prefix has so many bytes.
+// publishEventsOf publishes the events of one change in the namespace of the changed key. prefixBytes is the length
+// of the key's database prefix.
 func (s *Server) publishEventsOf(change *kvpb.Change, k keyspace.Keyspace, prefixBytes int, classes eventClasses) (delivered int64) {
 	hub, namespace := s.config.Mesh.Hub(), string(k.Namespace.Prefix())
 	channel := func(prefix string, name []byte) []byte {

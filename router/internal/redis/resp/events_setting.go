@@ -103,8 +103,8 @@ func (s *eventSetting) encode() []byte {
 	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, s.stamp), uint16(s.value))
 }
 
-// adopt takes another router's copy if it is newer. It reports whether subscribers may have missed events,
-// because the copy turns on further classes and has arrived late.
+// adopt takes another router's copy of the setting if that was set later than the local copy. It reports whether
+// subscribers may have missed events, because the copy turns on further classes and has arrived late.
 func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	if len(encoded) < encodedSettingBytes {
 		return false

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// From level.Settings on, each namespace and the root have their notify-keyspace-events in the access
-// policy. So it reaches all routers, outlasts them, and is in backups.
+// From level.Settings on, the notify-keyspace-events value of each namespace, including the root, is stored in the
+// access policy. The value therefore reaches all routers, survives their restarts, and is in backups.
 
 // eventClassesOf returns the setting of a namespace, or of the root for the empty name.
 func (s *Server) eventClassesOf(namespace string) eventClasses {
@@ -45,9 +45,9 @@ func (s *Server) syncEventsOf(namespaces ...string) {
 	}
 }
 
-// NoticePolicy is called when a new policy has replaced old. silence is how long the router had not heard from
-// the placement driver. After a long silence, subscribers may have missed the events that the policy turns on,
-// so they are disconnected.
+// NoticePolicy is called with the previous policy when a new policy has replaced it. silence is how long the router
+// had not heard from the placement driver. After a long silence, subscribers may have missed the events that the new
+// policy turns on, so they are disconnected.
 func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 	if silence > maxPolicySilence {
 		s.follower.reportGap(func(namespace string) bool {
@@ -58,8 +58,9 @@ func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 
 // eventStore writes the values of CONFIG SET, one at a time.
 type eventStore struct {
-	turn   chan struct{}        // a semaphore that also guards fullAt
-	fullAt map[uint64]time.Time // by the ID of a namespace, when it may store a whole burst again
+	turn chan struct{} // a semaphore that also guards fullAt
+	// fullAt maps a namespace's ID to the time at which its rate limit allows a full burst of changes again.
+	fullAt map[uint64]time.Time
 }
 
 // set stores the setting of a connection's namespace, whose rights have been checked. It returns the error reply or "".
@@ -70,7 +71,7 @@ func (e *eventStore) set(c *conn, classes eventClasses) string {
 		own, _ := parseEventClasses(text)
 		return stored && own.String() == classes.String()
 	}
-	if isStored() { // an application that starts again needs no placement driver
+	if isStored() { // Setting the same value again, as applications do at each start, needs no placement driver.
 		return ""
 	}
 	select {

@@ -11,29 +11,30 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Feed follows the changes of all keys, without their values, until ctx ends or one may be missed.
-// It calls send from one goroutine. No change that is committed after the first call is left out;
-// that call may have no changes. An error with REASON_UNIMPLEMENTED means too low a feature level.
+// Feed follows the changes of all keys, without their values. It returns when ctx ends, or when it may have missed a
+// change. It calls send from one goroutine. Every change that is committed after the first call of send is delivered.
+// That first call may have no changes. An error with REASON_UNIMPLEMENTED means that the feature level is too low.
 type Feed func(ctx context.Context, send func([]*kvpb.Change)) error
 
 func noFeed(context.Context, func([]*kvpb.Change)) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this server has no change feed")
 }
 
-// follower runs the Feed while a connection needs it, and passes the changes to the tracking table
-// and to the subscribers of keyspace events. Each router follows for its own connections only.
+// follower runs the Feed while a connection needs it, and passes the changes to the tracking table and to the
+// subscribers of keyspace events. Each router runs a Feed for its own connections only.
 //
-// After a failure it starts again at the present. Neither kind of connection may miss a change
-// silently, so at the failure and at the new start caches are flushed and subscribers disconnected.
+// After a failure the Feed restarts at the present, so changes are lost. Clients must learn of that. Both at the
+// failure and at the restart, their caches are therefore flushed and the subscribers are disconnected.
 type follower struct {
 	server        *Server
 	interruptions atomic.Int64
 
-	mu        sync.Mutex
-	users     int
-	run       *feedRun         // the newest; it is ending if there are no users
-	listeners map[*conn]string // subscribers of keyspace events, with their namespaces; each is a user
-	listening map[string]int   // counts the listeners by namespace; it is replaced, never changed
+	mu    sync.Mutex
+	users int
+	run   *feedRun // the latest run; it is ending if no connection needs the feed
+	// listeners maps each subscriber of keyspace events to its namespace. Each subscriber keeps the feed running.
+	listeners map[*conn]string
+	listening map[string]int // counts the listeners by namespace; it is replaced, never changed
 }
 
 // feedRun is one period in which the feed is needed, from the first acquire to the last release. follower.mu
@@ -45,7 +46,7 @@ type feedRun struct {
 
 	following bool
 	err       error         // of the last attempt; nil while following
-	changed   chan struct{} // closed and replaced with the state
+	changed   chan struct{} // closed and replaced whenever the state changes
 }
 
 // acquire makes the feed run until release.
@@ -63,7 +64,7 @@ func (f *follower) acquire() {
 	go func() {
 		defer close(r.ended)
 		if previous != nil {
-			<-previous.ended // or both would send events
+			<-previous.ended // otherwise both runs would send events
 		}
 		var ticking sync.WaitGroup
 		ticking.Go(func() { f.tick(ctx) })
@@ -158,8 +159,8 @@ func (f *follower) tick(ctx context.Context) {
 
 var errFeedLate = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "not every shard has answered yet: try again")
 
-// await waits for the feed, which the caller must have acquired. It returns why the feed does not
-// run. A caller that does not need it waits only for the first attempt of a run.
+// await waits until the feed runs, or returns why it does not. The caller must have called acquire. If the second
+// argument is false, await waits only for the first attempt to start the feed.
 func (f *follower) await(ctx context.Context, needed bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -193,8 +194,9 @@ func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 	return nil
 }
 
-// addListener returns once no later event can be missed silently. It fails if events are enabled
-// and a shard is unavailable. Below the feature level it succeeds, as SUBSCRIBE does without a feed.
+// addListener registers a subscriber of keyspace events, and returns once no later event can be missed silently. It
+// fails if events are enabled and a shard is unavailable. If the feature level is too low for the feed, it succeeds,
+// so that SUBSCRIBE still works.
 func (f *follower) addListener(c *conn) error {
 	f.acquire()
 	needed := f.server.eventClassesOf(c.namespace.Name).enabled()

@@ -44,8 +44,9 @@ const (
 const (
 	// window is how many requests of one connection are in flight at once.
 	window = 256
-	// A pipeline whose reads a store in this process answers at once never waits. It yields after yieldEvery of
-	// them, or each such connection would keep the store's workers from the core for Go's time slice of 10 ms.
+	// yieldEvery is the number of reads after which a pipeline yields the CPU. If a store in this process answers the
+	// reads at once, the connection never blocks. It would then keep the store's workers off the core for Go's whole
+	// time slice of 10 ms.
 	yieldEvery = 32
 	// maxBatchRequests bounds the requests of a batch. A command with more keys runs in chunks, or gets its own
 	// batch.
@@ -58,31 +59,34 @@ const (
 	// coalesceDelay is how long replies wait to be sent with the rest of their batch. After that,
 	// a slow shard delays only the replies that follow its own.
 	coalesceDelay = 5 * time.Millisecond
-	// minSwitches between jobs and other commands make a chain worthwhile. It usually takes two commits itself.
+	// minSwitches is how often a pipeline must alternate between jobs and other commands before it is worth running
+	// them all as jobs (see chain). That usually takes two commits itself.
 	minSwitches = 2
 	// maxRequestsPerSwitch keeps a pipeline with few jobs out of a chain, because a job takes more CPU time than a request.
 	maxRequestsPerSwitch = 32
-	// minReturningWrites of a batch may always return values; see returningWrites.
+	// minReturningWrites is how many writes that return values, such as GETDEL, a batch may always have; see
+	// returningWrites.
 	minReturningWrites = 4
 	// requestBytes is about what a planned request takes with its slot and a response without a value.
 	requestBytes = 768
-	// ownRequests of a batch are not charged.
+	// ownRequests is how many requests a batch may have without a charge to the memory budget.
 	ownRequests = 32
-	// maxFreeBytes of a batch's small values need no room in the budget for commands.
+	// maxFreeBytes is how many bytes of small values a batch may hold without a charge to the memory budget for
+	// commands.
 	maxFreeBytes = 1 << 20
 	// entryOverhead is roughly what a watched or tracked key takes beside its name.
 	entryOverhead = 256
 )
 
-// maxAppendedBytes bounds the strings that an EXEC appends to without a job. The other half of a value
-// is left for what its commands add beyond their arguments, such as the digits of a sum.
+// maxAppendedBytes bounds the strings that an EXEC appends to without becoming a job. It is only half of the maximum
+// value size, because commands can add more bytes than their arguments have, such as the digits of a sum.
 const maxAppendedBytes = commands.MaxValueBytes / 2
 
 // Blocking commands.
 const (
-	// placeBytes is about what a blocked command takes for each key, with the key's Wait.
+	// placeBytes is roughly the memory that a blocked command takes for each key, including the key's Wait request.
 	placeBytes = 1 << 10
-	// waitPause is the least time between a Wait that failed and the tries that replace it.
+	// waitPause is the least time after a key's Wait request has failed before the blocked commands are tried again.
 	waitPause = 200 * time.Millisecond
 )
 
@@ -90,11 +94,12 @@ const (
 const (
 	// maxPublishingBytes is how much a connection publishes before it waits for the other routers.
 	maxPublishingBytes = 64 << 10
-	// maxPrefixes bounds the prefixes of one connection, each pair of which is compared.
+	// maxPrefixes bounds the CLIENT TRACKING prefixes of one connection, because each prefix is compared with every
+	// other.
 	maxPrefixes = 1024
 	// maxInboxBytes bounds the invalidations that wait for one connection. Beyond it they become a flush.
 	maxInboxBytes = 1 << 20
-	// inboxKeyBytes is what a key takes there beside its name, if it has a message of its own.
+	// inboxKeyBytes is the memory overhead of a key in a redirected invalidation, assuming one message per key.
 	inboxKeyBytes = 64
 	// feedStartTime is how long connections that can do without the feed wait for its start.
 	feedStartTime = 2 * time.Second
@@ -111,8 +116,8 @@ const (
 	// maxPolicySilence is the time in which the placement driver normally confirms the policy three times. A policy
 	// that arrives after a longer silence may be late.
 	maxPolicySilence = 3 * time.Second
-	// A namespace may store settingBurst values at once, and then one in each settingInterval. Each is a write
-	// to etcd, and a new policy for all routers.
+	// A namespace may change notify-keyspace-events settingBurst times at once, and then once per settingInterval.
+	// Each change costs a write to etcd, and a new policy for all routers.
 	settingBurst    = 10
 	settingInterval = time.Second
 )
@@ -139,18 +144,19 @@ const (
 
 // INFO and MONITOR.
 const (
-	// maxErrorCodes is Redis's limit. Scripts can make up any number; further ones count as ERR.
+	// maxErrorCodes bounds the distinct error codes that INFO counts, as in Redis. Scripts can invent any number of
+	// codes. Those beyond the limit count as ERR.
 	maxErrorCodes     = 128
 	maxErrorCodeBytes = 32
-	// INFO waits this long for a count of the keys, and then shows the previous one. Libraries send a plain
-	// INFO whenever they connect, so that waits less than one which names its sections.
+	// INFO waits this long for a new count of the keys, and then shows the previous count. Libraries send INFO
+	// without arguments whenever they connect, so that form waits less than an INFO that names its sections.
 	plainCountWait = 20 * time.Millisecond
 	namedCountWait = time.Second
-	// maxMonitors bounds those of one namespace, because each command visits them all.
+	// maxMonitors bounds the MONITOR connections of one namespace, because each command is passed to all of them.
 	maxMonitors = 16
 	// maxMonitorBytes bounds the lines that wait for one monitor. Further ones are skipped.
 	maxMonitorBytes = 1 << 20
-	// A line shows at most so many arguments, and so many bytes of each.
+	// These bound the arguments that a line of MONITOR shows, and the bytes of each argument.
 	maxMonitoredArgs, maxMonitoredArgBytes = 32, 256
 	// monitorLineBytes is what a line takes beside its text and names.
 	monitorLineBytes = 128

@@ -13,19 +13,19 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// listing is one call of a command such as SCAN or FLUSHDB, which works on a whole database. Like a plan,
-// the command sees only the client's keys.
+// listing is one call of a command such as SCAN or FLUSHDB, which works on a whole database. The command sees keys as
+// the client does, without the database's prefix.
 type listing struct {
 	conn     *conn
 	database *commands.Database
 	name     string // of the command
 	// job is nil outside MULTI and scripts; see listing_job.go.
 	job     *eval.Job
-	err     error  // of the job's transaction or of its scan, which ends the run
+	err     error  // an error of the job's transaction or scan; it ends the job's run
 	refusal string // the reply to a flush that is not allowed
 }
 
-// keyRange is a part of a database, in the client's keys.
+// keyRange is a range of a database's keys. Its bounds do not include the database's prefix.
 type keyRange struct {
 	start, end []byte // end is exclusive; an empty bound is open
 	reverse    bool
@@ -54,10 +54,11 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 	})
 }
 
-// scanSpans visits the full keys that the stores have in sorted spans. Of r it takes the direction and the limit.
+// scanSpans visits the stored keys, with their database prefix, in the given sorted spans. It uses only the direction
+// and the limit of r.
 //
-// It skips the range of other databases when it meets one of their keys. Leaving those ranges out in
-// advance would cost every scan of the root's database 0 further rounds over all shards.
+// When it meets a key of another database, it skips the range that is reserved for such keys. Cutting those ranges
+// out in advance would make every scan of the root namespace's database 0 ask all shards several times.
 func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange, visit visitFunc) error {
 	for more := true; more && len(spans) > 0; {
 		at := 0
@@ -82,8 +83,8 @@ func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange,
 	return nil
 }
 
-// beyond returns the part of a span that remains to be scanned after skipping the reserved range which contains
-// the key hidden. It returns nothing if hidden is nil, which means that the scan has ended.
+// beyond takes a key of another database at which a scan has stopped. It returns the part of the span that remains
+// after skipping the reserved range around that key. A nil key means that the scan has ended, and nothing remains.
 func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
 	if hidden == nil {
 		return nil
@@ -96,7 +97,8 @@ func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
 	return s.Within([]guard.Span{{Start: skipped.End}})
 }
 
-// count counts the keys that the user may read. Those who may read all of the root's database 0 share a scan.
+// count counts the keys that the user may read. Users who may read all of the root namespace's database 0 share a
+// scan.
 func (l *listing) count() (n int64, err error) {
 	spans, d := l.conn.caller.Readable(l.name)
 	if d != nil {

@@ -18,9 +18,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// In MULTI and scripts, a listing scans the stores and corrects that with the keys that its transaction
-// has used. The keys in its reply become reads of the transaction, so they exist for the later commands.
-// A commit compares no ranges, so the listing may miss a key that another client creates meanwhile.
+// In MULTI and scripts, a command such as SCAN scans the stores, and corrects the result with the keys that its
+// transaction has used. The keys in its reply become reads of the transaction, so they exist for the later commands.
+// The commit does not check the scanned ranges, so the command may miss a key that another client creates meanwhile.
 
 // exceed writes the reply of a listing that a limit refuses.
 func (l *listing) exceed(w *wire.Writer, errText string) {
@@ -44,8 +44,8 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 	}
 	slices.SortFunc(used, func(a, b optimistic.UsedKey) int { return compare(a.Key, b.Key) })
 	more := true
-	// visitUsed visits the keys that the transaction has used, up to a key from the stores, or all if stored is nil.
-	// It reports whether stored was among them.
+	// visitUsed visits the keys that the transaction has used, up to and including the given key from the stores.
+	// With nil it visits all remaining keys. It reports whether the given key was among the visited keys.
 	visitUsed := func(stored []byte) (found bool) {
 		for ; more && len(used) > 0 && (stored == nil || compare(used[0].Key, stored) <= 0); used = used[1:] {
 			found = bytes.Equal(used[0].Key, stored)
@@ -105,7 +105,8 @@ func (l *listing) exists(full []byte) bool {
 // deleteInJob deletes the keys of spans, whose rights have been checked. The limits of a transaction apply.
 func (l *listing) deleteInJob(spans []guard.Span) error {
 	all := *l
-	all.database = commands.NewDatabase(l.database.Keyspace, false) // it hides nothing: the spans are exact
+	// This Database filters out no keys, because the spans hold only keys that must be deleted.
+	all.database = commands.NewDatabase(l.database.Keyspace, false)
 	var keys [][]byte
 	err := all.scanInJob(spans, false, func(full []byte, _ collection.Type) bool {
 		keys = append(keys, full)
@@ -115,7 +116,9 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	if err != nil {
 		return err
 	}
-	if len(keys) > optimistic.MaxKeys { // a wide job could delete these, and would leave the rest
+	// The list may be incomplete. Refuse here, because a job that is allowed more keys would delete the listed keys
+	// and leave the rest.
+	if len(keys) > optimistic.MaxKeys {
 		l.err = l.job.Tx().TooManyKeys(optimistic.MaxKeys)
 		return l.err
 	}

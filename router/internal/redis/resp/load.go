@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// The dispatcher samples the requests of all other commands. It cannot do so for a job, whose reads
-// and commit are shared with other jobs, or for a message, which reaches no store.
+// The dispatcher samples most requests for the load statistics. This file samples the two kinds that it cannot: jobs,
+// whose reads and commit are shared with other jobs, and published messages, which reach no store.
 
 // sampleInJob counts a request of a script or another job. Each run counts, also after a conflict.
 func (s *Server) sampleInJob(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response) {

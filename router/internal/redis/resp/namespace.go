@@ -57,7 +57,8 @@ func (n namespace) channelName(full []byte) []byte {
 	return name
 }
 
-// fullPrefixes returns the prefixes of CLIENT TRACKING as the tracking table takes them.
+// fullPrefixes adds the key prefix of the namespace's database 0 to each prefix of CLIENT TRACKING, as the tracking
+// table requires.
 func (n namespace) fullPrefixes(prefixes []string) (full []string) {
 	for _, prefix := range prefixes {
 		full = append(full, string(n.Database(0).Key([]byte(prefix))))

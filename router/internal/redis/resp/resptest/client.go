@@ -24,7 +24,7 @@ var FieldExpiryCommands = strings.Fields("hexpire hpexpire hexpireat hpexpireat 
 // NotInScriptsOfRedis70 are the commands that scripts may call only since Redis 7.2.
 var NotInScriptsOfRedis70 = []string{"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
 
-// Exchange sends a pipeline. want has the brief replies.
+// Exchange sends a pipeline, and checks that its replies equal want, in the form that Brief returns.
 func Exchange(t *testing.T, c *redistest.Conn, commands, want string) {
 	t.Helper()
 	c.Send(Commands(commands))
@@ -102,8 +102,8 @@ func ExpectNoPush(t *testing.T, c *redistest.Conn) {
 
 var messagePush = regexp.MustCompile(`^[*>]\d\r\n\$\d\r\n[ps]?message\r\n`)
 
-// Received returns the replies, then the messages, up to the reply to a PING. It sorts what Redis
-// takes from hash tables.
+// Received sends commands, and returns their replies followed by the messages that arrive before the reply to a PING.
+// It sorts the results whose order in Redis depends on a hash table.
 func Received(c *redistest.Conn, commands string) []string {
 	var replies, messages []string
 	for range 2 { // a client's own message may follow the replies of its pipeline

@@ -28,7 +28,7 @@ func Serve(t testing.TB, store resp.Store, change func(*resp.Config)) (*resp.Ser
 	return ServeOver(t, store, change, func(l net.Listener) net.Listener { return l })
 }
 
-// ServeOver is Serve with connections of another kind.
+// ServeOver is like Serve, but wraps the listener with the given function.
 func ServeOver(t testing.TB, store resp.Store, change func(*resp.Config), kind func(net.Listener) net.Listener) (*resp.Server, string) {
 	t.Helper()
 	c := resp.Config{Store: store, AllowFlush: true, Version: "test"}

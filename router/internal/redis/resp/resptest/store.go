@@ -24,7 +24,7 @@ type Store struct {
 	Data *fsmtest.Store
 	// Old puts the cluster below level.Transactions.
 	Old atomic.Bool
-	// Locked makes a lock abort every transaction that gives up at the first lock.
+	// Locked simulates a locked key. It aborts every transaction whose options say to give up at the first lock.
 	Locked atomic.Bool
 
 	// Mu guards the fields below once the server has clients.
@@ -84,8 +84,8 @@ func (s *Store) StartTxnInternal(r *kvpb.Request, o transact.Options, respond Re
 	s.Coordinate(s.StartInternal, r, o, respond)
 }
 
-// Coordinate sends a Txn as a LargeTxn, like the coordinator of a cluster with one shard. A type
-// that has its own Start passes it here.
+// Coordinate sends a Txn as a LargeTxn, like the coordinator of a cluster with one shard. A type that wraps Store and
+// overrides Start passes its own method as start.
 func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options, respond RespondFunc) {
 	if s.Locked.Load() && o.MaxAborts == 1 {
 		respond(transact.Result{Response: Refuse(kvpb.Reason_REASON_BUSY, ""), Conflict: new(partition.Hash(0))})
@@ -129,7 +129,8 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	var d *kvpb.ErrorDetail
 	switch {
 	case r.GetFetchNodes() != nil, r.GetScanPage() != nil: // only StartInternal lets them through
-	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)): // and the commit of a wide job
+	// the commit of a job with very many keys is internal too
+	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)):
 	case r.GetLargeTxn() != nil:
 		d = write.CheckLargeTxn(r.GetLargeTxn())
 	case r.GetTxn() != nil:
@@ -211,7 +212,7 @@ func (s Intercepted) StartTxnInternal(r *kvpb.Request, o transact.Options, respo
 	s.Coordinate(s.StartInternal, r, o, respond)
 }
 
-// StartWait polls the shard. It is no request that Count or Hold sees.
+// StartWait polls the shard. Count and Hold do not see these polls.
 func (s *Store) StartWait(ctx context.Context, key []byte, seen uint64, respond func(bool, uint64, *kvpb.ErrorDetail)) {
 	wait := &kvpb.Request{Call: &kvpb.Request_Wait{Wait: &kvpb.WaitRequest{Key: key, Version: seen}}}
 	go func() {
@@ -248,8 +249,8 @@ func KeysOfRequest(r *kvpb.Request) (keys [][]byte) {
 	return keys
 }
 
-// ExpectOnlyKeysOf checks that all requests so far stay in a namespace, and forgets them. There must be
-// some, because a type that wraps the Store could keep them from being listed.
+// ExpectOnlyKeysOf checks that all recorded requests stay in a namespace, and clears the record. It fails if there
+// are no requests, because a type that wraps the Store may have bypassed the recording.
 func ExpectOnlyKeysOf(t *testing.T, s *Store, n keyspace.Namespace) {
 	t.Helper()
 	s.Mu.Lock()
