@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// openLoad creates what records and reports who causes load. The listeners feed it.
+// openLoad creates the components that record and report which clients cause load. The listeners supply their data.
 func (r *Router) openLoad(*prometheus.Registry) error {
 	creds, err := r.config.TLS.Client()
 	if err != nil {

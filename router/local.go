@@ -11,7 +11,8 @@ import (
 // LocalStore is a store in the router's process. The router may call it from any goroutine, also
 // before the store has started and after it has stopped.
 type LocalStore interface {
-	// Identity returns zeros until the store knows its IDs. A replacement changes them.
+	// Identity returns the IDs of the cluster and the store, or zeros until the store knows them. The result changes
+	// if the store is replaced.
 	Identity() (ident.ClusterID, ident.StoreID)
 	// Connect opens a stream without a socket, which lives until ctx ends.
 	Connect(ctx context.Context) (callstream.Wire, error)

@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// openKeyCounts creates what counts the keys of namespaces. The scanner is opened later.
+// openKeyCounts creates the Counter of the namespaces' keys. The scanner that it uses does not exist yet at this
+// point.
 func (r *Router) openKeyCounts(*prometheus.Registry) error {
 	r.keyCounts = keycount.New(keycount.Config{
 		Guard: r.guard, Routes: r.cache, Log: r.config.Log,

@@ -27,8 +27,7 @@ type redisStore struct {
 	watches *watch.Hub
 }
 
-// Start begins a flight. There are no deadlines in the Redis protocol, so each
-// request has the default one.
+// Start sends a request with the default timeout, because the Redis protocol has no deadlines.
 func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response)) {
 	s.StartUntil(ctx, r, time.Now().Add(s.calls.DefaultTimeout), respond)
 }
@@ -36,7 +35,7 @@ func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kv
 // Timeout returns how long Start tries a request.
 func (s redisStore) Timeout() time.Duration { return s.calls.DefaultTimeout }
 
-// StartUntil is Start for a command that has used a part of its time.
+// StartUntil is like Start, but takes a deadline. It is for a command that has already used some of its time.
 func (s redisStore) StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	if d := cmp.Or(request.CheckOwn(r), s.calls.CheckServing()); d != nil {
 		respond(kvpb.ErrorResponse(d))
@@ -47,9 +46,10 @@ func (s redisStore) StartUntil(ctx context.Context, r *kvpb.Request, deadline ti
 
 var internalCtx = guard.Trusted(context.Background())
 
-// StartInternal also serves while the router drains, so that running scripts can commit.
+// StartInternal sends a request under the router's own identity. It works even while the router drains, so that
+// running scripts can commit.
 func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
-	// Skip the check for the kinds of requests that only the router may send, because it refuses those.
+	// request.CheckOwn would refuse these kinds of requests, which only the router may send. So they skip it.
 	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil {
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))

@@ -24,7 +24,7 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 	if !ok {
 		return r.placement.AttachRouter(ctx, self)
 	}
-	host, _ := os.Hostname() // without it, address and port identify the router
+	host, _ := os.Hostname() // if the hostname is unknown, address and port identify the router
 	_, port, _ := net.SplitHostPort(r.Addr())
 	instance := strings.ToValidUTF8(net.JoinHostPort(host, port), "?")
 	kernel := pd.KernelID()

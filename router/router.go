@@ -338,7 +338,8 @@ func (r *Router) stop(cause error) {
 	r.config.Log.Info("router stopping", "inflight", r.dispatcher.Inflight())
 	r.grpc.SetLeaving()
 	close(r.leaving)
-	if !errors.Is(cause, daemon.ErrHostEnded) { // a failed store must restart soon
+	// Skip the delay if the store in this process has failed, because the process must restart soon.
+	if !errors.Is(cause, daemon.ErrHostEnded) {
 		<-time.After(r.config.LeaveDelay)
 	}
 

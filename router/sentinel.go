@@ -85,8 +85,8 @@ func (r *Router) openRolePort(addr, flag string, serve func(context.Context, net
 // Serve serves until Drain.
 func (f *rolePort) Serve() error { return f.serve(context.Background(), f.listener) }
 
-// dialable is the advertised address of a listener. If that has a wildcard, it gets the host under
-// which other routers reach this one.
+// dialable returns the advertised address of a listener. A wildcard host is replaced by the host at which other
+// routers reach this router.
 func (r *Router) dialable(addr string) string {
 	host, port, _ := net.SplitHostPort(r.advertised(addr))
 	if net.ParseIP(host).IsUnspecified() {
@@ -95,7 +95,7 @@ func (r *Router) dialable(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// isCutOff reports whether the router reaches no store. It must have routes.
+// isCutOff reports whether the router can reach no store directly. It may be called only once the router has routes.
 func (r *Router) isCutOff() bool { return len(r.pool.BrokenLinks()) >= len(r.cache.Table().Addrs()) }
 
 func (r *Router) servingRouters() (reports []sentinel.Report, current bool) {

@@ -8,8 +8,8 @@ func (e *logEnds) tick(last uint64) {
 	e[0] = last
 }
 
-// AgeTicks returns for how many ticks the log has held the entry at index, up to MaxAgeTicks. A retired replica
-// ignores ticks, so all its entries count as old.
+// AgeTicks returns for how many ticks the log has held the entry at the given index, up to MaxAgeTicks. A retired
+// replica, which no longer takes part in Raft, ignores ticks. All its entries count as MaxAgeTicks old.
 func (r *Replica) AgeTicks(index uint64) int {
 	if r.retired {
 		return MaxAgeTicks

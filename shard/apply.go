@@ -6,20 +6,22 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Apply is a run of committed entries on its way from a replica to its machine and back.
+// Apply is a run (a consecutive series) of committed entries. A replica hands it to its state machine, and gets it
+// back once it is applied.
 type Apply struct {
 	fsm.Run
 	Replica *Replica
 	reply   []raftpb.Message // to the replica, once the run is applied
 }
 
-// Extend appends the next run of the replica, and reports whether it could. Runs with proposals
-// and boundary entries stay apart, and the result is no larger than Config.RunBytes.
+// Extend appends the replica's next run of entries to a, and reports whether it could. It cannot if either run has
+// waiting proposals or a boundary entry (see fsm.Run.Boundary), or if the result would exceed Config.RunBytes.
 func (a *Apply) Extend(next *Apply) bool {
 	if len(a.Bound)+len(next.Bound) > 0 || a.Boundary() || next.Boundary() || a.Bytes()+next.Bytes() > a.Replica.config.RunBytes {
 		return false
 	}
-	a.Entries = append(a.Entries, next.Entries...) // bind has clipped the slice, so the log is not written to
+	// bind has clipped the slice's capacity, so this append cannot overwrite entries of the log.
+	a.Entries = append(a.Entries, next.Entries...)
 	return true
 }
 
@@ -33,8 +35,8 @@ func (a *Apply) Abandon() {
 	}
 }
 
-// AbandonRest fails the proposals after the replica's removal. Applied calls it; a caller that
-// drops an applied run must do so itself.
+// AbandonRest fails the proposals whose entries follow the entry that removed this replica. Replica.Applied calls it.
+// A caller that drops an applied run without calling Applied must call AbandonRest itself.
 func (a *Apply) AbandonRest() {
 	for _, b := range a.Beyond {
 		for _, p := range b.Proposals {

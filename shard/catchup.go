@@ -44,10 +44,11 @@ type catchUp struct {
 	waitTicks int
 	// loaded holds the result of a read until the next Ready.
 	loaded raftlog.Slice
-	// sentIndex ends the last append; it is zero for a probe.
+	// sentIndex is the index of the last entry in the last append. It is zero if that append was an empty probe.
 	sentIndex uint64
-	// uncountedBytes is the size of the last append with entries, which ends at uncountedIndex. They
-	// count for the pace once they are acknowledged, even if that is overdue, as on a slow link.
+	// uncountedBytes is the size of the last append that had entries, and uncountedIndex is its last index. The bytes
+	// count as received (see pace) once the follower acknowledges them, even if the acknowledgement is late, as on a
+	// slow link.
 	uncountedBytes int
 	uncountedIndex uint64
 
@@ -225,7 +226,7 @@ func (u *CatchUps) noteProgress(c *catchUp) {
 // FeedsFollower reports whether a follower is receiving a snapshot or is catching up.
 func (u *CatchUps) FeedsFollower() bool { return u.FeedsOtherThan(0) }
 
-// FeedsOtherThan is FeedsFollower for all followers but one.
+// FeedsOtherThan is like FeedsFollower, but ignores the given peer.
 func (u *CatchUps) FeedsOtherThan(peer ident.PeerID) bool {
 	receives := func(s outgoingSnapshot) bool { return s.to != peer }
 	advances := func(c *catchUp) bool { return ident.PeerID(c.request.To) != peer && c.stalledTicks < paceWindowTicks }

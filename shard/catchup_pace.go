@@ -39,7 +39,8 @@ func (p *pace) tick() {
 		return
 	}
 	next := pace{}
-	// A follower that is down, busy with a snapshot or hardly works would not gain from slower writers.
+	// Slowing the writers would not help a follower that receives almost no entries, for example because it is down
+	// or busy with a snapshot.
 	receives := p.receivedBytes > minPaceBytesPerTick*paceWindowTicks
 	gains := p.writtenBytes < p.receivedBytes-p.receivedBytes/10
 	if receives && (p.slows() || !gains) {

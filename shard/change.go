@@ -38,7 +38,7 @@ func (r *Replica) Change(c Change) error {
 	if err != nil {
 		return err
 	}
-	// Dry run: an impossible change is a fault on every replica once it commits.
+	// Try the change before proposing it. An impossible change would cause a fault on every replica once it commits.
 	if _, err = r.conf.After(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Data: data, Index: r.applied + 1}); err != nil {
 		return err
 	}
@@ -80,8 +80,8 @@ func (r *Replica) RaiseFence(f command.Fence) {
 // changing reports whether the log holds a change that is not applied.
 func (r *Replica) changing() bool { return r.confInLog > r.applied }
 
-// noteChanges tracks appended configuration changes. One that a later leader overwrites stays
-// pending until its index is applied.
+// noteChanges records the configuration changes among newly appended entries. If a later leader overwrites such an
+// entry, the change still counts as pending until its index is applied.
 func (r *Replica) noteChanges(entries []raftpb.Entry) {
 	for i := range entries {
 		if entries[i].Type != raftpb.EntryNormal {

@@ -11,15 +11,15 @@ type leaderClock struct {
 	latest        func() uint64 // upper bound from the clocks of other stores
 
 	// Accessed atomically.
-	offset uint64 // the time minus elapsed, modulo 2^64
+	offset uint64 // the leader's time minus elapsed(), modulo 2^64
 	floor  uint64 // the highest time returned or applied
 }
 
 // begin sets the clock at an election.
 func (c *leaderClock) begin() { c.set(max(c.wall(), atomic.LoadUint64(&c.floor))) }
 
-// now is the leader's time. It is capped by the clocks of other stores, because a record that
-// expires early is lost.
+// now returns the leader's time. The clocks of other stores cap it, because a clock that runs ahead would expire
+// records early, and they would be lost.
 func (c *leaderClock) now() uint64 { return c.raiseFloor(min(c.uncapped(), c.latest())) }
 
 // learn advances the clock to the shard's time if it is behind.

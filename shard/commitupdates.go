@@ -6,31 +6,34 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// commitUpdates defers appends without entries (R42). Most only carry a newer commit index, and
-// writes do not wait for that, since the leader responds to clients. Each is held until the next
-// append or heartbeat supersedes it, but at most until the second tick after the committed entry was
-// appended. Raft tolerates late and lost messages.
+// commitUpdates delays Raft appends that have no entries (R42). This halves the messages of a group, and a follower
+// wakes once per entry instead of twice.
 //
-// Raft also probes for lost entries with such appends. A heartbeat cannot do that, so it supersedes
-// none that refers to an entry beyond its commit index. Under load each read round brings a new
-// probe with a fresh commit index, so an empty append keeps the age of the one that it replaces.
+// Most empty appends only carry a newer commit index. Writes do not wait for that, since the leader responds to
+// clients, and Raft tolerates late and lost messages. An empty append is held until the next append or heartbeat
+// supersedes it, but at most until the second tick after the committed entry was appended.
 //
-// This halves the messages of a group, and a follower wakes once per entry instead of twice.
+// Raft also uses empty appends to probe for lost entries, which a heartbeat cannot do. So a heartbeat does not
+// supersede an append that refers to an entry beyond the heartbeat's commit index. Under load, each read round
+// produces a new probe with a fresh commit index. To keep probes from being delayed forever, an empty append inherits
+// the age of the append that it replaces.
 type commitUpdates struct {
 	held []heldAppend // one for each peer at most
-	due  bool         // one of them cannot wait for another tick
+	due  bool         // some held append cannot wait for another tick
 }
 
 type heldAppend struct {
 	Message
-	ticked bool // it, or one that it replaced, was held at the last tick
+	ticked bool // ticked is set if this append, or an append that it replaced, was already held at the last tick.
 }
 
-// commitIsUrgent reports whether followers must learn of commits at once. A split waits for them,
-// and so does a transfer after a change of the members, which its target must have applied.
+// commitIsUrgent reports whether followers must learn of commits at once. That is so during a split, which waits for
+// the followers. It is also so during a membership change, because a leader transfer must wait until its target has
+// applied the change.
 func (r *Replica) commitIsUrgent() bool { return r.splitting.proposed || r.changing() }
 
-// hold defers m if it is an append without entries, and drops a deferred one that m supersedes.
+// hold delays m if it is an append without entries, and reports whether it did. It also drops a held append that m
+// supersedes.
 func (n *commitUpdates) hold(m Message) bool {
 	if m.Type != raftpb.MsgApp && m.Type != raftpb.MsgHeartbeat {
 		return false
@@ -54,8 +57,8 @@ func supersedes(m, held *Message) bool {
 	return m.Type == raftpb.MsgApp || held.Index <= m.Commit
 }
 
-// tick makes the deferred messages due if one was held at the last tick too, or commits an entry
-// from before it.
+// tick marks the held appends as due if any of them was already held at the previous tick, or commits an entry that
+// was appended before that tick.
 func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
 	n.due = slices.ContainsFunc(n.held, func(h heldAppend) bool { return h.ticked || ageTicks(h.Commit) > 0 })
 	for i := range n.held {

@@ -21,8 +21,8 @@ type Config struct {
 	// RoundsInFlight bounds the entries of this replica that are proposed and
 	// not committed; more writes wait and share the next entry. Default 2.
 	RoundsInFlight int
-	// RunBytes bounds the entries that are applied at a time, unless there is only
-	// one. Default 128 KiB.
+	// RunBytes bounds the total size of the entries that are applied together. A single entry may exceed it. Default
+	// 128 KiB.
 	RunBytes int
 	// Clock is the wall clock in ms since 1970; a leader reads it when elected. Elapsed is a
 	// monotonic clock in ms that advances the time from there. Default: Clock.

@@ -20,8 +20,9 @@ import (
 // All followers see a crash at the same moment. To avoid a split vote they agree on an order:
 // the longest log first, then by rank.
 
-// suspicion is zero while the replica suspects no leader. A message from the leader or a new
-// term ends it. So does an election timeout without a result; raft's own timer runs throughout.
+// suspicion records that the replica suspects its leader of having crashed. Otherwise it is the zero value. The
+// suspicion ends with a message from the leader, with a new term, or after an election timeout without a result.
+// Raft's own election timer keeps running meanwhile.
 type suspicion struct {
 	leader ident.PeerID
 	term   uint64
@@ -29,8 +30,8 @@ type suspicion struct {
 	waitTicks, leftTicks int
 }
 
-// Suspect reports that a store refuses connections. It returns whether the replica must act
-// now, even if it is quiesced.
+// Suspect tells the replica that a store refuses connections. It returns true if the replica must act now, even if it
+// is quiesced.
 func (r *Replica) Suspect(store ident.StoreID) bool {
 	basic := r.node.BasicStatus()
 	leader := ident.PeerID(basic.Lead)
@@ -43,7 +44,7 @@ func (r *Replica) Suspect(store ident.StoreID) bool {
 		return false
 	}
 	r.votes.promised = r.votes.leased
-	_ = r.node.ForgetLeader() // a follower cannot refuse it
+	_ = r.node.ForgetLeader() // this cannot fail on a follower
 	r.advanceSuspicion()
 	return true
 }
@@ -52,8 +53,8 @@ func (r *Replica) suspects() bool {
 	return r.suspicion.leftTicks > 0 && r.suspicion.term == r.Term()
 }
 
-// advanceSuspicion campaigns once it is the replica's turn, and then on every tick: the others
-// ignore pre-votes until they suspect the leader too.
+// advanceSuspicion campaigns once the replica's waiting time is over. It then campaigns again on every tick, because
+// the other followers ignore pre-votes until they suspect the leader too.
 func (r *Replica) advanceSuspicion() {
 	if !r.suspects() || r.votes.withheld() {
 		return
@@ -72,8 +73,8 @@ func (r *Replica) maySucceed() bool {
 	return r.conf.Votes(r.id) && !r.fitness.declines() && !r.departure.begun
 }
 
-// preempts reports whether the replica ignores a pre-vote because it is the better candidate
-// and campaigns itself. Raft would let two crossing pre-votes both succeed.
+// preempts reports whether the replica ignores a pre-vote request because it is the better candidate and campaigns
+// itself. Otherwise two simultaneous candidates would grant each other's pre-votes, and could split the vote.
 func (r *Replica) preempts(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgPreVote || !r.suspects() || m.Term != r.suspicion.term+1 || !r.maySucceed() {
 		return false
@@ -86,7 +87,7 @@ func (r *Replica) preempts(m *raftpb.Message) bool {
 	if !r.preCandidate() {
 		r.Campaign()
 	}
-	return r.preCandidate() // raft may have refused (P-14)
+	return r.preCandidate() // raft may have refused to campaign (P-14)
 }
 
 func (r *Replica) preCandidate() bool {
@@ -104,8 +105,9 @@ func (r *Replica) precedes(m *raftpb.Message) bool {
 	) > 0
 }
 
-// rank is a voter's place among the successors of the suspected leader, from 0. Other replicas
-// come last. A hash of shard and term rotates the order, to spread the leaderships of a store.
+// rank returns a voter's position, from 0, in the order in which voters try to replace the suspected leader. Other
+// replicas come last. A hash of shard and term rotates the order, so that a failed store's leaderships spread over
+// the other stores.
 func (r *Replica) rank(id ident.PeerID) int {
 	successors := slices.DeleteFunc(r.conf.Members(), func(p ident.PeerID) bool {
 		return p == r.suspicion.leader || !r.conf.Votes(p)

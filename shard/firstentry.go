@@ -19,6 +19,8 @@ func (r *Replica) proposeFirstEntry() {
 		return
 	}
 	h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.writes.clock.now()}
-	r.writes.next++ // an entry is identified by its first number
+	// Use up a proposal number even for an empty entry, because each entry is identified by its first proposal
+	// number.
+	r.writes.next++
 	_ = r.node.Propose(command.AppendHeader(nil, h))
 }

@@ -9,21 +9,22 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Fitness acts on the conditions of a replica and of its followers (R72).
+// Fitness decides whether a replica or its followers should lead, based on their conditions, such as a store that is
+// stopping (R72).
 //
-// A replica that should not lead transfers its leadership, and neither campaigns nor accepts a transfer.
-// If the group stays leaderless it campaigns anyway, because a poor leader is better than none.
+// A replica that should not lead transfers its leadership, and neither campaigns nor accepts a transfer. If the group
+// stays leaderless it campaigns anyway, because a poor leader is better than none.
 //
-// A leader knows the conditions of other stores from their heartbeats. Those of single replicas travel as
-// hints in the Vote field of appends, heartbeats and their responses, which Raft does not use there. Releases
-// up to 0.5 neither send nor read them.
+// A leader knows the conditions of other stores from their heartbeats. The conditions of single replicas travel as
+// hints in the Vote field of appends, heartbeats and their responses. Raft does not use that field in these messages.
+// Releases up to 0.5 neither send nor read the hints.
 type Fitness struct {
 	replica         *Replica
 	own             fitness.Conditions
 	leaderlessTicks int
 	// followers has the conditions that followers have reported to this leader, if any.
 	followers map[ident.PeerID]fitness.Conditions
-	// waitTicks counts down from the last hintWait.
+	// waitTicks is for how many more ticks the leader's last hintWait applies.
 	waitTicks int
 }
 
@@ -38,8 +39,8 @@ const (
 // Fitness returns the part of the replica that decides who should lead.
 func (r *Replica) Fitness() *Fitness { return &r.fitness }
 
-// Set replaces the replica's own conditions. One that is stopping refuses new writes, completes the
-// pending ones and transfers its leadership, now and after any later election.
+// Set replaces the replica's own conditions. With the condition Stopping, the replica refuses new writes, completes
+// its pending writes and transfers its leadership. It also transfers any leadership that it wins later.
 func (f *Fitness) Set(own fitness.Conditions) {
 	f.own = own
 	f.replica.departure.begun = own.Has(fitness.Stopping)
@@ -48,8 +49,8 @@ func (f *Fitness) Set(own fitness.Conditions) {
 
 func (f *Fitness) declines() bool { return f.own.Blocks(fitness.KeepLeading) }
 
-// tick begins a transfer if the replica should not lead. It tries at each tick until one has begun, because
-// Raft forgets which followers are active once per election timeout.
+// tick begins a leader transfer if the replica should not lead. It tries at each tick until a transfer has begun. A
+// single try may find no target, because Raft resets its record of active followers once per election timeout.
 func (f *Fitness) tick() {
 	r := f.replica
 	f.waitTicks = max(f.waitTicks-1, 0)
@@ -79,8 +80,8 @@ func (f *Fitness) of(follower ident.PeerID) fitness.Conditions {
 	return c
 }
 
-// NeedsFrozenVoter reports whether this leader has a majority only with a voter that applies nothing until it
-// is rebuilt. Waiting for a majority to sync would then stop all writes for that time (R73).
+// NeedsFrozenVoter reports whether this leader has no majority without a frozen voter, which applies nothing until it
+// is rebuilt. In that case, waiting for a majority to sync would stop all writes until the rebuild ends (R73).
 func (f *Fitness) NeedsFrozenVoter() bool {
 	r := f.replica
 	if len(f.followers) == 0 {

@@ -15,8 +15,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Script lets a test respond in place of a store. Returning nil, true sends no response; false
-// passes the request to the shard. apply executes the request regardless of leadership.
+// Script lets a test respond in place of a store. If it returns false, the shard handles the request normally. If it
+// returns true, its response is sent, or nothing if the response is nil. It may call apply to execute the request
+// regardless of leadership.
 type Script func(store ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool)
 
 // Cluster is a set of stores and shards, and the placement driver that knows
@@ -53,9 +54,9 @@ type shard struct {
 	leader ident.StoreID // zero while there is none
 	term   uint64
 	data   *fsmtest.Store
-	// draining is set while a split waits for the prepared parts.
+	// draining is set while a split waits for the shard's prepared transactions to end.
 	draining bool
-	// children have replaced the shard, unless they are nil.
+	// children holds the shards that have replaced this shard in a split. It is nil before a split.
 	children []*shard
 }
 
@@ -66,7 +67,7 @@ func New(t testing.TB, stores, shards int) *Cluster {
 	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return newStore(t, c, id) })
 }
 
-// NewOffline is New with stores that do not listen. The test is their network, and calls Answer.
+// NewOffline is like New, but the stores do not listen on sockets. The test delivers requests by calling Answer.
 func NewOffline(stores, shards int) *Cluster {
 	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return &Store{ID: id, cluster: c} })
 }

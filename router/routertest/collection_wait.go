@@ -32,7 +32,7 @@ func (c *Cluster) endWait(id uint64) {
 	}
 }
 
-// serveWait answers a Wait once its key has changed, its shard refuses it, or it is over.
+// serveWait answers a Wait when its key has changed, its shard refuses it, or it has timed out or been cancelled.
 func (s *Store) serveWait(ctx context.Context, r *kvpb.Request, send func(*kvpb.Responses) error) {
 	until := time.Now().Add(time.Duration(min(r.GetWait().WaitMs, r.TimeoutMs/2)) * time.Millisecond)
 	answer := s.cluster.Answer(s.ID, r)

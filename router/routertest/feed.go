@@ -14,8 +14,8 @@ func (s *Store) servePage(ctx context.Context, r *kvpb.Request, send func(*kvpb.
 	}
 }
 
-// awaitPage answers a request for a page of changes once the page has moved on or its wait is over.
-// It returns nil if there is no response.
+// awaitPage answers a request for a page of changes once the shard's position has advanced or the request's wait has
+// timed out. It returns nil if there is no response.
 func (c *Cluster) awaitPage(ctx context.Context, s *Store, r *kvpb.Request) *kvpb.Response {
 	ask := r.GetFeedPage()
 	until := time.Now().Add(time.Duration(min(ask.WaitMs, r.TimeoutMs/2)) * time.Millisecond)

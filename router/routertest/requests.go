@@ -35,7 +35,8 @@ func (c *Cluster) Answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if refusal := c.unavailable(store, s, r); refusal != nil {
 		return Refuse(refusal)
 	}
-	if answer := s.data.Cut(store, r); answer != nil { // a pin outlasts its shard's leader and epoch
+	// A snapshot that is pinned for a cut stays readable after its shard's leader or epoch has changed.
+	if answer := s.data.Cut(store, r); answer != nil {
 		return answer
 	}
 	if refusal := c.refusal(store, s, r); refusal != nil {
@@ -64,7 +65,7 @@ func (c *Cluster) execute(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.
 	return s.data.Do(r)
 }
 
-// Refuse makes an answer of an error.
+// Refuse wraps an error in a response.
 func Refuse(d *kvpb.ErrorDetail) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_Error{Error: d}}
 }

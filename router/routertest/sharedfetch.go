@@ -15,8 +15,8 @@ func (s *Store) answer(r *kvpb.Request) *kvpb.Response {
 	return s.cluster.Answer(s.ID, r)
 }
 
-// IsSharedFetch reports whether a router has made the Fetch of several gets. It goes by the limit on bytes,
-// which the Fetch of a transaction has only if that reads exactly 32 shards.
+// IsSharedFetch reports whether a Fetch stands for several gets that a router has combined. It recognizes such a
+// Fetch by its MaxBytes. A transaction's Fetch has the same MaxBytes only if the transaction reads exactly 32 shards.
 func IsSharedFetch(r *kvpb.FetchRequest) bool {
 	return r.GetMaxBytes() == sharedFetchBytes && !r.Unconfirmed
 }

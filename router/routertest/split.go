@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Split ends a shard, which from then on refuses every request with its successors. The children
-// do not run until Lead is called for them. The placement driver reports them only after Publish.
+// Split replaces a shard by two children. The shard then refuses every request with an error that names them. The
+// children do not run until Lead is called for them. The placement driver reports them only after Publish.
 func (c *Cluster) Split(id ident.ShardID) (first, second ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -20,8 +20,8 @@ func (c *Cluster) Split(id ident.ShardID) (first, second ident.ShardID) {
 	return c.split(c.shards[id])
 }
 
-// TrySplit is Split for a Script, which must not wait for other requests. It does nothing while the
-// shard has a prepared part.
+// TrySplit is like Split, but never waits, so a Script may call it. It does nothing and returns false while the shard
+// has a prepared transaction.
 func (c *Cluster) TrySplit(id ident.ShardID) (first, second ident.ShardID, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -33,7 +33,7 @@ func (c *Cluster) TrySplit(id ident.ShardID) (first, second ident.ShardID, ok bo
 }
 
 func (c *Cluster) split(parent *shard) (first, second ident.ShardID) {
-	// The cut is near the middle, and differs in each attempt.
+	// The split point is near the middle of the range, and varies from one split to the next.
 	width := parent.of.Last - parent.of.First
 	cut := parent.of.First + width/8*partition.Hash(3+c.lastID%3)
 	for _, of := range []partition.Range{{First: parent.of.First, Last: cut}, {First: cut + 1, Last: parent.of.Last}} {
@@ -57,8 +57,8 @@ func (c *Cluster) Return(id ident.ShardID) {
 	parent.epoch.Version += 2
 }
 
-// ReturnAfterRebuild is Return by a placement driver that was rebuilt from records in which the split
-// was not ready yet. The range version therefore stays below that of the children.
+// ReturnAfterRebuild undoes a split like Return. It simulates a placement driver that was rebuilt from records in
+// which the split was not ready yet. The parent's range version therefore stays below that of the children.
 func (c *Cluster) ReturnAfterRebuild(id ident.ShardID) {
 	c.mu.Lock()
 	c.dropChildren(id).epoch.Generation++
@@ -67,7 +67,8 @@ func (c *Cluster) ReturnAfterRebuild(id ident.ShardID) {
 	c.Rebuild()
 }
 
-// Rebuild is Republish by a placement driver that was rebuilt from the stores.
+// Rebuild sends the last routes again, as Republish does, but as from a placement driver that was rebuilt from the
+// stores.
 func (c *Cluster) Rebuild() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

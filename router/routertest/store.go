@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Store is one process of the cluster. Its address outlives Kill.
+// Store is a fake store process. It keeps its address when it is killed and started again.
 type Store struct {
 	kvpb.UnimplementedShardsServer
 	ID   ident.StoreID
@@ -33,7 +33,7 @@ type Store struct {
 
 func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
 	t.Helper()
-	ports, err := listen.FreePorts(1) // it stays free while the store is dead
+	ports, err := listen.FreePorts(1) // this port stays free while the store is dead
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
 	return s
 }
 
-// Start listens, where it did before if it was killed.
+// Start makes the store listen. After Kill it listens on the same address as before.
 func (s *Store) Start() {
 	s.t.Helper()
 	listener, err := net.Listen("tcp", s.Addr)
@@ -59,7 +59,7 @@ func (s *Store) Start() {
 	go func() { _ = server.Serve(listener) }()
 }
 
-// Kill cuts all connections. A second one does nothing.
+// Kill stops the store and cuts all its connections. A second call does nothing.
 func (s *Store) Kill() {
 	s.mu.Lock()
 	server, hops, listener := s.server, s.hops, s.listener
@@ -68,7 +68,7 @@ func (s *Store) Kill() {
 	if server != nil {
 		server.Stop()
 		hops.Close()
-		_ = listener.Close() // Stop misses it if Serve has not begun
+		_ = listener.Close() // server.Stop does not close the listener if Serve has not begun
 	}
 }
 

@@ -73,7 +73,7 @@ func (s *Store) track(send *func(*kvpb.Responses) error) (end func()) {
 	}
 }
 
-// notify sends a response that answers no request to all routers.
+// notify sends an unsolicited response to all routers.
 func (s *Store) notify(r *kvpb.Response) {
 	s.mu.Lock()
 	streams := slices.Collect(maps.Keys(s.streams))

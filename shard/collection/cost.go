@@ -1,7 +1,7 @@
 package collection
 
-// IsOpenEnded reports whether the work of an encoded op may grow with its collection. Any other op
-// takes a few paths of the tree for each of its arguments, or removes whole subtrees.
+// IsOpenEnded reports whether the work of an encoded op may grow with the size of its collection. Any other op visits
+// only a few root-to-leaf paths of the B+tree for each argument, or removes whole subtrees.
 func IsOpenEnded(encoded []byte) bool { return isOpenEnded(CodeOf(encoded), firstInt(encoded)) }
 
 // isOpenEnded is IsOpenEnded for an op's code and its first integer, which for a pop is the count.
@@ -24,7 +24,7 @@ func isOpenEnded(code Code, count int64) bool {
 // MayExceedLimits reports whether a valid op can be refused as TooLarge because of what its key holds.
 func (op *Op) MayExceedLimits() bool {
 	switch op.Code {
-	case HMGet: // two values can exceed a reply
+	case HMGet: // as few as two values can exceed the size limit of a reply
 		return len(op.Args) > 1
 	case LPop, RPop:
 		return op.Int(0) > 1
@@ -33,10 +33,11 @@ func (op *Op) MayExceedLimits() bool {
 	}
 }
 
-// An op with at most fewArgs arguments can read 64 nodes and do 128 KiB of work for each, within its limits.
+// An op with at most fewArgs arguments stays within its limits even if each argument costs 64 node reads and 128 KiB
+// of work.
 const fewArgs = MaxNodes / 64
 
-// fewElements is the largest count of a pop that is not open-ended.
+// fewElements is the most elements that a pop may remove without counting as open-ended (see IsOpenEnded).
 const fewElements = 16
 
 // LeastReplyBytes is a lower bound on the reply of an encoded op that does not fail, whatever its key holds.

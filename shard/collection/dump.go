@@ -14,7 +14,8 @@ const (
 	// Load adds the piece Args[0]. The piece at offset 0 replaces the key, whatever it holds. Until the
 	// last piece, the key refuses all other ops.
 	Load Code = 2
-	// DumpStretches is Dump with further Ints: how many elements to take, how many to leave out, and so on.
+	// DumpStretches is like Dump, but returns only some stretches of elements. The further Ints alternate between a
+	// number of elements to take and a number to skip.
 	DumpStretches Code = 5
 )
 
@@ -33,7 +34,7 @@ func DumpOp(offset uint64, stretches ...uint64) Op {
 	return op
 }
 
-// MaxStretches bounds the stretches of one Dump. That many fill a piece.
+// MaxStretches bounds the numbers to take or skip in one DumpStretches op. That many are enough to fill a piece.
 const MaxStretches = 2 * maxPieceElements
 
 // maxStretch bounds the length of one stretch, so that the sum of all cannot overflow.
@@ -74,7 +75,7 @@ func dumpPiece(c *call, op *Op) error {
 	return nil
 }
 
-// dumpStretch adds up to count elements to a piece, and clears its Last if one has no room.
+// dumpStretch adds up to count elements to a piece. It clears p.Last if an element does not fit.
 func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
 	if count == 0 {
 		return
@@ -86,8 +87,8 @@ func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
 	})
 }
 
-// PieceInHead returns all elements of a collection that has no nodes (C2). It reports false for any
-// other, and for a head that Dump would refuse.
+// PieceInHead returns all elements of a collection that is stored entirely in its head (C2). It returns false if the
+// collection has separate nodes, or if Dump would refuse the head.
 func PieceInHead(t Type, body []byte) (Piece, bool) {
 	op := DumpOp(0)
 	result, err := Run(&op, Stored{Exists: true, Type: t, Body: body, Nodes: noNodes{}})
@@ -104,7 +105,8 @@ var errNoNodes = errors.New("only the head is at hand")
 
 func (noNodes) Node(uint64) ([]byte, error) { return nil, errNoNodes }
 
-// beginsLoad reports whether the op ignores what its key holds.
+// beginsLoad reports whether the op loads the first piece of a collection. Such an op replaces whatever its key
+// holds.
 func beginsLoad(op *Op) bool {
 	return op.Code == Load && parsePieceHeader(&decoder{rest: op.Arg(0)}).Offset == 0
 }

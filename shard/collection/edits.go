@@ -5,13 +5,14 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// An op on a large collection can say which of its elements it has changed, by their ranks in a dump (B10).
-// The tree lists its splices, and the type translates those from entries to elements.
+// An op on a large collection can report which elements it has changed, by their positions in a dump (B10). The tree
+// lists the changes to its entries (tree.Splice), and each collection type translates those to positions of elements.
 
 // maxEditBytes bounds the edit of one op: some 60,000 scattered elements. Changing it needs a new feature level.
 const maxEditBytes = 256 << 10
 
-// HasEdits reports whether ops on a collection yield edits. A backup reads any other one whole.
+// HasEdits reports whether ops on this collection report which elements they change. If not, a backup must read the
+// whole collection.
 func HasEdits(t Type, body []byte) bool {
 	c, err := inspect(Stored{Type: t, Body: body})
 	if err != nil {
@@ -23,15 +24,17 @@ func HasEdits(t Type, body []byte) bool {
 
 func (c *call) hasEdits() bool {
 	if c.expiryEntries() > 0 {
-		return false // a standby reaps by its own time, so its ranks may differ
+		return false // A standby cluster removes expired fields by its own clock, so its elements may have other positions.
 	}
 	if c.typ == Hash || c.typ == Set {
-		return c.loadedSoFar == 0 && c.tree.Len() > maxOrderedDump // a smaller one is not dumped by rank
+		// A smaller collection is not dumped in the order of its tree.
+		return c.loadedSoFar == 0 && c.tree.Len() > maxOrderedDump
 	}
 	return c.loadedSoFar == 0 && c.tree.HasNodes()
 }
 
-// encodeEdit returns nil if the op has no edit. entriesBefore is the length that the tree had.
+// encodeEdit returns the encoded edit.Edit of the op, or nil if the op has none. entriesBefore is the number of
+// entries that the tree had before the op.
 func (c *call) encodeEdit(entriesBefore uint64) []byte {
 	if !c.hasEdits() {
 		return nil

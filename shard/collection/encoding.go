@@ -67,7 +67,7 @@ func (d *decoder) signed() int64 {
 	return int64(v>>1) ^ -int64(v&1)
 }
 
-// count reads a number of things of which each takes at least a byte of the rest.
+// count reads the length of a list. Each item takes at least one byte, so a length above the remaining bytes fails.
 func (d *decoder) count() int {
 	n := d.number()
 	if n > uint64(len(d.rest)) {

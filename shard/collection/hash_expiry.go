@@ -36,7 +36,7 @@ const (
 	ExpireLT
 )
 
-// MaxFieldExpiry is Redis's latest time for a field, in ms since 1970.
+// MaxFieldExpiry is the latest expiry time that Redis allows for a field, in ms since 1970.
 const MaxFieldExpiry = 1<<46 - 1
 
 const (
@@ -66,8 +66,8 @@ const (
 	fieldDeleted = 2
 )
 
-// FirstFieldExpiry returns when the first field of a hash expires, or zero for never. Nothing expires
-// before the last piece is loaded.
+// FirstFieldExpiry returns the earliest expiry of a hash's fields, or zero if none expires. It also returns zero
+// while the hash is still being loaded piece by piece.
 func FirstFieldExpiry(body []byte) uint64 {
 	d := decoder{rest: body}
 	if d.number() != 0 || d.number() <= firstExpiry {
@@ -191,7 +191,8 @@ func hashExpire(c *call, op *Op) error {
 	})
 }
 
-// mayExpire tests the condition of HExpire. A field without an expiry outlives any time.
+// mayExpire tests the condition (NX, XX, GT or LT) of HExpire. A field without an expiry counts as expiring later
+// than any time.
 func mayExpire(op *Op, old, at uint64) bool {
 	switch {
 	case op.Has(ExpireNX):
@@ -221,7 +222,8 @@ func hashExpiries(c *call, op *Op) error {
 		case at == 0:
 			return neverExpires
 		case op.Code == HPTTL:
-			return max(at-int64(c.now), 1) // a router may have read the hash before the field expired
+			// Report at least 1 ms. A router may be running the op on a hash that it read before the field expired.
+			return max(at-int64(c.now), 1)
 		default:
 			return at
 		}
@@ -251,7 +253,7 @@ func (c *call) withExpiry(e Element, key []byte) Element {
 	return e
 }
 
-// FieldExpiry returns the time in an element of a hash, or zero if it has none that is valid.
+// FieldExpiry returns the expiry time in an element of a hash, or zero if the element has no valid expiry.
 func (e Element) FieldExpiry() uint64 {
 	if len(e) != 3 {
 		return 0
@@ -263,8 +265,8 @@ func (e Element) FieldExpiry() uint64 {
 	return uint64(at)
 }
 
-// loadExpiry sets the expiry of a field that is being loaded. The time may have passed already. The field is
-// then removed after the last piece.
+// loadExpiry sets the expiry of a field that is being loaded. If that time has already passed, the field is removed
+// only after the hash's last piece is loaded.
 func (c *call) loadExpiry(e Element) error {
 	at := e.FieldExpiry()
 	if at == 0 {

@@ -36,8 +36,9 @@ func scanMembers(write memberWriter) func(*call, *Op) error {
 	}
 }
 
-// replyMembers adds an aggregate in listingOrder. It encodes the elements before it sorts them: that
-// takes far less memory than their entries, and ends the op as soon as the reply is too large.
+// replyMembers adds the entries to the reply as an aggregate, sorted by listingOrder. It encodes the elements before
+// it sorts them. Encoded elements take far less memory than tree entries, and the op can fail as soon as the reply is
+// too large.
 func (c *call) replyMembers(kind Kind, entries iter.Seq[tree.Entry], write memberWriter) {
 	unsorted, starts := Builder{bounded: true}, []int{0}
 	order := c.listingOrder(func(yield func(tree.Entry) bool) {

@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// Hashes and sets have one layout (C3). The key of an entry is the nameKey of a field or member.
-// Its value is an insertion number as a varint, and in a hash the field's value after that.
+// Hashes and sets have the same layout (C3). The key of an entry is the nameKey of a field or member. The entry's
+// value is an insertion number as a varint. In a hash, the field's value follows that number.
 //
-// The tree is ordered by the hash of a name, which gives cursors and random members. The insertion
-// numbers give the order in which Redis lists a small collection, on which many programs rely.
+// The tree is ordered by the hash of each name, which serves scan cursors and the choice of random members. The
+// insertion numbers reproduce the order in which Redis lists a small collection. Many programs rely on that order.
 
 // nextInsertion is the index of the counter that holds the next insertion number.
 const nextInsertion = 0

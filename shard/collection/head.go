@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// ErrCorrupt marks stored bytes that no op has written.
+// ErrCorrupt is the error for stored bytes that no op can have written.
 var ErrCorrupt = tree.ErrCorrupt
 
 // header is what the body of a head holds before the state of its tree (C1). It is encoded as uvarints:
@@ -52,7 +52,8 @@ func IsLoading(body []byte) bool {
 	return d.number() != 0
 }
 
-// Children returns the nodes to which a head points. They become garbage when it is replaced (C8).
+// Children returns the numbers of the nodes to which a head points. These nodes become garbage when the head is
+// replaced (C8).
 func Children(body []byte) ([]uint64, error) {
 	var c call
 	if err := c.open(body, nil, &treeLimits); err != nil {

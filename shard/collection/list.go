@@ -13,7 +13,7 @@ const (
 	// LPush and RPush add Args, one after another. They take ListIfExists.
 	LPush Code = 80
 	RPush Code = 81
-	// LPop and RPop return one element, or if there is Ints[0] an array of up to so many.
+	// LPop and RPop return one element. If Ints[0] is given, they return an array of up to that many elements.
 	LPop Code = 82
 	RPop Code = 83
 	LLen Code = 84

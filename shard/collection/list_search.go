@@ -13,7 +13,8 @@ import (
 // end and stop at the last match that they need, so only the part before it counts towards the limits
 // of an op (C11).
 
-// matches yields the ranks of the elements that equal a value, among the first depth from one end.
+// matches yields the ranks of the elements that equal a value. It searches from the start, or from the end if fromEnd
+// is set. depth is how many elements it examines at most.
 func (c *call) matches(value []byte, fromEnd bool, depth uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		size := c.tree.Len()
@@ -60,7 +61,7 @@ func listInsert(c *call, op *Op) error {
 
 func listRemove(c *call, op *Op) error {
 	fromEnd, most := op.Int(0) < 0, magnitude(op.Int(0))
-	var runs []ranks // of neighbours, which one removal takes together
+	var runs []ranks // ranges of adjacent matches; each is removed in one call
 	removed := uint64(0)
 	for rank := range c.matches(op.Args[0], fromEnd, math.MaxUint64) {
 		switch last := len(runs) - 1; {
@@ -77,7 +78,7 @@ func listRemove(c *call, op *Op) error {
 		}
 	}
 	if !fromEnd {
-		slices.Reverse(runs) // a removal shifts the ranks after it
+		slices.Reverse(runs) // Remove the highest ranks first, because a removal shifts the ranks after it.
 	}
 	for _, r := range runs {
 		c.tree.Remove(r.from, r.to)

@@ -2,14 +2,15 @@ package collection
 
 import "github.com/miruvor/miruvor/shard/collection/tree"
 
-// Meter bounds the memory of an op. A state machine must have none, because all replicas need the same result.
+// Meter bounds the memory of an op. A shard's state machine must run ops without a Meter, because all replicas must
+// get the same result.
 type Meter interface {
 	// Allow is called before each read of a node and each growth of the reply, with the number of bytes that the op
 	// may hold by then. An error ends the op, and Run returns it.
 	Allow(bytes int) error
 }
 
-// metered connects a call to its Meter. The work of the tree stands for its memory.
+// metered connects a call to its Meter. It uses Tree.Work as the estimate of the tree's memory.
 type metered struct {
 	call  *call
 	nodes Nodes

@@ -2,8 +2,8 @@ package collection
 
 import "math/bits"
 
-// The hash and the generator decide stored bytes and replies (C5), so they are written out here, where
-// no update of a library can change them.
+// The hash function and the random number generator determine stored bytes and replies (C5). They are implemented
+// here so that no library update can change them.
 
 // hashOf is FNV-1a, mixed so that the high bits depend on all bytes.
 func hashOf(b []byte) uint64 {

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// Fields and members are ordered by a hash of their name (C3). The hash keeps separators short whatever
-// the names have in common, and it is a cursor that needs no state.
+// Fields and members are ordered by a hash of their name (C3). That keeps the separator keys in the tree short, even
+// if names share long prefixes. A hash also serves as a scan cursor that needs no state on the server.
 const (
 	// nameHashBits is small enough that Lua and JavaScript hold a cursor exactly in their numbers.
 	nameHashBits  = 52
@@ -48,8 +48,9 @@ func hashInKey(prefix string, key []byte) uint64 {
 	return binary.BigEndian.Uint64(b[:]) >> (64 - nameHashBits)
 }
 
-// scanNames is one step of HSCAN, SSCAN or ZSCAN over total names. It visits about count entries from the
-// cursor on, and returns the next cursor, or zero at the end. A step ends only between two hashes.
+// scanNames performs one step of HSCAN, SSCAN or ZSCAN. total is the number of names in the collection. It visits
+// about count entries from the cursor on, and returns the next cursor, or zero at the end. Names with the same hash
+// are always visited in the same step.
 func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(tree.Entry)) (next uint64) {
 	if cursor >= 1<<nameHashBits {
 		return 0

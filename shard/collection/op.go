@@ -13,7 +13,8 @@ type Op struct {
 	// Ints also holds floats; see FromFloat.
 	Ints []int64
 	Args [][]byte
-	// Time, in ms since 1970, is that of stream IDs and idle times. Zero stands for the shard's time.
+	// Time is the current time in ms since 1970, as used for stream IDs and idle times. If it is zero, the op uses
+	// the shard's time.
 	Time uint64
 	// Seed decides the op's random choices.
 	Seed uint64
@@ -117,7 +118,7 @@ func ParseOp(b []byte) (Op, error) {
 	return op, nil
 }
 
-// CodeOf returns the code of an encoded op. That of an empty one is not Known.
+// CodeOf returns the code of an encoded op. For empty input it returns 0, which is not a valid code.
 func CodeOf(encoded []byte) Code {
 	if len(encoded) == 0 {
 		return 0

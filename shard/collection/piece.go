@@ -14,8 +14,12 @@ type Piece struct {
 	bytes int // of the elements that Add has taken
 }
 
-// Element is a few words, with numbers in decimal: a hash's field, value and expiry if it has one, a set's member,
-// a list's value, or a sorted set's member and score. Those of a stream begin with a tag; see stream_dump.go.
+// Element is one element of a collection, as a list of byte strings (words). Numbers are in decimal.
+//   - hash: field, value, and the expiry if there is one
+//   - set: member
+//   - list: value
+//   - sorted set: member, score
+//   - stream: a tag and further words; see stream_dump.go
 type Element [][]byte
 
 const (

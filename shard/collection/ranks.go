@@ -11,7 +11,8 @@ type ranks struct{ from, to uint64 }
 
 func (r ranks) len() uint64 { return r.to - r.from }
 
-// window skips offset ranks at one end, and returns up to count of the next ones.
+// window returns a part of r, as LIMIT offset count selects it. It counts from the start of r, or from the end if
+// fromEnd is set.
 func (r ranks) window(offset, count uint64, fromEnd bool) ranks {
 	offset = min(offset, r.len())
 	count = min(count, r.len()-offset)
@@ -90,8 +91,8 @@ func magnitude(n int64) uint64 {
 // maxDrawnRanks bounds the work of an op that may return an element many times.
 const maxDrawnRanks = 1 << 20
 
-// drawRanks returns count different ranks below size, or -count ranks that may repeat. count must be
-// at most size, which must not be zero.
+// drawRanks returns random ranks below size, which must not be zero. If count is positive, it returns that many
+// distinct ranks, and count must not exceed size. If count is negative, it returns -count ranks that may repeat.
 func (c *call) drawRanks(size uint64, count int64) ([]uint64, error) {
 	if magnitude(count) > maxDrawnRanks {
 		return nil, tooLarge("the count is above %d, the most random elements of one command: ask for fewer", maxDrawnRanks)
@@ -103,7 +104,8 @@ func (c *call) drawRanks(size uint64, count int64) ([]uint64, error) {
 		}
 		return drawn, nil
 	}
-	// These are the first steps of a Fisher-Yates shuffle of all ranks. moved has those that are out of place.
+	// Run only the first steps of a Fisher-Yates shuffle of all ranks. The map holds the positions whose ranks have
+	// been swapped.
 	moved := map[uint64]uint64{}
 	rankAt := func(i uint64) uint64 {
 		if rank, ok := moved[i]; ok {

@@ -12,7 +12,7 @@ const (
 	TooLarge
 	// Invalid means that the op is malformed, whatever the key holds.
 	Invalid
-	// Loading means that the key has not received its last piece (C22).
+	// Loading means that the key is being restored or imported, and has not received its last piece (C22).
 	Loading
 	// Failed is an error that Redis has too, such as an index out of range.
 	Failed

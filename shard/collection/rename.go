@@ -2,8 +2,8 @@ package collection
 
 import "github.com/miruvor/miruvor/internal/level"
 
-// Rename moves the collection under the key Args[0] to the op's key, together with its expiry. Both keys must
-// have the same hash (C28). Run takes the source as the stored key, and only decides whether it may move.
+// Rename moves the collection under the key Args[0] to the op's key, together with its expiry. Both keys must have
+// the same hash (C28). The caller passes the source collection to Run, which only decides whether it may be moved.
 const Rename Code = 6
 
 var renameOps = []spec{{code: Rename, name: "rename", event: "restore", does: writes | grows, args: 1, run: permitRename}}

@@ -8,10 +8,10 @@ import "math"
 // with its length. An aggregate has the number of its values in 4 bytes, and then those.
 type Reply []byte
 
-// Kind is the kind of a Value. The numbers are stored.
+// Kind is the kind of a Value. Its numeric values are stored on disk, and must not change.
 type Kind uint8
 
-// The kinds are those of RESP3, with what RESP2 needs to tell apart.
+// The kinds are the types of RESP3, plus the distinctions that only RESP2 needs, such as the null array.
 const (
 	KindNull Kind = iota + 1
 	KindNullArray
@@ -38,7 +38,7 @@ type Value struct {
 	Bytes []byte // of a bulk, a status or an error
 	// Len is the number of values in an aggregate. A map and pairs have two for each pair.
 	Len int
-	// Items are those values. Only Decode sets them.
+	// Items holds the values of an aggregate. Only Decode sets it.
 	Items []Value
 }
 
@@ -47,8 +47,8 @@ func (v Value) IsNull() bool { return v.Kind == KindNull || v.Kind == KindNullAr
 
 const aggregateLenBytes = 4
 
-// Next returns the first value, and the bytes after it. These begin with the items of an aggregate.
-// Malformed bytes give an error value.
+// Next returns the first value, and the remaining bytes. If the value is an aggregate, the remaining bytes begin with
+// its items. For malformed bytes Next returns a value of the kind KindError.
 func (r Reply) Next() (Value, Reply) {
 	d := decoder{rest: r}
 	v := Value{Kind: Kind(d.byte())}
@@ -88,5 +88,6 @@ func (r Reply) decode() (Value, Reply) {
 	return v, rest
 }
 
-// Checksum lets a shard confirm that it has the reply that a router's script saw (C15). It is never zero.
+// Checksum returns a hash of the reply, which is never zero. With it, a shard confirms that an op gives the same
+// reply as a router's script saw (C15).
 func (r Reply) Checksum() uint64 { return hashOf(r) | 1 }

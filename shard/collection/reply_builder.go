@@ -128,7 +128,8 @@ func (b *Builder) kind(k Kind, textBytes int) {
 // smallReplyBytes is the size up to which append grows a reply.
 const smallReplyBytes = 4 << 10
 
-// grow makes room for so many bytes. With append, a large reply would leave four times its size as garbage.
+// grow enlarges the buffer to hold the needed number of bytes. If a large reply grew by append instead, it would
+// leave four times its size as garbage.
 func (b *Builder) grow(needed int) {
 	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), MaxReply)
 	if b.grows != nil {

@@ -59,7 +59,7 @@ type Result struct {
 	Work int
 }
 
-// Run executes an op. The error is one of s.Nodes, unchanged, or wraps ErrCorrupt.
+// Run executes an op. A returned error either comes unchanged from s.Nodes or s.Meter, or wraps ErrCorrupt.
 func Run(op *Op, s Stored) (Result, error) { return run(op, s, &treeLimits) }
 
 // call is the state of one op. If the op is refused, all its changes are discarded.

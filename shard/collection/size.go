@@ -14,7 +14,8 @@ const (
 	lengthBytes = 2
 	// wordBytes is the most that a layout adds to a word: hashes, numbers and lengths.
 	wordBytes = 40
-	// pendingBytes is what the two entries for a delivery take beside the names in them.
+	// pendingBytes is the size of the two tree entries for a stream's pending entry, without the names of the group
+	// and the consumer.
 	pendingBytes = 64
 )
 
@@ -78,7 +79,7 @@ func sizeOfElements(c tree.Contents) uint64 { return lengthBytes*c.Elements + c.
 
 // HadNodes reports whether a collection has ever had a node. Some may then remain as garbage.
 func HadNodes(body []byte) bool {
-	_, state, _ := parseHeader(body) // HeadBytes reports a malformed one
+	_, state, _ := parseHeader(body) // HeadBytes reports a malformed header
 	_, hadNodes := tree.RootOf(state)
 	return hadNodes
 }

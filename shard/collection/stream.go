@@ -55,7 +55,8 @@ const (
 	XDelivered                    // XClaim: the time is a delivery time
 )
 
-// An op does not know its key, which Redis names in these errors. The router replaces them.
+// Redis includes the key in these errors, but an op does not know its key. So the router replaces these texts with
+// the full messages.
 const (
 	NoStream = "NOGROUP no such key"
 	NoGroup  = "NOGROUP no such consumer group"
@@ -64,8 +65,9 @@ const (
 // MaxGroupName bounds the name of a consumer group or a consumer. Each pending entry stores both twice.
 const MaxGroupName = 1 << 10
 
-// The first byte of a key in a stream's tree. Entries come first, so the rank of an entry is its
-// position in the stream. A name that is not last in its key follows its length.
+// These tags are the first byte of each key in a stream's tree. Stream entries sort first, so an entry's rank in the
+// tree is its position in the stream. Within a key, a name is prefixed with its length unless it is the last
+// component.
 const (
 	entryTag    = 'e' // ID -> fields and values
 	groupTag    = 'g' // group -> last delivered ID, entries read
@@ -74,7 +76,7 @@ const (
 	ownedTag    = 'q' // group, consumer, ID -> nothing; an index of the pending entries
 )
 
-// The counters of a stream. An ID takes two.
+// These are the indexes of a stream's counters. A stream ID takes two counters.
 const (
 	streamLength     = 0
 	streamAdded      = 1 // entries ever added
@@ -103,7 +105,7 @@ var streamLayout = layout{
 			run: onGroup(groupDeleteConsumer), remedy: "first acknowledge or claim the consumer's pending entries in parts",
 		},
 		{code: XHasGroup, name: "xhasgroup", does: reads, args: 1, run: onGroup(groupExists)},
-		// Deliveries do not count as growth, so that consumers can drain a stream at a low disk.
+		// Deliveries do not count as growth, so that consumers can drain a stream when disk space is low.
 		{code: XReadGroup, name: "xreadgroup", does: reads | writes | delivers, ints: 3, args: 2, valid: validGroupNames(2), run: onGroup(groupRead)},
 		{code: XAck, name: "xack", does: writes, args: 2, run: groupAck},
 		{code: XPending, name: "xpending", does: reads, args: 1, run: onGroup(groupSummarizePending)},
@@ -189,7 +191,8 @@ func (s stream) under(prefix []byte) ranks {
 	return ranks{from, to}
 }
 
-// maxEntryFields lets every entry fit into a reply, where each word takes a byte more.
+// maxEntryFields is low enough that any entry fits into a reply, where each field and value takes one byte more than
+// when stored.
 const maxEntryFields = 1 << 19
 
 // validEntry checks the fields and values of an entry, which are stored as one value.

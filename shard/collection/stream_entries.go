@@ -10,9 +10,9 @@ const (
 	// trimStep is the unit of trimming with "~". It is the number of entries in a node of Redis.
 	trimStep = 100
 
-	// One XRead or XReadGroup returns no more than this, but at least one entry. Its reader asks again
-	// anyway, and would never get past a backlog if a large reply were refused. The reply has up
-	// to twice the bytes of its entries, and their IDs.
+	// One XRead or XReadGroup returns at most this many entries and bytes, but at least one entry. Truncating is
+	// harmless, because the client reads again anyway. If a large reply were refused instead, the client would never
+	// get past a backlog. The reply can take twice the bytes of its entries, plus their IDs.
 	maxReadEntries = 10_000
 	maxReadBytes   = 7 << 19
 )
@@ -172,7 +172,8 @@ func streamRead(c *call, op *Op) error {
 	return nil
 }
 
-// entriesAfter returns the entries of one read. Each counts as extraBytes more than its size.
+// entriesAfter returns the entries after an ID, up to the limits of one read. Each entry counts as its size plus
+// extraBytes.
 func (s stream) entriesAfter(id StreamID, count int64, extraBytes int) (entries []tree.Entry) {
 	if !id.less(s.lastID()) {
 		return nil

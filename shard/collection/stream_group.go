@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// unknownRead is the entries-read of a group whose position cannot be counted.
+	// unknownRead is the value of a group's entries-read counter when the number of entries before its position is
+	// not known.
 	unknownRead = -1
 	// neverActive is the active time of a consumer that has had no pending entry.
 	neverActive = -1
@@ -18,7 +19,8 @@ type group struct {
 	stream
 	name      []byte
 	delivered StreamID // the ID of the last delivered entry
-	read      int64    // entries ever added up to that one, or unknownRead
+	// read counts the entries ever added to the stream, up to the last delivered entry. It may be unknownRead.
+	read int64
 }
 
 // consumer is a member of a group. Times are in ms since 1970.
@@ -282,7 +284,8 @@ func (g *group) redeliver(name []byte, after StreamID, count int64) {
 	}
 }
 
-// advance moves the group to the next entry. first is the ID of the stream's first one.
+// advance moves the group's position to the next entry, which has the given id. first is the ID of the stream's first
+// entry.
 func (g *group) advance(id, first StreamID) {
 	if g.read != unknownRead && !g.delivered.less(first) && !g.hasGapsFrom(g.delivered, first) {
 		g.read++
@@ -306,7 +309,8 @@ func (g *group) lag() (lag int64, known bool) {
 	return g.added() - read, read != unknownRead
 }
 
-// hasGapsFrom reports whether XDel may have removed an entry at or after id from among the others.
+// hasGapsFrom reports whether XDel may have left a gap in the stream at or after the given id. first is the ID of the
+// stream's first entry.
 func (s stream) hasGapsFrom(id, first StreamID) bool {
 	deleted := s.maxDeleted()
 	return s.length() > 0 && !deleted.less(first) && !deleted.less(id)

@@ -47,7 +47,8 @@ func ParseStreamBound(text []byte, missingSeq uint64) (id StreamID, ok bool) {
 	return ParseStreamID(text, missingSeq)
 }
 
-// parseIDPart accepts leading blanks, a plus sign and leading zeros, as Redis does here.
+// parseIDPart parses one of the two numbers of a stream ID. Like Redis, it accepts leading blanks, a plus sign and
+// leading zeros.
 func parseIDPart(text []byte) (uint64, bool) {
 	digits := bytes.TrimPrefix(bytes.TrimLeft(text, " \t\n\v\f\r"), []byte("+"))
 	n, err := strconv.ParseUint(string(digits), 10, 64)

@@ -22,8 +22,8 @@ func (s stream) field(name string) *Builder {
 
 func (s stream) groups() ranks { return s.under([]byte{groupTag}) }
 
-// replyCounters estimates the fields about the radix tree of Redis, because no reply may depend on
-// the shape of ours (C5).
+// replyCounters writes a stream's counters for XINFO STREAM. The fields that describe Redis's radix tree are
+// estimated from the stream's length, because no reply may depend on the shape of our B+tree (C5).
 func (s stream) replyCounters() {
 	nodes := (s.length() + trimStep - 1) / trimStep
 	s.field("length").Count(s.length())

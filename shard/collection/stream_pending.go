@@ -36,7 +36,8 @@ func pendingOf(e tree.Entry) pending {
 	return p
 }
 
-// pendingIn yields the pending entries in r, which lies among those of the group or those of a consumer.
+// pendingIn yields the pending entries at the ranks r. These ranks must lie within either the group's pending entries
+// or one consumer's index of them.
 func (g *group) pendingIn(r ranks) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
 		for e := range g.ascend(r) {
@@ -55,7 +56,7 @@ func (g *group) savePending(p pending) {
 	g.tree.Put(g.pendingKey(p.id), append(encodeNumbers(p.time, p.count), p.owner...))
 }
 
-// assign stores an entry, and takes it from its former owner.
+// assign stores a pending entry for the consumer p.owner, and removes it from the consumer that had it before.
 func (g *group) assign(p pending) {
 	former, found := g.pending(p.id)
 	g.savePending(p)
@@ -73,7 +74,8 @@ func (g *group) removePending(p pending) {
 	g.tree.Delete(p.id.keyUnder(g.ownedPrefix(p.owner)))
 }
 
-// since returns the ms that have passed. The time of an op may lag that of an earlier one.
+// since returns the ms that have passed since the given time. It never returns less than 0, although an op's clock
+// may be behind that of an earlier op.
 func (s stream) since(time int64) int64 { return max(0, int64(s.now)-time) }
 
 func groupAck(c *call, op *Op) error {
@@ -245,8 +247,8 @@ func groupAutoClaim(g *group, op *Op) error {
 	return nil
 }
 
-// autoClaim claims the pending entries that have been idle, and removes those whose entry was
-// deleted. cursor is the first that it has not examined, or zero.
+// autoClaim claims the pending entries that have been idle long enough, and drops those whose stream entry was
+// deleted. cursor is the ID of the first pending entry that it has not examined, or zero.
 func (g *group) autoClaim(op *Op) (claimed, deleted []StreamID, cursor StreamID) {
 	count := min(max(1, op.Int(1)), maxReadEntries)
 	attempts := min(count*claimAttempts, maxReadEntries)

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// Type is what a key holds. The numbers are stored.
+// Type is the type of value that a key holds. Its numeric values are stored on disk, and must not change.
 type Type uint8
 
 // The types. A string is no collection.
@@ -44,9 +44,9 @@ type layout struct {
 	ops []spec
 	// size returns the number of elements, without reading a node. If nil, it is the tree's length.
 	size func(c *call) uint64
-	// keepsEmpty is set if the key stays without elements.
+	// keepsEmpty is set if the key continues to exist after its last element is removed.
 	keepsEmpty bool
-	// dump passes the elements to add, from the one with the given number on, until add returns false.
+	// dump calls add for each element, starting at the given position, until add returns false.
 	dump func(c *call, from uint64, add func(Element) bool)
 	// load adds an element of a dump. It must validate the element, because any client may have sent it.
 	load func(c *call, e Element) error

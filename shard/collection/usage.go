@@ -3,7 +3,8 @@ package collection
 // Usage estimates the bytes of all elements from the first few. It returns 0 if the key is absent.
 const Usage Code = 3
 
-// Footprint is Usage for a key of any type: of a string it returns the length, and null if the key is absent.
+// Footprint is like Usage, but works on a key of any type. For a string it returns the length. For an absent key it
+// returns null.
 const Footprint Code = 7
 
 // usageSample and usageSampleBytes bound what Usage reads.

@@ -1,11 +1,12 @@
 package collection
 
-// The ops of sorted sets. Scores are floats in Ints. The replies are those of the Redis commands.
+// These are the ops of sorted sets. Scores are floats in Ints. The replies are those of the Redis commands.
 //
-// A range is one of ranks from Ints[0] to Ints[1], as in a list. With ZByScore it is one of scores from
-// Ints[0] to Ints[1], and with ZByLex one of members from Args[0] to Args[1]; see IsLexBound.
+// By default, a range covers the ranks from Ints[0] to Ints[1], as in a list. With ZByScore it covers the scores from
+// Ints[0] to Ints[1]. With ZByLex it covers the members from Args[0] to Args[1]; see IsLexBound.
 const (
-	// ZAdd gives the members Args the scores Ints, and ZIncr adds Ints[0] to the score of Args[0].
+	// ZAdd sets the score of each member in Args to the corresponding value in Ints. ZIncr adds Ints[0] to the score
+	// of Args[0].
 	ZAdd  Code = 112
 	ZIncr Code = 113
 	// ZRem removes the members Args.
@@ -25,7 +26,7 @@ const (
 	ZRemRangeByRank  Code = 121
 	ZRemRangeByScore Code = 122
 	ZRemRangeByLex   Code = 123
-	// ZPopMin and ZPopMax return a member and its score, or if there is Ints[0] up to so many pairs.
+	// ZPopMin and ZPopMax return a member and its score. If Ints[0] is given, they return up to that many such pairs.
 	ZPopMin Code = 124
 	ZPopMax Code = 125
 	// ZRandMember returns one random member, or as many as Ints[0] says if that is given. It takes ZWithScores.
@@ -40,9 +41,9 @@ const (
 	ZDiffStore  Code = 130
 	ZRangeStore Code = 131
 
-	// These three read the inputs of ZUNION, ZINTER and ZDIFF. They also work on a set, whose members
-	// have the score 1. ZInputLen is like ZCard, and ZInputScores like ZMScore. ZInputPage returns some
-	// pairs of member and score after the first Ints[0], and none at the end.
+	// These three ops read the inputs of ZUNION, ZINTER and ZDIFF. They also work on a set, whose members have the
+	// score 1. ZInputLen is like ZCard, and ZInputScores is like ZMScore. ZInputPage skips Ints[0] members and
+	// returns a page of members with their scores. The page is empty at the end.
 	ZInputLen    Code = 132
 	ZInputScores Code = 133
 	ZInputPage   Code = 134

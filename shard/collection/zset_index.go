@@ -61,9 +61,10 @@ func (z zset) remove(member []byte) bool {
 	return found
 }
 
-// removeRanks takes time in proportion to the members that go or those that stay, whichever are fewer.
-// The entries by score are one range, but those by name are scattered. If most of them go, all are
-// dropped at once and the rest is written again.
+// removeRanks removes the members with the given ranks. Their entries in the index by score are contiguous, but those
+// in the index by name are scattered. So if most members are removed, it drops all entries at once and writes the
+// remaining members again. The time is thus proportional to the removed or the remaining members, whichever are
+// fewer.
 func (z zset) removeRanks(r ranks) {
 	size := z.len()
 	if r.len() <= size-r.len() {
@@ -72,7 +73,8 @@ func (z zset) removeRanks(r ranks) {
 		for i, key := range removed {
 			removed[i] = nameKey(byName, memberInKey(key))
 		}
-		slices.SortFunc(removed, bytes.Compare) // neighbours share their path, which stays in the CPU's cache
+		// Adjacent keys share their path through the tree, so in sorted order the path stays in the CPU's cache.
+		slices.SortFunc(removed, bytes.Compare)
 		for _, key := range removed {
 			z.tree.Delete(key)
 		}
@@ -88,8 +90,8 @@ func (z zset) removeRanks(r ranks) {
 	}
 }
 
-// maxRewrittenMembers keeps one removal well below the limit on work, which would end it only after
-// seconds.
+// maxRewrittenMembers bounds the remaining members that removeRanks may write again. The general limit on work would
+// also stop a much larger removal, but only after seconds.
 const maxRewrittenMembers = 1 << 18
 
 // scoreKeys returns the keys of the entries [from, to). These are ranks in the tree, not in the sorted set.

@@ -8,8 +8,8 @@ import (
 	"sort"
 )
 
-// IsLexBound reports whether arg is an end of a range of members: - or + for the lowest and the highest,
-// or a member after [ to include it or ( to exclude it.
+// IsLexBound reports whether arg is a valid bound of a lexicographical range: "-" (lowest), "+" (highest), "[member"
+// (inclusive) or "(member" (exclusive).
 func IsLexBound(arg []byte) bool {
 	return len(arg) > 0 && (arg[0] == '[' || arg[0] == '(') || string(arg) == "-" || string(arg) == "+"
 }
@@ -108,8 +108,8 @@ func (z zset) belowScore(score float64, orEqual bool) uint64 {
 	return z.below(sortable(score), nil)
 }
 
-// belowLexBound counts the members before a bound. It includes the member that the bound names if the bound's
-// first byte is orEqual.
+// belowLexBound counts the members that sort before a bound. orEqual is '[' or '('. If the bound begins with that
+// byte, a member equal to the bound is counted too.
 func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 	switch {
 	case bound[0] == '-', z.len() == 0:
@@ -125,7 +125,8 @@ func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 	if _, highest := z.at(z.len() - 1); lowest == highest {
 		return z.below(sortable(lowest), member)
 	}
-	// Redis leaves this case unspecified, but gives the expected members if they rise with their scores.
+	// The members have different scores. Redis leaves this case unspecified, but returns the expected members if
+	// their order by name matches their order by score.
 	return uint64(sort.Search(int(z.len()), func(rank int) bool {
 		other, _ := z.at(uint64(rank))
 		return bytes.Compare(other, member) >= 0

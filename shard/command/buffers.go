@@ -13,10 +13,10 @@ var freeBuffers = sync.Pool{New: func() any { return new(Buffers) }}
 // BorrowBuffers returns buffers that the caller must Release.
 func BorrowBuffers() *Buffers { return freeBuffers.Get().(*Buffers) }
 
-// Release ends the use of the buffers, and of the last command in them.
+// Release returns the buffers to the pool. The last command that was decoded into them becomes invalid.
 func (b *Buffers) Release() {
 	b.step = Step{}
-	clear(b.writes) // they point into entries
+	clear(b.writes) // the commands would keep log entries alive
 	b.writes = b.writes[:0]
 	freeBuffers.Put(b)
 }

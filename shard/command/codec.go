@@ -60,8 +60,8 @@ const (
 // replicas diverge.
 var ErrNewerFormat = errors.New("the entry has a format of a later version")
 
-// ErrMalformed says that the entry cannot be read. Every replica finds the
-// same, so it has no effect on any.
+// ErrMalformed says that a log entry cannot be decoded. Decoding fails alike on every replica, so the entry has no
+// effect on any of them.
 var ErrMalformed = errors.New("malformed entry")
 
 // AppendHeader begins an entry; Count commands must follow.
@@ -188,8 +188,8 @@ type Decoder struct {
 	format byte
 	flags  byte
 	err    error
-	// Buffers, if set, holds the Step and the Writes of each command, which are then valid only until
-	// the next use of it.
+	// Buffers, if set, provides the memory for the Step and the Writes of each command. These fields are then valid
+	// only until the Buffers are used for another command.
 	Buffers *Buffers
 }
 

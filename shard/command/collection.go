@@ -19,8 +19,8 @@ const (
 	ReturnHeads
 )
 
-// checkOp checks a Collection or a CollectionRead. It leaves the op to the evaluator: a bad one
-// must be refused, whereas an invalid command would make its whole entry malformed (C5).
+// checkOp validates a Collection or CollectionRead command, but does not parse its op. An error here would make the
+// whole log entry malformed. The evaluator checks the op instead, and refuses only that command (C5).
 func (c *Command) checkOp() error {
 	switch {
 	case len(c.Value) > collection.MaxOp:
@@ -50,8 +50,9 @@ func (c *Command) checkReclaim() error {
 	return nil
 }
 
-// HasOps reports whether a command is a Collection, or has one in the batch or the branch that it
-// runs. For a TxnDecide, the other parts count too.
+// HasOps reports whether a command is of the kind Collection, or contains such a command in its batch or in the
+// chosen branch. The argument chooses the else branch if true. For a TxnDecide, the transaction's parts in other
+// shards count too.
 func (c *Command) HasOps(otherwise bool) bool {
 	writes := c.Writes
 	if c.Kind.HasBranches() {

@@ -52,9 +52,9 @@ type Lifetime uint8
 
 const (
 	Forever Lifetime = iota
-	// For expires Ms after the time of the entry.
+	// For makes the record expire Expiry.Ms milliseconds after the time of the log entry.
 	For
-	// Until expires at Ms since 1970.
+	// Until makes the record expire at Expiry.Ms, in ms since 1970.
 	Until
 	// AsBefore keeps the expiry of the replaced record.
 	AsBefore
@@ -70,7 +70,8 @@ type Expiry struct {
 // Timed reports whether the expiry gives a duration or a time.
 func (e Expiry) Timed() bool { return e.Lifetime == For || e.Lifetime == Until }
 
-// When restricts an Expire. A record without an expiry lives longer than any.
+// When is the condition under which an Expire command applies. A record without an expiry counts as expiring later
+// than any time.
 type When uint8
 
 const (
@@ -99,19 +100,23 @@ type Command struct {
 	Atomic         bool // of a Batch or Txn
 	ReturnPrevious bool
 	When           When
-	Quiet          bool  // of a LargeTxn or a part: only reads have results (X16)
-	AsBatch        bool  // of a part: it belongs to an atomic batch, so every write is tried (X13)
-	Heads          Heads // of a Read; it shapes only the response, so entries do not hold it
-	Key            []byte
-	Value          []byte
-	Number         int64
-	Fence          Fence // of RaiseFence, Mark and EndShard
-	Condition      Condition
-	Expiry         Expiry
-	Session        Session
-	StandbyEpoch   uint64 // of a write that a standby copies from its primary; see Mode
-	Writes         []Command
-	Step           *Step // of the steps of a transaction over shards; nil for all other kinds
+	// Quiet applies to a LargeTxn, or to one shard's part of a transaction. If it is set, only reads have results
+	// (X16).
+	Quiet bool
+	// AsBatch applies to one shard's part of a transaction. It says that the part belongs to an atomic batch, so
+	// every write is tried (X13).
+	AsBatch      bool
+	Heads        Heads // of a Read; it shapes only the response, so entries do not hold it
+	Key          []byte
+	Value        []byte
+	Number       int64
+	Fence        Fence // of RaiseFence, Mark and EndShard
+	Condition    Condition
+	Expiry       Expiry
+	Session      Session
+	StandbyEpoch uint64 // of a write that a standby copies from its primary; see Mode
+	Writes       []Command
+	Step         *Step // of the steps of a transaction over shards; nil for all other kinds
 }
 
 // Reads reports whether the command needs the key's previous record, for its outcome or to update the index of
@@ -144,6 +149,6 @@ type Header struct {
 	// Level selects the format: the highest Level of the commands. Zero is
 	// written as the first level.
 	Level level.Level
-	// Boundary marks an entry whose only command is a Boundary.
+	// Boundary marks an entry with a single command that must be alone in its entry; see Command.Boundary.
 	Boundary bool
 }

@@ -30,8 +30,7 @@ const (
 	Expire
 	// Batch does Writes in their order: with Atomic all of them or none.
 	Batch
-	// DeleteRange removes the first Number keys from Key on, below Value. Either
-	// bound is open if it is empty.
+	// DeleteRange removes the first keys in the range [Key, Value), at most Number of them. An empty bound is open.
 	DeleteRange
 	// Reap removes the record under Key if it has expired and still has the version in the Condition. A leader
 	// proposes it for the records that it finds in the index of expiries.
@@ -50,14 +49,14 @@ const (
 	Compare
 	// Read returns the record of Key, inside a Txn; its value only with ReturnPrevious.
 	Read
-	// Mark is the entry at which the stores copy a shard that is being split (S7). It has no key.
-	// Value describes the split to them. It is rejected if the shard's fence is above Fence, or
-	// if the index of its configuration is not Number.
+	// Mark is the entry at which the stores copy a shard that is being split (S7). It has no key, and its Value
+	// describes the split. The command is rejected if the shard's fence is above Fence, or if the index of the
+	// shard's configuration differs from Number.
 	Mark
 	// EndShard ends a shard, whose children begin with its state (S12). It is rejected like Mark.
 	EndShard
-	// FeedSet starts to record changes if Number is 1, and stops if it is 0 (F3). Any other Number is a
-	// hold; see HeldUntil. It has no key.
+	// FeedSet starts to record changes if Number is 1, and stops if it is 0 (F3). Any other Number is a time until
+	// which the shard must keep its change history; see HeldUntil. The command has no key.
 	FeedSet
 	// FeedTrim deletes the oldest records of the history, those below Number (F4).
 	FeedTrim
@@ -92,8 +91,8 @@ const (
 	// Verify is the entry at which the stores hash a range of the shard (R49). Value describes the range to
 	// them. It has no key, and changes no record.
 	Verify
-	// Count adds about Number bytes of further records to the counters of a shard that had data before it had
-	// counters (R55). It has no key.
+	// Count builds the counters of a shard whose data is older than its counters (R55). Each Count command adds the
+	// next records, about Number bytes of them. It has no key.
 	Count
 	// Evict removes Key from a cache, if it has the version of the Condition (R58).
 	Evict
@@ -105,7 +104,8 @@ var kinds = [math.MaxUint8 + 1]struct {
 	name     string      // see Kind.Name
 	operands operands
 	rewrites bool // may store the whole old value again
-	// perByte is set if Number is a position in the value: positions per byte.
+	// perByte is nonzero if Number is a position in the value. It is the number of positions in one byte, such as 8
+	// for a bit offset.
 	perByte int64
 }{
 	Put:            {level: level.First, name: "put", operands: valueOnly},

@@ -11,7 +11,7 @@ import (
 // in the format of the highest level among its commands (L2).
 func (c *Command) Level() level.Level {
 	if c.Kind == RaiseLevel {
-		// A replica that does not support the target must stop at this entry.
+		// Use the level being raised to, so that a replica which does not support that level stops at this entry.
 		return level.Of(uint64(c.Number))
 	}
 	if c.HeldUntil() != 0 {

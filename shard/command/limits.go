@@ -45,10 +45,11 @@ const (
 
 // For txn_steps.go.
 const (
-	// Limits of transactions over shards. They belong to the entry format.
-	// MaxTxnOps bounds the comparisons and operations of a LargeTxn or a part (X16).
+	// These are the limits of transactions over shards. They are part of the entry format.
+	//
+	// MaxTxnOps bounds the comparisons and operations of a LargeTxn, or of one shard's part of a transaction (X16).
 	MaxTxnOps = 65536
-	// MaxTxnKeys bounds the different keys of a transaction, and so its parts. Routers check it.
+	// MaxTxnKeys bounds the distinct keys of a transaction, and thus also the number of its shards. Routers check it.
 	MaxTxnKeys = 16384
 	// MaxWideOps replaces MaxTxnOps and MaxTxnKeys for a LargeTxn, from level.WideTxns on (X30).
 	MaxWideOps = 160 << 10
@@ -75,7 +76,7 @@ const (
 )
 
 const (
-	// MaxModeNote bounds Mode.Note, which each batch of the applier stores again.
+	// MaxModeNote bounds Mode.Note. It is small because the note is written again with each batch that is applied.
 	MaxModeNote = 512
 	// maxVersionFloor bounds the version that SetMode may ask for, so that later versions cannot overflow.
 	maxVersionFloor = 1 << 62

@@ -18,17 +18,19 @@ const (
 	Standby
 )
 
-// Mode is the part of a shard's state that a standby needs (B12, B13).
+// Mode says who may write a shard, and holds the replication progress if the cluster is a standby (B12, B13).
 type Mode struct {
 	Kind ModeKind
-	// Epoch orders the modes of a shard, which accepts only a higher one.
+	// Epoch orders the modes of a shard. A shard accepts a new mode only if its Epoch is higher than that of the
+	// current mode.
 	Epoch uint64
 	// Note is where a standby keeps its progress, beside the data that it describes.
 	Note string
 }
 
-// MayFollow reports whether a shard in mode old accepts m. A promoted standby, which is recognised by its note,
-// never becomes a standby again, because clients may have written to it.
+// MayFollow reports whether a shard may change from the old mode to m. A promoted standby never becomes a standby
+// again, because clients may have written to it. It is recognised by a mode that has a Note but is not of the kind
+// Standby.
 func (m Mode) MayFollow(old Mode) bool {
 	promoted := old.Kind != Standby && old.Note != ""
 	return m.Epoch > old.Epoch && (m.Kind != Standby || !promoted)
@@ -52,8 +54,9 @@ func ParseMode(b []byte) (Mode, error) {
 	return Mode{Kind: ModeKind(b[0]), Epoch: epoch, Note: string(b[1+n:])}, nil
 }
 
-// ChangesKeys reports whether a client's command or an eviction may change a key, in either of its branches.
-// Reap does not count. Nor does TxnFinish, whose part was accepted before.
+// ChangesKeys reports whether the command is a client's write or an eviction that may change a key. For a
+// transaction, both branches count. Reap does not count. Nor does TxnFinish, because its writes were already accepted
+// with TxnPrepare.
 func (c *Command) ChangesKeys() bool {
 	for i := range c.Writes {
 		if kind := c.Writes[i].Kind; kind.IsWrite() || kind == Evict {

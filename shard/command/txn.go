@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Parts splits the Writes of a valid Txn. They hold the comparisons, the branch for when all of
-// them hold, and from index Number on the other branch.
+// Parts splits the Writes of a valid Txn into three. The comparisons come first, followed by the branch that runs if
+// they all hold. The else branch begins at index c.Number.
 func (c *Command) Parts() (compares, then, otherwise []Command) {
 	n := 0
 	for n < int(c.Number) && c.Writes[n].Kind.IsComparison() {

@@ -22,7 +22,8 @@ type Attempt struct {
 	// Home is a hash in the range of the shard that decides whether the attempt commits. That shard is called the
 	// home.
 	Home partition.Hash
-	// Limit is the home's time, in ms since 1970, from which the attempt cannot commit.
+	// Limit is the attempt's deadline, in ms since 1970 by the home shard's clock. From that time on, the attempt
+	// cannot commit.
 	Limit uint64
 }
 
@@ -34,8 +35,8 @@ type Step struct {
 	// The operands of TxnFinish.
 	Hash   partition.Hash // the hash by which the step was routed
 	Commit bool
-	// Else selects the branch of a TxnFinish. In a TxnDecide it says that a comparison of another
-	// part has failed, on a key with Hash.
+	// Else, in a TxnFinish, selects the else branch. In a TxnDecide it says that a comparison has failed in another
+	// shard; the field Hash then holds the hash of the compared key.
 	Else bool
 
 	// The operands of TxnDecide.
@@ -82,8 +83,8 @@ func (c *Command) Hashes() (hashes []partition.Hash) {
 	return hashes
 }
 
-// Accesses yields each key that a command names, and whether it may change that key. A DeleteRange
-// names none, and a CompareRange only its first.
+// Accesses yields each key that a command names, and whether the command may change that key. It yields nothing for a
+// DeleteRange, and only the first key of the range for a CompareRange.
 func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	return func(yield func([]byte, bool) bool) {
 		if (c.Kind.IsWrite() || c.Kind.IsRemoval()) && (!yield(c.Key, true) || !c.yieldSource(yield)) {

@@ -28,7 +28,8 @@ type edits struct {
 	series   edit.Series
 }
 
-// maxRuns bounds an edit, and so its memory and its record. A collection with more is read whole.
+// maxRuns bounds the runs in an edit, and thus its size in memory and in a backup. If a collection's edit has more
+// runs, the whole collection is read instead.
 const maxRuns = 256 << 10
 
 // Spans returns the ranges that were written between two cuts. Positions belong to hashes, not to shards,

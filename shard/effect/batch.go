@@ -41,9 +41,9 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 	return e.rollBackBatch(out)
 }
 
-// previousValues drops the previous values that exceed what a batch may return. The outcomes of its writes could
-// otherwise hold gigabytes. The values of failed writes are also counted separately, because only they are
-// returned after a rollback.
+// previousValues counts the bytes of the previous values that a batch returns, so that those beyond the limit can be
+// dropped. The batch's outcome could otherwise hold gigabytes. The values of failed writes are also counted
+// separately, because only they are returned after a rollback.
 type previousValues struct{ allBytes, failedBytes int }
 
 func (p *previousValues) add(out *Outcome) {
@@ -61,7 +61,7 @@ func (p *previousValues) add(out *Outcome) {
 	}
 }
 
-// rollBackBatch undoes a batch. Only the writes that prevented it keep their results.
+// rollBackBatch undoes a batch. Only the failed writes, which caused the rollback, keep their results.
 func (e *Evaluator) rollBackBatch(out Outcome) (Outcome, error) {
 	for i := range out.Writes {
 		if out.Writes[i].Applied {

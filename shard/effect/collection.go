@@ -13,7 +13,7 @@ type OpChange struct {
 	// Encoded is the op, and Code its code.
 	Encoded []byte
 	Code    collection.Code
-	// NowMs is the store's time at which it ran.
+	// NowMs is the value of Store.Now when the op ran.
 	NowMs uint64
 	// Created is set if the head is that of a new collection, which replaces whatever the key held.
 	Created bool
@@ -22,7 +22,7 @@ type OpChange struct {
 	tree.Changes
 	// Edit says which elements have changed; see collection.Result.
 	Edit []byte
-	// From is the key whose head a rename has taken, and nil for any other op.
+	// From is the source key of a rename. It is nil for any other op.
 	From []byte
 	// Work is what the op adds to the work of its batch or branch (C11).
 	Work int
@@ -70,7 +70,7 @@ func (o *Outcome) takeReply(c *command.Command, result *collection.Result) bool 
 	switch expected := uint64(c.Number); {
 	case expected == 0:
 		o.Reply = string(result.Reply)
-	case expected != result.Reply.Checksum(): // the router computed with another reply (C15)
+	case expected != result.Reply.Checksum(): // the router's script saw a different reply (C15)
 		o.Refusal = ReplyDiffers
 		return false
 	}
@@ -151,8 +151,9 @@ func visible(r *keys.Record) *keys.Record {
 	return &keys.Record{Type: r.Type, Version: r.Version, Expiry: r.Expiry}
 }
 
-// trialNodes are the nodes of one key in a dry run (see trial). A collection that the trial has created has no
-// ID, and needs none: it writes each node before it reads it.
+// trialNodes holds the tree nodes of one key during a dry run (see trial). A collection that the dry run has created
+// has no ID by which stored nodes could be found. It needs none, because all its nodes are in the map of written
+// nodes.
 type trialNodes struct {
 	written map[uint64][]byte
 	stored  collection.Nodes

@@ -30,7 +30,7 @@ func (e *Evaluator) reapFields(key []byte, stored *keys.Record) (Outcome, error)
 	return Outcome{Applied: true, Existed: true}, nil
 }
 
-// ReapedKey reports whether a Reap has removed an expired key, and not fields of a live one.
+// ReapedKey reports whether a Reap has removed a whole expired key, as opposed to expired fields of a live hash.
 func (o *Outcome) ReapedKey() bool { return o.Applied && !o.Existed }
 
 // LeftFields reports whether a batch of Reaps has run out of budget, so that expired fields remain for a later
@@ -44,8 +44,8 @@ func (o *Outcome) LeftFields() bool {
 	return false
 }
 
-// lacksOp reports whether an op is unknown at the store's level. An older leader may have proposed it, and all
-// replicas must refuse it as that leader does.
+// lacksOp reports whether an op does not exist at the shard's feature level. A leader of an older release may still
+// have proposed it. That leader refuses the op as unknown, so all other replicas must refuse it too.
 func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
 	return e.Store.Level() < level.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// rename is writeOp for collection.Rename. Nodes are found by the hash of their key and the ID in their
-// head, so within one hash they follow the head without being touched (C28).
+// rename executes a collection.Rename op, in place of writeOp. It moves only the collection's head. Nodes are stored
+// under the hash of the key and the ID in the head, and a rename changes neither (C28).
 func (e *Evaluator) rename(c *command.Command, op *collection.Op, stored *keys.Record, out *Outcome) error {
 	from := op.Arg(0)
 	if command.CheckKey(from) != nil || bytes.Equal(from, c.Key) || partition.Of(from) != partition.Of(c.Key) {

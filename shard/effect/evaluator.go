@@ -19,8 +19,8 @@ type Store interface {
 	// Nodes returns the nodes of the collection whose head Get has returned for a key, for the encoded
 	// op that is about to run. The result is used only until the next call of the Store.
 	Nodes(key []byte, head *keys.Record, op []byte) collection.Nodes
-	// AllowsBlindWrites reports whether the Write of a key may come without a Get. A plain put then
-	// reads nothing.
+	// AllowsBlindWrites reports whether Write may be called for a key without an earlier Get. If so, a plain put does
+	// not read the key.
 	AllowsBlindWrites(key []byte) bool
 	// Write stores a change and returns its version, or zero if versions come only with a commit.
 	Write(Change) (version uint64, err error)
@@ -28,7 +28,7 @@ type Store interface {
 	Version() uint64
 	// Now is the time from which TTLs count, in ms since 1970. It is read after the Get of a key.
 	Now() uint64
-	// Level is the feature level whose results the commands have (L3).
+	// Level returns the feature level that determines how commands behave (L3).
 	Level() level.Level
 	// Savepoint marks the state to which Rollback returns. Savepoints do not nest.
 	Savepoint()
@@ -46,7 +46,7 @@ type Editor interface {
 // Change is a new record for a key, or its deletion.
 type Change struct {
 	Key     []byte
-	Record  keys.Record // without a version; the head of a new collection also without an ID
+	Record  keys.Record // Record has no version yet. If it is the head of a new collection, it has no ID yet either.
 	Deleted bool
 	// Replaced is what Get returned, even if it has expired; nil in a blind write.
 	Replaced *keys.Record
@@ -55,14 +55,15 @@ type Change struct {
 	Expiry command.Expiry
 	// Op is nil unless Kind is Collection.
 	Op *OpChange
-	// Renamed marks the deletion of a head that another key has taken, together with its nodes.
+	// Renamed marks the deletion of a rename's source key. The collection and its nodes live on under the new key.
 	Renamed bool
 }
 
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
-	// Editor may be nil. The state machine must not set it, because it changes Work, on which outcomes depend.
+	// Editor may be nil. The state machine must leave it nil: editing in place changes the counted Work, and outcomes
+	// depend on Work.
 	Editor Editor
 	// RangesHold tests comparisons of ranges. Only the state machine sets it.
 	RangesHold func(ranges []command.Command) (bool, error)
@@ -77,11 +78,13 @@ type Evaluator struct {
 	// Copied is the part of Work that comes from string values. Created is by how much these strings have grown
 	// beyond the bytes that the commands carried. No outcome depends on either.
 	Copied, Created int
-	// OpRefusal is why the last op was refused, or zero. The outcome of an op that reads has only the text.
+	// OpRefusal is why the last op was refused, or zero. It is needed because the outcome of a read-only op holds
+	// only the error's text.
 	OpRefusal collection.Reason
 	// bytesRead counts the bytes of the values that commands needed, even if they had expired.
 	bytesRead uint64
-	// firstOwnVersion is the first version that the running part may write; zero outside RunPart.
+	// firstOwnVersion is the first version that the transaction part in RunPart may assign to a write. It is zero
+	// outside RunPart.
 	firstOwnVersion uint64
 }
 
@@ -123,7 +126,9 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	switch {
 	case c.Reads():
 		stored, expired, err = e.get(c.Key)
-	case !e.Store.AllowsBlindWrites(c.Key): // not counted, for it may differ between a part's prepare and finish
+	// This read is not added to bytesRead. Whether it is needed may change between a transaction's prepare and its
+	// finish, and both must count the same.
+	case !e.Store.AllowsBlindWrites(c.Key):
 		stored, expired, err = e.Store.Get(c.Key)
 	}
 	if err != nil {
@@ -281,8 +286,8 @@ func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	return Outcome{Applied: true}, err
 }
 
-// evict removes a record if it is still the one that the leader has chosen. A write since then has
-// made the key recent, or has taken its expiry away.
+// evict removes a record if it still has the version that the leader chose for eviction. If the key was written
+// since, it is recently used, and may have lost its expiry.
 func (e *Evaluator) evict(c *command.Command) (Outcome, error) {
 	stored, _, err := e.Store.Get(c.Key)
 	if err != nil || stored == nil || stored.Version != c.Condition.Version {

@@ -58,7 +58,8 @@ func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64,
 		at := int(c.Number / 8)
 		var b byte
 		b, out.OldBit = withBit(r.Value, c.Number, string(c.Value) == "1")
-		// As in Redis, a SetBit that changes no byte is no change for WATCH. Below level.Split it writes a new version.
+		// As in Redis, a SetBit that changes no byte keeps the version, so WATCH sees no change. Below the feature
+		// level level.Split, it still writes a new version.
 		if at < len(r.Value) && r.Value[at] == b && e.Store.Level() >= level.Split {
 			return r, keep
 		}
@@ -139,7 +140,8 @@ func withBit(value []byte, offset int64, set bool) (b, old byte) {
 	return b, old
 }
 
-// overwrite returns the value of a key with part at the offset, zero-padded if needed.
+// overwrite returns the value with the given bytes written at an offset. A value that is too short is padded with
+// zeros.
 func (e *Evaluator) overwrite(key, value []byte, at int, part []byte) ([]byte, Refusal) {
 	length := max(len(value), at+len(part))
 	if length > command.MaxValue {

@@ -19,25 +19,32 @@ type Outcome struct {
 	Else bool
 
 	// Each field of this group belongs to the kinds that it names. See Result.
-	OldBit     uint8             // SetBit
-	Type       collection.Type   // Read, CollectionRead: of the record
-	OpRefused  collection.Reason // Collection: why its reply is an error
-	Length     uint32            // Append, SetRange, reads: of the value afterwards; Reclaim: the records done
-	Deleted    uint32            // DeleteRange: the live keys that it removed; Reclaim: the nodes
-	FailedOp   uint32            // Txn: the index of the operation that rolled it back
-	FailedHash partition.Hash    // LargeTxn and parts: of the key of a comparison that failed (X18)
-	Sum        int64             // Increment
-	FloatSum   string            // IncrementFloat
-	Reply      string            // Collection, unless it has a checksum: a collection.Reply; SetMode: the encoded mode
-	ResumeKey  string            // DeleteRange: where the rest begins; empty at the end
-	Time       uint64            // Txn: the time from which the TTLs of its reads count
+	OldBit    uint8             // SetBit
+	Type      collection.Type   // Read, CollectionRead: of the record
+	OpRefused collection.Reason // Collection: why its reply is an error
+	// Length is the length of the value after an Append, a SetRange or a read. For Reclaim it counts the garbage
+	// records that are finished.
+	Length   uint32
+	Deleted  uint32 // DeleteRange: the live keys that it removed; Reclaim: the nodes
+	FailedOp uint32 // Txn: the index of the operation that rolled it back
+	// FailedHash is the hash of the key whose comparison has failed, for a LargeTxn or one shard's part of a
+	// transaction (X18).
+	FailedHash partition.Hash
+	Sum        int64  // Increment
+	FloatSum   string // IncrementFloat
+	// Reply is the collection.Reply of a Collection command, unless the command came with a checksum of its reply.
+	// For SetMode it is the encoded mode.
+	Reply     string
+	ResumeKey string // DeleteRange: where the rest begins; empty at the end
+	Time      uint64 // Txn: the time from which the TTLs of its reads count
 
 	// Version and Expiry are those of the record after the command; an Expiry of 0 means never.
 	Version, Expiry uint64
-	// Previous is the former record, if the command requested it or its condition did not hold.
-	// Of a CollectionRead, its value is the reply.
+	// Previous is the former record, if the command requested it or the command's condition did not hold. For a
+	// CollectionRead, Previous.Value is the op's reply.
 	Previous *keys.Record
-	// Omitted is the length of the value of Previous if that was dropped, because no response carries it.
+	// Omitted is the length of Previous.Value if OmitValue has dropped that value, which happens when no response
+	// will carry it.
 	Omitted uint32
 	// Writes are the outcomes of a Batch, or of the branch that a Txn ran. See Operations.
 	Writes []Outcome
@@ -62,7 +69,7 @@ func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 		return int64(o.Deleted), o.ResumeKey
 	case command.Txn, command.LargeTxn, command.TxnDecide:
 		return int64(o.FailedHash)<<32 | int64(o.FailedOp), ""
-	case AnyKind: // only those of one kind are set
+	case AnyKind: // only the fields of one kind are nonzero
 		return o.Sum + int64(o.Type)<<32 + int64(o.Length) + int64(o.OldBit) + int64(o.OpRefused), o.FloatSum + o.Reply
 	case command.Increment:
 		return o.Sum, ""
@@ -96,7 +103,7 @@ func (o *Outcome) SetResult(kind command.Kind, number int64, text string) {
 	}
 }
 
-// Operations returns the parts of c to which Writes belong.
+// Operations returns the operations of c whose outcomes are in o.Writes.
 func (o *Outcome) Operations(c *command.Command) []command.Command {
 	switch {
 	case !c.Kind.HasBranches():
@@ -132,8 +139,8 @@ func (o *Outcome) BytesReturned() (bytes int) {
 	return bytes
 }
 
-// Refusal says why a command could not be done, whatever its condition. Zero means none.
-// Sessions store the numbers, so a new one goes at the end.
+// Refusal says why a command could not be executed, for a reason other than its condition. Zero means that it was not
+// refused. Sessions store the numeric values, so add new values only at the end.
 type Refusal uint8
 
 const (
@@ -156,7 +163,7 @@ const (
 	Unsupported
 	// ShardEnded: the command follows the end of a shard that has split.
 	ShardEnded
-	// Locked: a prepared part holds a key of the command, which was not executed and may be retried
+	// Locked: a prepared transaction has locked a key of the command. The command was not executed and may be retried
 	// (X6). Outcome.Step has the lock.
 	Locked
 	// TxnsFull: the shard holds as many parts or decisions as it may (X3).

@@ -98,9 +98,9 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int) (
 	return Outcome{Applied: true, Writes: results}, nil
 }
 
-// rollBack undoes a branch, and replaces its results with ones from the unchanged state. A client
-// must not see a record that was rolled back, because a later write gets the same version. The
-// reads that this repeats count towards the limit on the branch's work.
+// rollBack undoes a branch, and recomputes its results from the unchanged state. A client must not see a record that
+// was rolled back, because a later write will reuse its version. The repeated reads count towards the limit on the
+// branch's work.
 func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int) (Outcome, error) {
 	if err := e.Store.Rollback(); err != nil {
 		return Outcome{}, err

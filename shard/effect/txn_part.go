@@ -13,12 +13,13 @@ import (
 // branch, and another part may roll it back. This file evaluates parts; package fsm keeps their locks and
 // decisions.
 
-// FailedElsewhere is the FailedOp of a part that another part has rolled back.
+// FailedElsewhere is the value of Outcome.FailedOp if the transaction was rolled back because of an operation in
+// another shard.
 const FailedElsewhere = math.MaxUint32
 
 // StepOutcome is the outcome of a step of a transaction over shards, or of a command that has met a lock.
 type StepOutcome struct {
-	// Lock is the one that the command has met.
+	// Lock is the lock that has blocked the command.
 	Lock *Lock
 
 	// Then and Otherwise say what a prepared part will do. Then is nil if a comparison has failed.
@@ -90,7 +91,9 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	}
 	returned, ops := 0, out.Operations(c)
 	for i := range ops {
-		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 { // a read with a version saw no write of this dry run
+		// The writes of a dry run have no versions. So a read that returned a version saw none of them, and is the
+		// same after a rollback.
+		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 {
 			continue
 		}
 		read, err := e.read(&ops[i])
@@ -111,10 +114,11 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	return b, nil
 }
 
-// RunPart executes one branch of a part. It rolls the branch back if that is refused here or in
-// the other parts (X4, X5).
+// RunPart executes one branch of this shard's part of a transaction. It rolls the branch back if the branch is
+// refused in this shard or in another (X4, X5).
 //
-// Prepare could not know the versions of the branch's writes, so no condition matches them.
+// A version condition never matches a version that the branch itself assigns. Prepare could not know those versions,
+// and RunPart must reach the same result as Prepare.
 func (e *Evaluator) RunPart(c *command.Command, otherwise bool, others *command.Others) (Outcome, error) {
 	e.firstOwnVersion = e.Store.Version() + 1
 	out, err := e.runPart(c, otherwise, others)

@@ -43,7 +43,8 @@ var ErrClosed = errors.New("engine: closed")
 // write before it begins. Any other error of a write leaves its outcome open,
 // and the engine refuses all further writes.
 type Engine interface {
-	// CreateSpace makes an empty space. It is as durable as a Commit without sync, and recovered before any later batch.
+	// CreateSpace creates an empty space. The creation is only as durable as a Commit without sync. If any later
+	// batch survives a crash, so does the space.
 	CreateSpace() (Space, error)
 	// DropSpace removes a space and its keys for good; durable on return.
 	// Views taken before stay readable until they are released. Local cannot be
@@ -100,8 +101,8 @@ type Importer interface {
 type Batch interface {
 	Put(s Space, key, value []byte)
 	Delete(s Space, key []byte)
-	// Journal adds a record, the concatenation of parts, to a batch that has writes. It takes less room
-	// if it follows the puts whose values it contains.
+	// Journal adds a journal record, which is the concatenation of the parts. The batch must also have writes. If the
+	// record contains the values of puts, add it after those puts, because it then takes less space.
 	Journal(key JournalKey, parts [][]byte)
 	// Len is the number of writes, Size their bytes.
 	Len() int
@@ -121,7 +122,7 @@ type View interface {
 	// only during that call. The keys are not read from one snapshot. A key that cannot be read
 	// fails alone: found is not called for it, and the first such error is returned.
 	GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error
-	// GetCached is GetMany that reads nothing from the disk. It may fail for any key with ErrNotCached.
+	// GetCached is like GetMany, but never reads from the disk. It may fail for any key with ErrNotCached.
 	GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error
 	// Iterate returns an iterator over lower <= key < upper as of this moment.
 	// A nil bound is open.
@@ -151,8 +152,8 @@ type Snapshot interface {
 // Size is an estimate. Overwritten and deleted values may count among the bytes
 // until they are compacted away.
 type Size struct {
-	Keys  uint64 // live ones; an engine may be set up to count only those of users
-	Bytes uint64 // on disk, compressed, and in memory
+	Keys  uint64 // Keys counts the live keys. An engine may be configured to count only user keys.
+	Bytes uint64 // the compressed bytes on disk plus the bytes in memory
 }
 
 // Iterator walks a snapshot of a space. It starts unpositioned: call First, Last or a Seek

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// writeCollection applies a change that stores a head, replaces one, or both (C6, C8). Every such change
-// passes here: ops, Put, Delete, Expire, Reap and range deletions, whether or not the head has expired.
-// Only the source of a rename does not, because its nodes live on.
+// writeCollection applies a change that stores a collection's head, replaces a head, or does both (C6, C8). All such
+// changes go through it: ops, Put, Delete, Expire, Reap and range deletions, even if the head has expired. The only
+// exception is the deletion of a rename's source key, whose nodes remain in use.
 func (m *Machine) writeCollection(c *effect.Change) error {
 	m.state.Sequence++
 	version := m.state.Version()
@@ -83,11 +83,11 @@ func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	return out, nil
 }
 
-// unkept returns the reason to roll back a command that has just run, or zero. A write to a collection may stay
-// only if the session can store its outcome, because a retry could otherwise not return what was popped (C12).
-// The outcome must not change afterwards.
+// unkept returns the reason to roll back a command that has just run, or zero. A write to a collection is rolled back
+// if the session cannot store its outcome. Otherwise the retry of a pop, for example, could not return the popped
+// elements (C12). The outcome must not change after this check.
 //
-// The rule also holds without a session, and so bounds the size of responses.
+// The rule also applies to commands without a session, and so bounds the size of responses.
 func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal {
 	if !out.Applied || !c.HasOps(out.Else) {
 		return 0

@@ -31,13 +31,15 @@ type cached struct {
 	user   uint64
 	key    []byte // in the engine
 	record keys.Record
-	gone   bool // forgotten; the entry stays, because an emptied queue is soon written again
-	next   *cached
+	// gone is set once the record is invalidated. The entry stays for reuse, because a key such as an emptied queue
+	// is soon written again.
+	gone bool
+	next *cached
 }
 
 func (c *cached) size() int { return cachedOverhead + len(c.key) + cap(c.record.Value) }
 
-// NewCache returns a cache of up to so many bytes of heads and nodes.
+// NewCache returns a cache for heads and nodes. limit is its size in bytes.
 func NewCache(limit int) *Cache { return &Cache{limit: limit, byHash: map[uint64]*cached{}} }
 
 // Bytes is the memory in use.
@@ -118,7 +120,7 @@ func (u *cacheUser) keep(key []byte, r keys.Record) {
 	c.shrink()
 }
 
-// forget invalidates a cached record. Call it after every write of a key or a node that is not passed to keep.
+// forget invalidates a cached record. After every write of a key or a node, call either cacheUser.keep or forget.
 func (u *cacheUser) forget(key []byte) {
 	if u.number == 0 {
 		return

@@ -42,8 +42,9 @@ func (m *Machine) TakeGarbage() bool {
 	return flushed
 }
 
-// Reclaim returns the command that works on 1 to command.MaxReclaim garbage records, in their order. Its
-// outcome says how many nodes it has deleted, and how many of the first records are gone.
+// Reclaim returns the command that deletes the nodes listed in some garbage records, in the given order. There must
+// be 1 to command.MaxReclaim records. The command's outcome says how many nodes it has deleted, and how many records
+// from the start of the list it has finished.
 func Reclaim(garbage []keys.TreeKey) command.Command {
 	c := command.Command{Kind: command.Reclaim, Value: make([]byte, 0, len(garbage)*keys.TreeKeyBytes)}
 	for i := range garbage {
@@ -52,8 +53,8 @@ func Reclaim(garbage []keys.TreeKey) command.Command {
 	return c
 }
 
-// reclaim applies a Reclaim. A record that does not exist counts as done: an earlier leader may have
-// proposed it too.
+// reclaim applies a Reclaim command. A garbage record that does not exist counts as done, because an earlier leader
+// may have proposed a Reclaim for the same record.
 func (m *Machine) reclaim(c *command.Command) (effect.Outcome, error) {
 	out := effect.Outcome{Applied: true}
 	for named := range slices.Chunk(c.Value, keys.TreeKeyBytes) {
@@ -102,8 +103,8 @@ func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, e
 	return true, nil
 }
 
-// deleteNode deletes an unreachable node and returns its children. One that is missing holds no data that
-// a client could ask for, so it does not stop the store. It adds the node's part of the NodeSum to counted.
+// deleteNode deletes an unreachable node and returns its children. It adds the node's share of the collection's
+// NodeSum to *counted. A missing node is not an error that stops the store, because no client could ask for its data.
 func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *uint64) (children []uint64, err error) {
 	key := keys.NodeKey(hash, id, number)
 	var data []byte

@@ -79,8 +79,8 @@ func (t *trees) clear() {
 	t.bytes = 0
 }
 
-// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data. With keep,
-// a node that it reads from the engine enters the cache.
+// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data. If keep is true, a
+// node that is read from the engine is also cached.
 func (m *Machine) readTree(key keys.TreeKey, keep bool) (data []byte, found bool, err error) {
 	if at, changed := m.trees.newest[key]; changed {
 		c := &m.trees.changes[at]
@@ -101,8 +101,8 @@ func (m *Machine) readTree(key keys.TreeKey, keep bool) (data []byte, found bool
 	return data, true, err
 }
 
-// worthKeeping reports whether a node should be cached. A large value should not: few ops read one, and its
-// bytes may be part of a log entry.
+// worthKeeping reports whether a node should be cached. Nodes that hold a large value are not cached: few ops read
+// them, and their bytes may be part of a log entry.
 func worthKeeping(number uint64) bool { return !tree.IsValue(number) }
 
 // flushTrees writes the last change of each node and garbage record.

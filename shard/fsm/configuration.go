@@ -29,7 +29,7 @@ type Configuration struct {
 // Joint reports whether two majorities are needed.
 func (c *Configuration) Joint() bool { return len(c.VotersOutgoing) > 0 }
 
-// Votes reports whether id is a voter, ignoring the outgoing half.
+// Votes reports whether id is a voter. In a joint configuration, only the incoming voters count.
 func (c *Configuration) Votes(id ident.PeerID) bool { return slices.Contains(c.Voters, uint64(id)) }
 
 // Has reports whether id is a voter or learner and the configuration is not joint.
@@ -104,8 +104,8 @@ type Reconfiguration struct {
 	Conf   Configuration
 }
 
-// Left reports whether the ID, or a newer one of its store, has left the group. Such an ID
-// never returns (R7a).
+// Left reports whether this replica ID, or a higher ID of the same store, has left the group. Such an ID never
+// returns (R7a).
 func (c *Configuration) Left(id ident.PeerID) bool {
 	for _, gone := range c.Departed {
 		if gone.Store() == id.Store() {
@@ -115,8 +115,8 @@ func (c *Configuration) Left(id ident.PeerID) bool {
 	return false
 }
 
-// depart adds the former members that have left to Departed. It copies the slice, which other
-// configurations share.
+// depart records in c.Departed which of the former members are no longer members. It first copies c.Departed, because
+// other configurations share that slice.
 func (c *Configuration) depart(former []ident.PeerID) {
 	members := c.Members()
 	for _, id := range former {

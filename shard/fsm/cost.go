@@ -1,7 +1,7 @@
 package fsm
 
-// Cost is what applying a command took. It is no part of the outcome: a retry that its session answers
-// costs nothing.
+// Cost is the work that applying a command took. It is not part of the stored outcome, because a retry that is
+// answered from the session costs nothing.
 type Cost struct {
 	// Work is the command's share of effect.Evaluator.Work (C11), but with the bytes of string values divided by
 	// copyDiscount.
@@ -22,15 +22,16 @@ func (m *Machine) cost(workBefore int) Cost {
 	return Cost{Work: uint32(e.Work - workBefore - e.Copied + e.Copied/copyDiscount), CreatedBytes: uint32(e.Created)}
 }
 
-// Pauser lets other machines work in the middle of a long run, even of one op. Pause must not use the
-// machine that calls it. Its error ends the run.
+// Pauser lets other state machines work while one machine applies a long run of entries, even in the middle of an op.
+// Pause must not use the machine that calls it. An error from Pause ends the run.
 type Pauser interface{ Pause() error }
 
 // pauses decides when a run of entries calls its Pauser.
 type pauses struct {
 	pauser                Pauser
 	everyBytes, readBytes int
-	// atRecords is set while a command has so many keys that their records count like nodes.
+	// atRecords is set during a command with very many keys. Reads of records then count towards the next pause, as
+	// reads of tree nodes always do.
 	atRecords bool
 }
 

@@ -27,7 +27,8 @@ import (
 type counters struct {
 	cursor, storedCursor keys.Cursor
 	byNamespace          map[string]*namespaceCounters
-	// changes are the changes of counters since the last Flush. A rollback and the Track of a split need them.
+	// changes lists the changes to counters since the last Flush. A rollback uses the list to undo them. During a
+	// split, the list is also used to update the counters of the children.
 	changes []counterChange
 }
 
@@ -114,11 +115,12 @@ func (c *counters) shrink() {
 	}
 }
 
-// IsCounted reports whether the counters are complete. The machine must have applied a run.
+// IsCounted reports whether the counters include all of the shard's data. It may be called only after the machine has
+// applied a run of entries.
 func (m *Machine) IsCounted() bool { return m.counters.cursor == keys.CountedAll }
 
-// ReadCounters answers a request from a view. It may run on any goroutine: the cursor is read first, and
-// counters that are complete stay so.
+// ReadCounters answers a request for counters from a view. It may run on any goroutine. It first checks the stored
+// cursor to see that the counters are complete, and complete counters never become incomplete again.
 func ReadCounters(view engine.View, r *kvpb.CountersRequest) (*kvpb.CountersResponse, error) {
 	cursor, err := readCursor(view)
 	if err != nil || cursor != keys.CountedAll {

@@ -39,7 +39,7 @@ func ReasonOf(t testing.TB, err error) kvpb.Reason {
 	return d.Reason
 }
 
-// KeysOfStores returns a key that each of the first n stores leads.
+// KeysOfStores returns one key for each of the first n stores, from a shard which that store leads.
 func KeysOfStores(h *Fixture, n int) []string {
 	keys := make([]string, n)
 	for i, missing := 0, n; missing > 0; i++ {

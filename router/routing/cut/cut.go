@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Cut says where the snapshots of one moment are. It is all that a router needs to read them (B4).
+// Cut is a consistent snapshot of all shards at one moment. It says which store holds each shard's snapshot, which is
+// all that a router needs to read them (B4).
 type Cut struct {
 	Cluster ident.ClusterID
 	ID      uint64
@@ -44,7 +45,7 @@ func (c *Cut) Pieces(hashes partition.Range) (pieces []parts.Piece) {
 	return pieces
 }
 
-// Page returns the request for a page of a pin. It renews that pin.
+// Page returns the request for a scan page from a pinned snapshot. The request also postpones the snapshot's expiry.
 func (c *Cut) Page(p Pin, page *kvpb.ScanPageRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, Page: page}}}
 }
@@ -57,7 +58,7 @@ func (c *Cut) PinAt(hash partition.Hash) Pin {
 	return c.Pins[sort.Search(len(c.Pins), func(i int) bool { return c.Pins[i].Hashes.Last >= hash })]
 }
 
-// Get returns the request for an op that reads a key of a pin. It renews that pin.
+// Get returns the request that reads a key from a pinned snapshot. The request also postpones the snapshot's expiry.
 func (c *Cut) Get(p Pin, get *kvpb.GetRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinGet{PinGet: &kvpb.PinGetRequest{Cut: c.ID, Index: p.Index, Get: get}}}
 }
@@ -72,7 +73,8 @@ func (c *Cut) Positions() (all []*kvpb.CutPosition) {
 	return all
 }
 
-// Changes returns the request for a page of the records that a pin has after a position (B9). It renews that pin.
+// Changes returns the request for a page of those records in a pinned snapshot that were changed after a position
+// (B9). The request also postpones the snapshot's expiry.
 func (c *Cut) Changes(p Pin, after *kvpb.CutPosition) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, ChangedAfter: after}}}
 }

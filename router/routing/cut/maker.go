@@ -81,7 +81,7 @@ type Work struct {
 type Step struct {
 	Request *kvpb.Request
 	Pin     parts.Pin
-	// Store is the only store that can answer. Zero stands for the shard's leader.
+	// Store is the store to which the request must go. If it is zero, the request goes to the shard's leader.
 	Store    ident.StoreID
 	Deadline time.Time
 
@@ -120,7 +120,7 @@ func (m *Maker) Next(now time.Time, table *routes.Table) Work {
 	}
 }
 
-// begin drains the shards of a table, which cover every hash.
+// begin starts an attempt by sending the Drain step to every shard in the table.
 func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 	all := table.Routes()
 	a := &attempt{
@@ -170,8 +170,8 @@ func (m *Maker) advance(now time.Time) (work Work) {
 	return work
 }
 
-// abort releases each shard of a failed attempt as soon as its store is known, because writes may be
-// waiting there. After the last response it plans the next attempt.
+// abort sends Release to each shard of a failed attempt as soon as the shard's store is known, because the attempt
+// may be holding back writes there. After the last response it schedules the next attempt.
 func (m *Maker) abort(now time.Time) (work Work) {
 	a := m.attempt
 	for i, pin := range a.cut.Pins {
@@ -193,7 +193,8 @@ func (m *Maker) abort(now time.Time) (work Work) {
 	return work
 }
 
-// backoff has jitter, so that the cuts of two routers do not collide again.
+// backoff returns the wait before the next attempt. It is randomized, so that the cuts of two routers do not collide
+// again.
 func (m *Maker) backoff(why *kvpb.ErrorDetail) time.Duration {
 	wait := backoff.Delay(m.config.FirstBackoff, m.config.MaxBackoff, m.attempts-1, m.config.Random())
 	return max(wait, time.Duration(why.RetryAfterMs)*time.Millisecond)

@@ -143,8 +143,8 @@ func (b *Batch) Answered(p *BatchPart, r *kvpb.Response) {
 	}
 }
 
-// fail gives a write an error, unless that would hide the result or the possible effect of an
-// earlier part.
+// fail sets the answer of write i to an error. It keeps an earlier answer that is a result from a shard's log, or
+// that says that the write may have taken effect.
 func (b *Batch) fail(i int, d *kvpb.ErrorDetail) {
 	former := b.answers[i].GetError()
 	if b.writes[i].hasResult || former != nil && former.Kind != kvpb.Kind_KIND_REFUSED {

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Deletion is the progress of a range deletion. It visits the shards in the order of their hashes,
-// one step at a time.
+// Deletion is the progress of a range deletion. It visits the shards in the order of their hashes, one step at a
+// time.
 //
-// It records progress by hashes and not by shards, so any table can say where the next step goes.
-// A step that has moved must be repeated in the same session: Next then names the first child. If
-// the parent had applied the step, the child returns that outcome and its keys are counted once.
-// The other child gets a new step from the same key.
+// It records progress by hashes and not by shards, so any route table can say where the next step goes. If a shard
+// splits during a step, the caller must repeat the step in the same session, and Next names the first child. If the
+// parent had applied the step, that child returns the stored outcome, so the deleted keys are counted once. The other
+// child gets a new step from the same key.
 type Deletion struct {
 	start []byte
 	// remaining holds the hashes that are not done.
@@ -32,7 +32,7 @@ type Checkpoint struct {
 	Key    []byte
 }
 
-// NewDeletion begins a deletion of the keys from start on that have one of the hashes.
+// NewDeletion begins a deletion of the keys whose hashes are in the given range. start is the first key to delete.
 func NewDeletion(hashes partition.Range, start []byte) *Deletion {
 	return &Deletion{start: start, remaining: hashes}
 }

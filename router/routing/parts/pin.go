@@ -24,8 +24,8 @@ func (p Pin) Route(table *routes.Table) *routes.Route {
 	return route
 }
 
-// Doubt is an attempt at a write that may have taken effect before its part moved. The shards that
-// take over hold its outcome if it did, and only their responses settle it (R36).
+// Doubt records an attempt at a write that may have taken effect before its shard was replaced, as by a split. If it
+// did, the new shards have inherited its outcome. Only their responses can tell (R36).
 type Doubt struct {
 	// Err is why the outcome is unknown. It replaces any later refusal.
 	Err *kvpb.ErrorDetail

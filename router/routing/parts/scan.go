@@ -19,11 +19,11 @@ func HashesOf(prefix []byte) partition.Range {
 	return partition.Whole
 }
 
-// Piece is the part of a scan that reads some hashes from one shard.
+// Piece is the part of a scan that reads a range of hashes from one shard.
 //
-// The pieces of a scan never overlap, and each has its own position among the keys. A piece that
-// has moved is divided again, and the new ones continue from its position. Pieces are never joined:
-// if a parent returns, each piece of a child reads from the parent and keeps its own records.
+// The pieces of a scan never overlap, and each has its own position among the keys. When a piece's shard splits, the
+// piece is divided, and the new pieces continue from its position. Pieces are never joined. If a split is undone,
+// each child's piece reads from the parent and keeps only the records of its own hashes.
 type Piece struct {
 	Pin    Pin
 	Hashes partition.Range
@@ -78,7 +78,8 @@ func ByLeader(pieces []Piece) (groups [][]Piece) {
 	return groups
 }
 
-// Others names the shards of a group for a request to one of them.
+// Others lists the shards of a group other than the target shard, for a request that asks the target's store to merge
+// them all.
 func Others(group []Piece, target ident.ShardID) *kvpb.Targets {
 	n := len(group) - 1
 	others := &kvpb.Targets{Shards: make([]uint64, 0, n), Generations: make([]uint32, 0, n), Versions: make([]uint64, 0, n)}

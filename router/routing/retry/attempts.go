@@ -26,9 +26,9 @@ type Kind uint8
 const (
 	// Ordinary requests go to the leader of their shard, or to any replica if they are stale reads.
 	Ordinary Kind = iota
-	// AtStore requests go to one store, whichever leads the shard and even if it has split.
+	// AtStore requests go to one fixed store, even if another store leads the shard or the shard has split.
 	AtStore
-	// FeedPage is a page of changes, which a store holds until there is one.
+	// FeedPage is a request for a page of changes. A store holds it until there is a change.
 	FeedPage
 	// KeyWait is a Wait, which a store holds until its key changes.
 	KeyWait
@@ -45,7 +45,8 @@ func (k Kind) Held() bool { return k == FeedPage || k == KeyWait }
 type Attempts struct {
 	// The sender sets these fields before the first attempt.
 	Kind Kind
-	// HoldsLocks is set for a step that must not wait, neither at a lock nor for a leader (X3).
+	// HoldsLocks is set for a step of a transaction that holds locks. Such a step must wait neither for another lock
+	// nor for a leader (X3).
 	HoldsLocks bool
 	// FailFast is set if other work waits for the request. The request then fails instead of waiting for a shard
 	// without a leader, unless an attempt may have taken effect (X26).
@@ -53,7 +54,8 @@ type Attempts struct {
 	// OwnSession is set if the write is in the router's session, so that the router may correct its timestamp.
 	OwnSession bool
 
-	// Doubt is set while an attempt may have taken effect. A sender may also inherit it.
+	// Doubt is the error of an attempt that may have taken effect, or nil. The sender may set it from an earlier
+	// request with the same writes.
 	Doubt *kvpb.ErrorDetail
 	// LastErr is why the last attempt has failed. It is nil before the first.
 	LastErr *kvpb.ErrorDetail
@@ -90,9 +92,9 @@ func (a *Attempts) Begin(r *kvpb.Request) {
 // Writes reports whether the request needs a session.
 func (a *Attempts) Writes() bool { return a.write }
 
-// Choose sets the Store of the next attempt, and reports whether the shard has any. The leader comes
-// first. After failures the attempts rotate through the replicas and follow their hints, until the
-// known leader changes.
+// Choose sets a.Store for the next attempt. It returns false if the shard has no store. The leader is tried first.
+// After failures, the attempts rotate through the replicas and follow their leader hints, until the known leader
+// changes.
 func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 	if !route.SameLeader(a.Route) {
 		a.failed, a.hinted = 0, 0

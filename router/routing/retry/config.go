@@ -25,7 +25,8 @@ const (
 	// and 0.3 s in all. A waiting request then costs a store less than if it were served.
 	shortBackoff     = 6 * time.Millisecond
 	maxShortBackoffs = 50
-	// keyWaitBackoff is the least backoff of a Wait. A store that fails may have held thousands.
+	// keyWaitBackoff is the shortest backoff of a Wait. It is long because a failed store may have held thousands of
+	// Waits, which all retry.
 	keyWaitBackoff = 100 * time.Millisecond
 )
 
@@ -39,7 +40,7 @@ type Config struct {
 
 	// Each backoff is twice the one before, from FirstBackoff up to MaxBackoff. Default 2 ms and 200 ms.
 	FirstBackoff, MaxBackoff time.Duration
-	// LeaderlessAfter is how long a request looks for a leader before it marks the shard's route (X26).
+	// LeaderlessAfter is how long a request looks for a leader before it marks the shard's route as leaderless (X26).
 	// Default 150 ms: the election after a crash usually takes less.
 	LeaderlessAfter time.Duration
 }

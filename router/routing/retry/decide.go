@@ -15,7 +15,7 @@ type Action uint8
 
 // The actions.
 const (
-	// Fail ends the request with the Failure of LastErr.
+	// Fail ends the request with the error that Attempts.Failure returns for LastErr.
 	Fail Action = iota
 	// GiveUp ends the request as its deadline would, because its shard has no leader.
 	GiveUp
@@ -37,14 +37,14 @@ type Decision struct {
 	Lock *kvpb.TxnLock
 }
 
-// AfterError decides after an error response, which it may change. age is the time since the request began.
+// AfterError decides what to do after an error response. It may modify d. age is the time since the request began.
 func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration) Decision {
 	a.LastErr = d
 	if d.Store == 0 {
 		d.Store = uint64(a.Store)
 	}
 	successors := d.Successors
-	d.Successors = nil // they are for routers: a client has no use for replica IDs
+	d.Successors = nil // only routers need the successors and their replica IDs
 	switch {
 	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE && len(successors) > 0:
 		return a.afterSplit(c, successors, age)
@@ -73,7 +73,8 @@ func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.
 	if parts.PinOf(a.Route).Route(c.Routes.Table()) != nil {
 		return a.later(c, otherStore, 0, age) // the split was undone, and this store does not know that yet
 	}
-	a.fastRetries = 0 // refusals only raise range versions, so this cannot loop
+	// Resetting the count cannot cause an endless loop, because each such refusal raises the route's range version.
+	a.fastRetries = 0
 	return a.now(Now)
 }
 
@@ -82,7 +83,8 @@ func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.
 // not see it (X21).
 func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 	d := a.LastErr
-	if a.HoldsLocks || d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil { // a cut waits until the shard takes cuts again
+	// A step of a cut (a consistent snapshot) is retried even if it was shed, until the shard accepts cuts again.
+	if a.HoldsLocks || d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil {
 		return Decision{Action: Fail}
 	}
 	lock := d.Lock
@@ -124,9 +126,9 @@ const (
 	otherStore
 )
 
-// whereAfter classifies an error. Reads and refused requests had no effect, and are safe to retry. So is
-// a write with an unknown outcome, because it has a session, unless it has hit a fault, or its deadline
-// or session has expired.
+// whereAfter returns where a request may succeed after an error. Reads and refused requests had no effect, and are
+// safe to retry. A write with an unknown outcome is safe to retry too, because its session deduplicates it. Such a
+// write is not retried after a fault, or once its deadline or session has expired.
 func (a *Attempts) whereAfter(d *kvpb.ErrorDetail) target {
 	if d.Kind != kvpb.Kind_KIND_REFUSED {
 		if a.write && !isResolvable(d) {
@@ -151,7 +153,8 @@ func isResolvable(d *kvpb.ErrorDetail) bool {
 		(d.Reason == kvpb.Reason_REASON_LEADERSHIP_LOST || d.Reason == kvpb.Reason_REASON_CONNECTION_LOST)
 }
 
-// WaitsAtStore reports whether the last attempt has found its store, which could not serve it yet.
+// WaitsAtStore reports whether the last attempt reached the right store, but that store could not serve the request
+// yet.
 func (a *Attempts) WaitsAtStore() bool { return a.whereAfter(a.LastErr) == sameStore }
 
 // hasBetterRoute reports whether the table has learned, during the last attempt, where the request
@@ -182,7 +185,8 @@ func (a *Attempts) AfterLoss(c *Config, why *kvpb.ErrorDetail, age time.Duration
 	return a.later(c, otherStore, 0, age)
 }
 
-// AfterUnsent decides after an attempt that has not left the router. why is a refusal.
+// AfterUnsent decides what to do after an attempt that never left the router. The error must be of the kind
+// "refused".
 func (a *Attempts) AfterUnsent(c *Config, why *kvpb.ErrorDetail, age time.Duration) Decision {
 	a.LastErr = why
 	return a.later(c, a.whereAfter(why), 0, age)
@@ -201,7 +205,7 @@ func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) De
 		atLeast = max(atLeast, keyWaitBackoff)
 	}
 	a.fastRetries = 0
-	if where == otherStore || a.failed > 0 { // wait only for the known leader
+	if where == otherStore || a.failed > 0 { // Stay with the same store only if it is the known leader.
 		a.failed++
 	}
 	wait := max(atLeast, a.nextBackoff(c, where))

@@ -49,8 +49,8 @@ func (c *Cache) Cluster() ident.ClusterID {
 // errNoTable is normal in a new cluster, whose first full update has no shards.
 var errNoTable = errors.New("the placement driver sent changes before a table")
 
-// Watch follows the source until ctx ends. It calls learned with each new table, from one
-// goroutine.
+// Watch applies the updates from the source until ctx ends. It passes each new table to the callback, always from the
+// same goroutine.
 func (c *Cache) Watch(ctx context.Context, from Source, learned func(*Table), log *slog.Logger) {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.MaxInterval = 50*time.Millisecond, 2*time.Second
@@ -122,9 +122,11 @@ func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 	})
 }
 
-// Confirm records that a store has responded as leader, and clears the mark of MarkLeaderless. was is the route
-// that the request used, which may name another leader. Responses carry no term. But if the cached term had
-// another known leader, this store must lead a later term, so only a report of a later term may override it.
+// Confirm records that a store has responded as leader, and clears the route's Leaderless flag. The first argument is
+// the route that the request used, which may name another leader.
+//
+// Responses carry no term. But if the cached term had another known leader, this store must lead a later term. From
+// then on, only a report of a later term than the cached one may replace this store as leader.
 func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
 	if was.Leader == leader && !was.Leaderless {
 		return
@@ -137,8 +139,8 @@ func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
 	})
 }
 
-// MarkLeaderless records that a request has looked for the shard's leader in vain. Confirm and news of a
-// leader take that back.
+// MarkLeaderless records that a request has looked for the shard's leader without success. The mark is cleared by
+// Confirm, or by a report of a leader.
 func (c *Cache) MarkLeaderless(was *Route) {
 	c.amend(was.Shard, func(r *Route) bool {
 		changed := !r.Leaderless && r.SameLeader(was)
@@ -147,7 +149,8 @@ func (c *Cache) MarkLeaderless(was *Route) {
 	})
 }
 
-// amend publishes a changed copy of a route if change says so.
+// amend calls the given function on a copy of a shard's route. If the function returns true, amend publishes the
+// copy.
 func (c *Cache) amend(shard ident.ShardID, change func(*Route) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -37,7 +37,7 @@ type Route struct {
 	Epoch *metapb.Epoch
 	// Target is what requests carry: the shard and the epoch.
 	Target *kvpb.Target
-	// Stores host a replica that may lead, in the order of the peers.
+	// Stores lists the stores with a replica that may become leader, in the order of the shard's peers.
 	Stores []ident.StoreID
 	// Leader is zero if unknown.
 	Leader ident.StoreID
@@ -110,12 +110,13 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	return next, nil
 }
 
-// precedesRebuild reports whether an update is the first of a placement driver whose records were
-// rebuilt or imported. Those may lack a split or a recovery that only lost stores knew, so no later
-// route would supersede the cached one. The router then starts from the update alone (S19).
+// precedesRebuild reports whether u is the first update from a placement driver whose records were rebuilt or
+// imported. The router must then discard its cached routes (S19). The new records may lack a split or a recovery that
+// only lost stores knew of, so no later update would supersede the cached route.
 //
-// Such a driver skips 2^32 terms (R51). Terms are revisions of etcd, so elections hardly ever raise
-// the upper half of the number. If one does, the stores teach the router their splits again.
+// Such a driver skips 2^32 terms (R51), which shows in the upper half of the number. Terms are etcd revisions, so an
+// ordinary election hardly ever changes that half. If it does, the router learns of recent splits from the stores
+// again.
 func (t *Table) precedesRebuild(u *pdpb.RouteUpdate) bool {
 	return u.Full && u.Version.GetRevision()/ident.DriverTermJump > t.Version.GetRevision()/ident.DriverTermJump
 }
@@ -155,7 +156,7 @@ func (t *Table) parse(u *pdpb.RouteUpdate) ([]*Route, error) {
 	if !u.Full {
 		return routes, nil
 	}
-	_, err := cover(routes) // cached routes must not hide a gap
+	_, err := cover(routes) // A full update must cover all hashes by itself, without the cached routes.
 	return routes, err
 }
 

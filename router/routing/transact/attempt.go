@@ -33,11 +33,12 @@ type attempt struct {
 	// decide is the TxnDecide. If its outcome is unknown, ask is the latest TxnAbort, whose response shows that
 	// outcome.
 	decide, ask *Step
-	askAt       time.Time // when to ask again, if ask is nil
-	lastAsk     bool      // the client already has its result, so a failed ask is not repeated
-	// decision is nil if the parts are dropped without one.
+	askAt       time.Time // when to send the next TxnAbort, if a.ask is nil
+	lastAsk     bool      // lastAsk is set if the client already has its result. A failed TxnAbort is then not repeated.
+	// decision is the home shard's decision. It is nil if the router drops the prepared parts without a decision.
 	decision *kvpb.TxnDecision
-	// background says that nothing waits for the responses to TxnFinish, so they are not worth a sync (X22).
+	// background is set if nothing waits for the responses to TxnFinish. Stores then need not sync just to send them
+	// (X22).
 	background bool
 }
 
@@ -92,8 +93,8 @@ func (a *attempt) advance(t *Txn) bool {
 	return a.stage == finishing && a.finish(t)
 }
 
-// awaitPrepares sends TxnDecide once all parts are prepared. The first failure aborts at once, so
-// that the attempt holds no lock while it waits.
+// awaitPrepares sends TxnDecide once all parts are prepared. If any TxnPrepare fails, it aborts the attempt at once,
+// so that the transaction holds no lock while it waits to retry.
 func (a *attempt) awaitPrepares(t *Txn) {
 	prepared := 0
 	for _, p := range a.others {
@@ -115,7 +116,7 @@ func (a *attempt) awaitPrepares(t *Txn) {
 	a.stage = deciding
 }
 
-// accept takes the response to a TxnPrepare, once.
+// accept records a participant's response to TxnPrepare. It does nothing if the response is already recorded.
 func (a *attempt) accept(p participant) {
 	if p.Prepared != nil {
 		return
@@ -129,8 +130,8 @@ func (a *attempt) accept(p participant) {
 	a.elseBytes = limitValues(p.Prepared.ElseBranch, a.elseBytes)
 }
 
-// limitValues adds the size of the values that one shard returns for a branch to sum, and returns the new sum.
-// Beyond the limit it drops the values, because the home shard will refuse that branch anyway. So the router's
+// limitValues returns sum plus the size of the values that one shard has returned for a branch. Once the total
+// exceeds the limit it drops the values, because the home shard will refuse that branch anyway. So the router's
 // memory does not grow with the number of shards.
 func limitValues(b *kvpb.TxnBranch, sum int) int {
 	for _, r := range b.GetResults() {
@@ -144,7 +145,8 @@ func limitValues(b *kvpb.TxnBranch, sum int) int {
 	return sum
 }
 
-// omitValues is limitValues for a batch, which is applied without the previous values that do not fit.
+// omitValues is like limitValues, but for an atomic batch. A batch is still applied if its previous values exceed the
+// limit; the response omits those that do not fit.
 func omitValues(b *kvpb.TxnBranch, sum int) int {
 	for _, r := range b.GetResults() {
 		sum += len(r.Previous.GetValue())
@@ -166,8 +168,8 @@ func (a *attempt) handleDecide(t *Txn) {
 	}
 }
 
-// askHome sends TxnAbort until the home says what came of the TxnDecide (X10). It returns false if
-// it gives up.
+// askHome resolves a TxnDecide whose outcome is unknown. It sends TxnAbort to the home shard until that shard reports
+// its decision (X10). It returns false if it gives up.
 func (a *attempt) askHome(t *Txn) bool {
 	switch ask := a.ask; {
 	case ask == nil:
@@ -249,11 +251,11 @@ func (a *attempt) awaitsVersions(t *Txn) bool {
 	})
 }
 
-// abort ends an attempt that cannot commit because of a step, and decides whether another follows.
+// abort ends an attempt that cannot commit because a step has failed, and decides whether to make another attempt.
 func (a *attempt) abort(t *Txn, failed *Step) {
 	a.stage = finishing
 	switch d := failed.err; {
-	case failed.moved: // the next phase has the new routes
+	case failed.moved: // the shard was replaced; the retry uses the new routes
 	case d.Lock != nil:
 		t.conflict(d.Lock)
 	case t.lacksTransactions(d):
@@ -279,8 +281,8 @@ func (a *attempt) noteLock(t *Txn, lock *kvpb.TxnLock) {
 	}
 }
 
-// finish sends TxnFinish to each part that may be prepared, and reports whether all have ended. The
-// next attempt waits for that, or it would meet the locks of this one.
+// finish sends TxnFinish to each part that may be prepared, and reports whether all these requests have ended. The
+// next attempt must wait for them, or it would run into this attempt's locks.
 func (a *attempt) finish(t *Txn) bool {
 	ended := true
 	for i := range a.others {

@@ -44,6 +44,6 @@ const (
 	// maxReads is how often a read-only transaction tries to read without locks. After that it takes locks,
 	// because concurrent writes could make every such read fail.
 	maxReads = 2
-	// minFetchBytes is the least share of the values that a shard may return in a first fetch.
+	// minFetchBytes is the lowest limit on the bytes of values that one shard may return in a first fetch.
 	minFetchBytes = 64 << 10
 )

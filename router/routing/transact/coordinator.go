@@ -13,13 +13,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Coordinator starts the machines of one router, and holds what they learn for each other. It is
-// safe for concurrent use.
+// Coordinator starts the state machines (Txn and Resolver) of one router. It holds their shared knowledge of the
+// stores' clocks and the shards' feature levels. It is safe for concurrent use.
 type Coordinator struct {
 	config Config
 	// aheadMs is by how much the stores' clocks are ahead of the router's.
 	aheadMs atomic.Int64
-	// unavailable maps the ID of a shard below level 6 to the time until which it is not asked.
+	// unavailable holds the shards that were found to be below feature level 6, which transactions over shards need.
+	// It maps each shard's ID to the time at which the router may try the shard again.
 	unavailable sync.Map
 }
 
@@ -40,9 +41,9 @@ func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAt
 	return &kvpb.TxnAttempt{Id: id, Home: uint32(home), LimitMs: uint64(limit)}
 }
 
-// syncClock reports whether the time limit of an attempt has passed or is too far ahead by a store's clock. If
-// so, it adopts that store's time. A limit that has passed only moves the estimate forward, because a delayed
-// response shows too early a time.
+// syncClock reports whether, by a store's clock, an attempt's time limit has passed or lies too far ahead. If so, it
+// updates the router's estimate of the stores' time. If the limit has passed, the estimate may only move forward,
+// because the time in a delayed response is too early.
 func (c *Coordinator) syncClock(a *kvpb.TxnAttempt, storeMs uint64, now time.Time) bool {
 	ahead := int64(storeMs) - now.UnixMilli()
 	switch {

@@ -49,7 +49,7 @@ func (t *Txn) beginRead() phase {
 	return r
 }
 
-// needsSecondRound reports whether the read needs a second round whatever the first one returns.
+// needsSecondRound reports whether the keys must be fetched a second time, whatever the first fetches return.
 func (r *read) needsSecondRound() bool { return len(r.fetches) > 1 && len(r.txn.Compare) == 0 }
 
 func newRead(txn *kvpb.TxnRequest, table *routes.Table) *read {
@@ -100,7 +100,7 @@ func (r *read) advance(t *Txn) bool {
 
 func (r *read) handleFailure(t *Txn, s *Step) {
 	switch {
-	case s.moved: // the next phase has the new routes
+	case s.moved: // the shard was replaced; the retry uses the new routes
 	case t.lacksTransactions(s.err):
 		t.coordinator.markUnavailable(s.Pin.Shard, t.now)
 		t.unavailable(s.Pin.Shard)
@@ -179,7 +179,8 @@ func (r *read) resize(t *Txn) bool {
 	return true
 }
 
-// isOfOneMoment reports whether the first round alone gives the result.
+// isOfOneMoment reports whether the first fetches alone give a result that was true at one moment, so that the keys
+// need not be fetched again.
 func (r *read) isOfOneMoment(validate bool) bool {
 	if r.needsSecondRound() {
 		return false
@@ -194,8 +195,8 @@ func (r *read) isOfOneMoment(validate bool) bool {
 		!slices.ContainsFunc(r.txn.Compare, func(c *kvpb.Compare) bool { return c.Condition.GetVersion() == 0 })
 }
 
-// hasChanged reports whether a key may have had another state between the two fetches. A key that
-// is absent in both may have existed in between, which its stamp shows.
+// hasChanged reports whether any key may have changed between the two fetches. A key that is absent in both may have
+// existed in between. The stamp that the store returns for an absent key reveals that.
 func (f *fetch) hasChanged(table *routes.Table) bool {
 	if route := f.step.Pin.Route(table); route == nil || route.Epoch.Generation != f.route.Epoch.Generation {
 		return true

@@ -8,11 +8,11 @@ type Refusal uint8
 const (
 	// NotRefused means that the request has succeeded, or may have.
 	NotRefused Refusal = iota
-	// LockedOut means that it gave up at the locks of others (X18).
+	// LockedOut means that the request gave up because other transactions held locks on its keys (X18).
 	LockedOut
 	// ResultNotKept means that a shard could not keep its result for a retry (C12).
 	ResultNotKept
-	// Unavailable means that a shard takes no transactions over any keys (X13).
+	// Unavailable means that a shard's feature level is too low for transactions over arbitrary keys (X13).
 	Unavailable
 	// Unimplemented, CrossShard, TooLarge and Busy stand for the reasons of the same names.
 	Unimplemented
@@ -25,8 +25,8 @@ const (
 	OtherRefusal
 )
 
-// Refusal classifies the result. An error of any other kind may hide a commit, whatever its reason
-// says, so nothing of the request may run again (X10).
+// Refusal classifies the result. It returns NotRefused for any error whose kind is not "refused", whatever its
+// reason. After such an error the request may have committed, so no part of it may run again (X10).
 func (r Result) Refusal() Refusal {
 	switch d := r.Response.GetError(); {
 	case d.GetKind() != kvpb.Kind_KIND_REFUSED:

@@ -10,11 +10,14 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Resolver completes an attempt whose router may have died (X7, X9).
+// Resolver completes a transaction attempt whose router may have died (X7, X9).
 //
-// It sends TxnAbort to the home, which reports its decision or aborts the attempt now. Then it
-// finishes parts as the home says. So it is safe at any time, also beside the coordinator or other
-// resolvers. It does not retry: if it fails, the next request or list starts another.
+// It sends TxnAbort to the home shard, which reports its decision or aborts the attempt now. It then commits or drops
+// the prepared parts accordingly. Only the home shard decides, so a Resolver is safe at any time, even while the
+// coordinator or other resolvers run.
+//
+// It does not retry. After a failure, another Resolver starts when a request meets the lock or a store lists the
+// attempt as abandoned.
 type Resolver struct {
 	machine
 	id *kvpb.TxnAttempt
@@ -28,13 +31,14 @@ type Resolver struct {
 	resolved bool
 }
 
-// Resolve returns the machine that releases a lock. It needs only the home and the locked shard.
+// Resolve returns a Resolver that releases a lock. Only the transaction's home shard and the locked shard need to be
+// available.
 func (c *Coordinator) Resolve(lock *kvpb.TxnLock) *Resolver {
 	return &Resolver{machine: machine{coordinator: c}, id: lock.Attempt, hashes: []uint32{lock.Hash}}
 }
 
-// Adopt returns the machine for an item that a store has listed as abandoned. Even a listed commit
-// is confirmed at the home first, because only a response shows that it is durable (X22).
+// Adopt returns a Resolver for a transaction that a store has listed as abandoned. Even if the list shows it as
+// committed, the Resolver first asks the home shard, because only a response proves that the commit is durable (X22).
 func (c *Coordinator) Adopt(open *kvpb.OpenTxn) *Resolver {
 	return &Resolver{machine: machine{coordinator: c}, id: open.Attempt, hashes: open.Hashes, all: open.Committed}
 }

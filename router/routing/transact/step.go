@@ -45,7 +45,7 @@ type Step struct {
 	// Request has no target yet. If it writes and has no session, the sender numbers it in the sender's own
 	// session.
 	Request *kvpb.Request
-	// Pin is the only shard that may get the request. Without one, it goes to the owner of Hash.
+	// Pin is the only shard that may get the request. If Pin is zero, the request goes to the shard that owns Hash.
 	Pin      parts.Pin
 	Hash     partition.Hash
 	Deadline time.Time
@@ -59,7 +59,8 @@ type Step struct {
 
 	ended, moved bool
 	response     *kvpb.Response
-	err          *kvpb.ErrorDetail // for a step that has moved, it is set if a try may have taken effect
+	// If the step ended because its shard was replaced, err is set only if a try may have taken effect.
+	err *kvpb.ErrorDetail
 }
 
 // succeeded reports whether the step has ended with a response that is no error.
@@ -107,7 +108,7 @@ func (m *machine) send(s *Step) *Step {
 	return s
 }
 
-// takeWork ends a call of Next.
+// takeWork returns and clears the work that a call of Next has collected.
 func (m *machine) takeWork(done bool) Work {
 	work := m.work
 	work.Done = done && m.inFlight == 0

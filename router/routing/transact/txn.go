@@ -16,19 +16,20 @@ type Call struct {
 	// Request is a valid Txn or atomic BatchWrite. If it can write, it must have a session.
 	Request  *kvpb.Request
 	Deadline time.Time
-	// OwnSession says that the session is the router's, whose time the Txn may correct. A client gets
-	// CLOCK_SKEW instead, because only it knows whether it has sent the write before.
+	// OwnSession is true if the session is the router's. The Txn may then correct the session's timestamp. With a
+	// client's session it returns CLOCK_SKEW instead, because only the client knows whether it has sent the write
+	// before.
 	OwnSession bool
 	Options
 }
 
 // Options adapt a transaction to callers that need less than a gRPC client, such as Redis commands.
 type Options struct {
-	// Quiet leaves only the answers of gets in the response, so that the outcome of any number of
-	// writes fits the session (X16). Batches ignore it.
+	// Quiet leaves only the answers of gets in the response. However many writes there are, the outcome is then small
+	// enough for the shard to store for retries (X16). Batches ignore Quiet.
 	Quiet bool
-	// NoVersions responds as soon as the transaction has committed. Writes outside the home then
-	// have no version.
+	// NoVersions makes the router respond as soon as the transaction has committed. The response then has no versions
+	// for the writes outside the home shard.
 	NoVersions bool
 	// Validate says that the caller has read the compared versions before the call. If they all still hold, they
 	// held together when the call began. A transaction with only comparisons then needs just one read of each
@@ -42,8 +43,8 @@ type Options struct {
 	FailFast bool
 	// Until, if set, is the deadline that the caller asks of the router in place of the default one.
 	Until time.Time
-	// CostlyFor, if set, says that the router makes this write for that user, and expects it to take at least
-	// CostlyWork. The write is then throttled together with the user's other costly writes.
+	// CostlyFor, if set, names the user for whom the router makes this write, and says that the write is expected to
+	// take at least CostlyWork. The write is then throttled together with the user's other costly writes.
 	CostlyFor string
 }
 
@@ -93,8 +94,9 @@ type Txn struct {
 	// failedReads counts the reads without locks that found a key changed. At maxReads the transaction takes
 	// locks.
 	failedReads int
-	// cannotWait is set if a shard has refused the read of a leaderWait. The transaction then makes an attempt
-	// without waiting, which shows whether the shard refuses that too.
+	// cannotWait is set if a shard has refused the read with which the transaction waits for a leader (see
+	// leaderWait). The transaction then stops waiting and makes an attempt, to find out whether the shard refuses the
+	// attempt too.
 	cannotWait bool
 
 	// lastErr is the refusal to report if the time runs out.
@@ -153,7 +155,8 @@ func (t *Txn) Next(now time.Time, table *routes.Table) Work {
 	return t.takeWork(t.answered && t.phase == nil)
 }
 
-// plan begins the next phase. It returns nil if that has ended already.
+// plan begins the next phase. It returns nil if no phase is left running, for example because the deadline has
+// passed.
 func (t *Txn) plan() phase {
 	if t.isLate() {
 		t.expire()

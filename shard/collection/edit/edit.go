@@ -20,7 +20,8 @@ type Edit struct {
 // Run is a stretch of the new sequence.
 type Run struct {
 	Inserted bool
-	// From is the old rank of a kept run. Of an inserted run it is zero, or what Place has set.
+	// From is, for a kept run, the rank of its first element in the old sequence. For an inserted run it is zero, or
+	// the number that Place has assigned.
 	From  uint64
 	Count uint64
 }
@@ -103,8 +104,9 @@ func (e Edit) Insertions() iter.Seq2[uint64, uint64] {
 	}
 }
 
-// Place numbers the inserted elements from first on, which must not be zero, and returns how many there are. The
-// method Then preserves these numbers, so they say where each element of a composed edit is stored.
+// Place gives the inserted elements consecutive numbers, and returns how many there are. first is the number to start
+// with, and must not be zero. Edit.Then preserves these numbers, so a caller can use them to find where it has stored
+// each element of a composed edit.
 func (e Edit) Place(first uint64) (inserted uint64) {
 	for i := range e.Runs {
 		if r := &e.Runs[i]; r.Inserted {
@@ -128,7 +130,7 @@ const (
 	maxBytes = 1 << 22
 )
 
-// Append encodes an edit, without the places of its insertions.
+// Append encodes an edit. The numbers that Place has assigned are not included.
 func (e Edit) Append(b []byte) []byte {
 	step := func(kind, count uint64) {
 		if count > 0 {
@@ -178,8 +180,8 @@ func Parse(b []byte) (e Edit, err error) {
 	return e, nil
 }
 
-// Series composes many edits. One by one that would take quadratic time if they are scattered, so it
-// joins only neighbours of a similar size, as a merge sort does.
+// Series composes many edits. Composing them one by one would take quadratic time if they touch scattered positions.
+// So it joins only neighbouring edits of a similar size, as a merge sort does.
 type Series struct{ pending []Edit }
 
 // Add appends the edit that follows all earlier ones.
@@ -191,7 +193,7 @@ func (s *Series) Add(e Edit) {
 	s.pending = append(s.pending, e)
 }
 
-// Runs measures the memory of the series.
+// Runs returns the total number of runs in the series, as a measure of its memory.
 func (s *Series) Runs() (n int) {
 	for _, e := range s.pending {
 		n += len(e.Runs)

@@ -3,8 +3,8 @@ package tree
 import "slices"
 
 const (
-	// entryBytes is added to the key and value of each entry. It stands for lengths and numbers, and it
-	// bounds the entries of a node.
+	// entryBytes is the overhead that each entry adds to a node's size, besides its key and value. It accounts for
+	// encoded lengths and node numbers. It also bounds how many tiny entries fit into a node.
 	entryBytes = 8
 	// minSplitEntries leaves two entries in each half, so that long keys cannot make a tree deep.
 	minSplitEntries = 4
@@ -120,7 +120,8 @@ func (n *node) middle() int {
 	return min(max(i, minSplitEntries/2), len(n.entries)-minSplitEntries/2)
 }
 
-// shortestAbove returns the shortest prefix of high that is above low. It is empty in a list.
+// shortestAbove returns a separator for two adjacent keys: the shortest prefix of the higher key that sorts after the
+// lower key. In a list all keys are empty, and so is the result.
 func shortestAbove(low, high []byte) []byte {
 	same := 0
 	for same < len(low) && same < len(high) && low[same] == high[same] {

@@ -2,8 +2,8 @@ package tree
 
 import "bytes"
 
-// Check reads every node of a tree that has not changed, and reports its number. It aborts if a count,
-// a height or the order of keys is wrong.
+// Check reads every node of an unmodified tree, and passes each node's number to visit. It aborts the operation if a
+// count, a height or the order of keys is wrong.
 func (t *Tree) Check(visit func(number uint64)) {
 	c := checker{tree: t, visit: visit, leafDepth: -1}
 	c.node(t.root, 0)

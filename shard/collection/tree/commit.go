@@ -11,7 +11,8 @@ type Node struct {
 // Changes is what an operation has done to the stored nodes. No number occurs twice.
 type Changes struct {
 	Written []Node
-	// Freed nodes are deleted. Their children have moved, or are listed too.
+	// Freed lists the nodes to delete. Their children have moved to other nodes, or are listed in Freed or Garbage
+	// too.
 	Freed []uint64
 	// Garbage nodes are unreachable, and so is everything below them.
 	Garbage []uint64

@@ -14,10 +14,10 @@ type Entry struct {
 	held entry
 }
 
-// prefixBytes of a large value stay in its leaf.
+// prefixBytes is how many bytes from the start of a large value are kept in its leaf.
 const prefixBytes = 16
 
-// Value returns the value. A large one takes a read.
+// Value returns the entry's value. For a large value it has to read a separate node.
 func (e Entry) Value() []byte {
 	switch {
 	case e.held.number == 0:
@@ -59,7 +59,7 @@ func (t *Tree) Get(key []byte) (Entry, bool) {
 	return t.export(&n.entries[i]), true
 }
 
-// Rank returns how many entries are below a key, and whether the key itself has one.
+// Rank returns how many entries sort before a key, and whether the key itself is in the tree.
 func (t *Tree) Rank(key []byte) (rank uint64, found bool) {
 	t.charge(lookupWork + len(key))
 	return t.rank(key)
@@ -90,8 +90,7 @@ func (t *Tree) At(rank uint64) Entry {
 	return t.export(&n.entries[rank])
 }
 
-// Ascend yields the entries whose ranks are at least from and below to. The tree must not change
-// during the loop.
+// Ascend yields the entries with ranks in [from, to). The tree must not change during the loop.
 func (t *Tree) Ascend(from, to uint64) iter.Seq[Entry] {
 	return func(yield func(Entry) bool) {
 		w := walk{tree: t, from: from, to: to}
@@ -111,8 +110,8 @@ func (t *Tree) Descend(from, to uint64) iter.Seq[Entry] {
 type walk struct {
 	tree     *Tree
 	from, to uint64
-	// begun is set after the first entry. Only the path to that entry stays in memory, because an
-	// operation often removes what it has found there. The other nodes are decoded and dropped.
+	// begun is set once the walk has reached its first entry. The nodes on the path to that entry stay in memory,
+	// because an operation often goes on to remove the entry. Later nodes are decoded and then dropped.
 	begun bool
 }
 

@@ -2,11 +2,11 @@ package tree
 
 import "sync"
 
-// A slab holds the nodes of a few paths in a tree of any usual height.
+// These sizes let a slab hold the nodes on a few root-to-leaf paths of a tree of usual height.
 const slabNodes, slabEntries = 16, 512
 
-// slab is memory for one operation and what it decodes. Allocating that took a quarter of the time of
-// an insertion into a large tree.
+// slab is reusable memory for one operation's Tree and the nodes that it decodes. Without it, allocation takes a
+// quarter of the time of an insertion into a large tree.
 type slab struct {
 	tree                   Tree
 	nodes                  [slabNodes]node
@@ -16,7 +16,8 @@ type slab struct {
 
 var slabs = sync.Pool{New: func() any { return new(slab) }}
 
-// newNode returns a node with zeroed entries, and room for the one that most writes insert. A nil slab allocates.
+// newNode returns a node with the given number of zeroed entries. It has capacity for one more, because most writes
+// insert one entry. If s is nil or full, the node is allocated on the heap.
 func (s *slab) newNode(entries int) *node {
 	if s == nil || s.usedNodes == slabNodes || entries >= slabEntries-s.usedEntries {
 		return &node{entries: make([]entry, entries, entries+1)}

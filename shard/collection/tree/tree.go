@@ -26,11 +26,13 @@ type Nodes interface {
 
 // Limits are the sizes of nodes, and the bounds of one operation.
 type Limits struct {
-	// A node splits above NodeBytes if it has four entries, and joins a neighbour below a quarter.
+	// NodeBytes is the size above which a node splits, provided that it has at least four entries. A node smaller
+	// than a quarter of NodeBytes is merged with a neighbour.
 	NodeBytes int
 	// RootLeafBytes replaces NodeBytes while the root is the only leaf.
 	RootLeafBytes int
-	// A value above InlineBytes is a node of its own, once the tree has outgrown its root.
+	// InlineBytes is the size above which a value is stored in a node of its own. That happens only once the tree no
+	// longer fits in its root.
 	InlineBytes int
 	// Reads bounds the nodes that one Tree takes from Nodes. Work bounds its time and memory; see Tree.Work.
 	Reads, Work int
@@ -39,7 +41,7 @@ type Limits struct {
 var (
 	// ErrTooMuch ends an operation that exceeds Limits.Reads or Limits.Work.
 	ErrTooMuch = errors.New("the operation takes too much work")
-	// ErrCorrupt marks stored bytes that no Tree has written.
+	// ErrCorrupt is the error for stored bytes that no Tree can have written.
 	ErrCorrupt = errors.New("corrupt collection")
 )
 
@@ -124,8 +126,8 @@ func (e *entry) setCount(count uint64) {
 const (
 	// entryWork is about the memory of a decoded entry that is kept.
 	entryWork = 72
-	// lookupWork and changeWork, with the length of the key, stand for one path through nodes that are
-	// in memory already.
+	// lookupWork and changeWork are charged for each lookup or change, plus the length of its key. They cover one
+	// descent through nodes that are already in memory.
 	lookupWork = 32
 	changeWork = 96
 )
@@ -204,7 +206,7 @@ func (t *Tree) read(number uint64) []byte {
 	if err != nil {
 		Abort(err)
 	}
-	t.charge(max(len(data), t.limits.NodeBytes)) // a short node takes a read too
+	t.charge(max(len(data), t.limits.NodeBytes)) // even a short node costs a full read
 	return data
 }
 

@@ -103,8 +103,8 @@ func (t *Tree) Delete(key []byte) bool {
 	return found
 }
 
-// Remove removes the entries whose ranks are at least from and below to. It reads only the nodes at
-// the two ends of the range and their neighbours. The subtrees in between become garbage.
+// Remove removes the entries with ranks in [from, to). It reads only the nodes at the two ends of the range and their
+// neighbours. The subtrees in between become garbage.
 func (t *Tree) Remove(from, to uint64) {
 	to = min(to, t.Len())
 	if from >= to {
@@ -151,13 +151,14 @@ func (t *Tree) remove(n *node, from, to uint64) {
 	if len(kept) > 0 {
 		kept[0].setKey(nil)
 	}
-	for _, i := range slices.Backward(shrunk) { // balancing a child moves only the later ones
+	// Go backwards, because balancing a child shifts the indexes of the children after it.
+	for _, i := range slices.Backward(shrunk) {
 		t.split(n, t.join(n, i))
 	}
 }
 
-// dropChild discards a subtree. The stored form of a node in memory may be outdated, so only subtrees
-// that were never read become garbage.
+// dropChild discards a subtree. Only subtrees that this operation has never read are listed as garbage. Nodes in
+// memory are freed one by one instead, because their stored form may list outdated children.
 func (t *Tree) dropChild(e *entry) {
 	if e.child == nil {
 		t.garbage = append(t.garbage, e.number)

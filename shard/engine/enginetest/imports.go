@@ -40,7 +40,8 @@ func exportMoment(t *testing.T, s *store) {
 	it.Close()
 }
 
-// Splits and moves go on during a backup: they import spaces and drop others.
+// snapshotMoment checks that a snapshot keeps its content while spaces are imported and dropped. Splits and replica
+// moves do that during a backup.
 func snapshotMoment(t *testing.T, s *store) {
 	sp := s.create(t)
 	s.write(t, sp, "a=1 b=2")
@@ -56,8 +57,8 @@ func snapshotMoment(t *testing.T, s *store) {
 	equal(t, "the snapshot after the drop", dump(t, snapshot), "a=1 b=2")
 }
 
-// Nothing of an import shows before its end, all of it after, and the space is
-// one like any other: it is written to, reopened and dropped.
+// importWhole checks that an import is invisible until Finish and complete afterwards. The new space can then be
+// written, reopened and dropped like any other.
 func importWhole(t *testing.T, s *store) {
 	before := s.engine.Spaces()
 	i := s.begin(t, "a=1 b= c=3")
@@ -104,8 +105,7 @@ func importAborted(t *testing.T, s *store) {
 	s.has(t, sp, "a=2")
 }
 
-// A space of some size comes through a copy unchanged, and can be read and
-// written while the copy is made.
+// importCopies checks that a large space is copied unchanged, and can be read and written while the copy is made.
 func importCopies(t *testing.T, s *store) {
 	from := s.create(t)
 	const n = 20_000

@@ -152,8 +152,8 @@ func iteratorModel(t *testing.T, s *store) {
 	})
 }
 
-// fill writes keys and deletes gone; it returns the sorted keys that are left
-// within the bounds.
+// fill writes the first list of keys, and then deletes the second. It returns the remaining keys within the bounds,
+// sorted.
 func fill(t tester, s *store, sp engine.Space, keys, gone [][]byte, lower, upper []byte) []string {
 	left := map[string]bool{}
 	b := s.engine.NewBatch()

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// journalKeeps writes records that share all, a part or nothing of their batches' values.
+// journalKeeps checks that journal records can be read back, whether they repeat all, some or none of the values in
+// their batches.
 func journalKeeps(t *testing.T, s *store) {
 	sp, random := s.create(t), rand.NewChaCha8([32]byte{})
 	want := map[engine.JournalKey][]byte{}

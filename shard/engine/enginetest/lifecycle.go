@@ -118,7 +118,7 @@ func (h *history) create(t *rapid.T) {
 // take imports a copy of a space, as a store does that takes in a snapshot.
 func (h *history) take(t *rapid.T) {
 	if len(h.spaces)-1 >= h.store.opener.MaxSpaces() || rapid.IntRange(0, 3).Draw(t, "chance") > 0 {
-		return // it takes long
+		return // imports are slow, so most are skipped
 	}
 	from := rapid.SampledFrom(h.alive()).Draw(t, "from")
 	sp, err := h.store.begin(t, h.pairs(from)).Finish()

@@ -86,7 +86,7 @@ type counting struct {
 	space   engine.Space
 	keys    [][]byte
 	written atomic.Int64
-	seen    [4]atomic.Int64 // by any reader, of each key
+	seen    [4]atomic.Int64 // for each key, the highest value that any reader has seen
 }
 
 func (c *counting) write(e engine.Engine, n int) error {

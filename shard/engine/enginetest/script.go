@@ -24,7 +24,7 @@ const (
 
 var counterKey = []byte("script")
 
-// Fill resets the batch to number n of the script.
+// Fill resets b and adds the writes of the script's n-th batch.
 func (s Script) Fill(b engine.Batch, n int) {
 	b.Reset()
 	all := s.all()

@@ -58,7 +58,7 @@ func spaceLimit(t *testing.T, s *store) {
 		}
 		s.reopen(t)
 	}
-	// What is imported takes the place of another space.
+	// An import is exempt from the limit on spaces, because it replaces another space.
 	imported, err := s.begin(t, "a=1").Finish()
 	if err != nil {
 		t.Fatalf("an import beside as many spaces as there may be: %v", err)

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Opener is one store, empty at first.
+// Opener opens the same storage again and again. The storage is empty at first.
 type Opener interface {
 	// Open opens the store. The engine of the last Open has been closed.
 	Open() (engine.Engine, error)
@@ -14,7 +14,7 @@ type Opener interface {
 	MaxSpaces() int
 }
 
-// Run runs the suite. Each test gets a store of its own from empty.
+// Run runs the suite. It calls the given function to get fresh, empty storage for each test.
 func Run(t *testing.T, empty func(t *testing.T) Opener) {
 	stories := []struct {
 		name string

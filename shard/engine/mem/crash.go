@@ -14,10 +14,9 @@ const (
 	Import
 )
 
-// Fault is a hook's verdict on an operation. The zero Fault lets it pass.
-// Otherwise the operation returns Err, and has had its effect if Applied:
-// after an error the caller cannot know. The engine takes no more writes, as
-// the contract demands.
+// Fault is what an injected hook returns for an operation. With the zero Fault, the operation succeeds. Otherwise the
+// operation returns Err, and takes effect only if Applied is set, which its caller cannot tell. The engine then
+// refuses all further writes, as the contract of engine.Engine demands.
 type Fault struct {
 	Err     error
 	Applied bool
@@ -34,7 +33,7 @@ func (e *Engine) Inject(hook func(Operation) Fault) {
 	e.hook = hook
 }
 
-// ask returns the hook's verdict and remembers a bad one.
+// ask returns the hook's Fault for an operation. If the Fault has an error, ask marks the engine as broken.
 func (e *Engine) ask(o Operation) Fault {
 	if e.hook == nil {
 		return Fault{}
@@ -63,9 +62,8 @@ func (e *Engine) ProcessCrash() *Engine {
 	return &Engine{disk: e.disk}
 }
 
-// MachineCrash simulates a power failure and returns the restarted engine. The oldest keep
-// unsynced batches survive and become durable, 0 <= keep <= Unsynced(). Spaces stay created
-// and dropped.
+// MachineCrash simulates a power failure and returns the restarted engine. keep is how many of the oldest unsynced
+// batches survive and become durable, from 0 to Unsynced(). The creation and dropping of spaces always survive.
 func (e *Engine) MachineCrash(keep int) *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -25,8 +25,7 @@ type disk struct {
 	journal  journal
 }
 
-// space is one key space. Its keys and values are strings because nothing may
-// change them: trees share them.
+// space is one key space. Its keys and values are immutable strings, because copies of the tree share them.
 type space struct {
 	serial engine.Space
 	keys   btree.Map[string, string]
@@ -127,7 +126,7 @@ func (d *disk) sync() {
 	d.unsynced = d.unsynced[:0]
 }
 
-// rollback undoes the unsynced batches, newest first, until only keep of them remain.
+// rollback undoes unsynced batches, newest first. keep is how many of them remain.
 func (d *disk) rollback(keep int) {
 	invariant.True(0 <= keep && keep <= len(d.unsynced), "mem: kept %d of %d unsynced batches", keep, len(d.unsynced))
 	for _, u := range slices.Backward(d.unsynced[keep:]) {

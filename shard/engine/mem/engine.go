@@ -17,9 +17,8 @@ var errLocal = errors.New("engine: the local space cannot be dropped")
 type Options struct {
 	// MaxSpaces is how many spaces may exist beside Local; 65,536 if zero.
 	MaxSpaces int
-	// MaxUnsynced is how many batches a machine crash can lose; 65,536 if zero.
-	// Of more, the oldest count as synced, as if the kernel had written them
-	// back.
+	// MaxUnsynced is how many batches a machine crash can lose; 65,536 if zero. Beyond that number, the oldest
+	// batches count as synced, as if the kernel had written them back.
 	MaxUnsynced int
 }
 

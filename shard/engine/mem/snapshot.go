@@ -14,7 +14,7 @@ type snapshot struct {
 
 // Snapshot fixes the present content of a space.
 func (e *Engine) Snapshot(s engine.Space) (engine.Snapshot, error) {
-	// Copying a tree marks both copies, so this is a write.
+	// Take the write lock, because copying the tree also modifies the original, to mark it as copy-on-write.
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.dead.Load() {

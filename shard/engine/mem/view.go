@@ -41,7 +41,7 @@ func (v *view) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) 
 	if err != nil {
 		return err
 	}
-	// The lock is free again: found may call the engine.
+	// The lock is not held here, so the callback may call the engine.
 	var lent []byte
 	for i, a := range values {
 		if !a.ok {
@@ -79,7 +79,7 @@ func (v *view) lookUp(keys [][]byte) ([]result, error) {
 }
 
 func (v *view) Iterate(lower, upper []byte) (engine.Iterator, error) {
-	// Copying a tree marks both copies, so this is a write.
+	// Take the write lock, because copying the tree also modifies the original, to mark it as copy-on-write.
 	v.engine.mu.Lock()
 	defer v.engine.mu.Unlock()
 	if err := v.usable(); err != nil {
@@ -121,7 +121,7 @@ func scribble(lent []byte) {
 	}
 }
 
-// Size counts exactly.
+// Size returns the exact size of the space, not an estimate.
 func (v *view) Size() engine.Size {
 	v.engine.mu.RLock()
 	defer v.engine.mu.RUnlock()

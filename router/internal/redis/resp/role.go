@@ -7,17 +7,17 @@ import (
 	"sync/atomic"
 )
 
-// Every router serves every key, but a client keeps the order of its writes only if it sends them all to
-// one router. StackExchange.Redis remembers the former masters, and alternates between all that claim the
-// role. So Sentinel announces a port that claims it on one router at a time:
+// Every router serves every key, but a client's writes stay in order only if it sends them all to one router.
+// StackExchange.Redis remembers former masters, and alternates between all servers that call themselves a master. So
+// Sentinel announces a separate port, which calls itself a master on only one router at a time:
 //
 //	port          calls itself a master                     for the clients that
 //	Redis port    always                                    choose their routers themselves
 //	master port   while Sentinel names it for a namespace   ask for the master
 //	replica port  never                                     ask for a replica
 //
-// Libraries read the role when they connect, so the master port closes a connection that relies on an
-// outdated one, as Redis does in a failover.
+// Libraries read the role when they connect. So the master port closes a connection whose client relies on an
+// outdated role, as Redis does in a failover.
 
 const errReplaced = "READONLY another router has become the master, and the command has not run: ask Sentinel, and connect again"
 
@@ -28,7 +28,7 @@ type Masters interface {
 	Master(namespace string) (addr string, own bool)
 	// MasterPorts returns the master port of each router that serves clients.
 	MasterPorts() []string
-	// Changes gets a value after an answer of Master may have changed.
+	// Changes returns a channel that receives a value whenever the result of Master may have changed.
 	Changes() <-chan struct{}
 }
 
@@ -44,7 +44,8 @@ type connRole struct {
 
 	// readsAnywhere is set by READONLY.
 	readsAnywhere bool
-	// assumed is nil unless the client of a master port relies on a role.
+	// assumed is the role that the client believes this router to have. It is nil unless the client is connected to
+	// the master port and relies on a role.
 	assumed atomic.Pointer[assumedRole]
 }
 
@@ -53,7 +54,8 @@ type assumedRole struct {
 	master    bool
 }
 
-// FollowMasters prepares the master port, which clients reach at self. It must precede all serving.
+// FollowMasters prepares the master port. self is the address at which clients reach that port. It must be called
+// before the server accepts any connection.
 func (s *Server) FollowMasters(m Masters, self string) { s.masters, s.masterAddr = m, self }
 
 // ServeAsMaster is Serve for the master port.
@@ -72,7 +74,8 @@ func (s *Server) ServeAsMaster(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// ServeAsReplica is Serve for the replica port, which describes a replica of the master's address.
+// ServeAsReplica is like Serve, but for the replica port. On that port the router calls itself a replica of the
+// server at the given master address.
 func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master string) error {
 	return s.accept(ctx, l, port{replicaOf: master})
 }
@@ -89,9 +92,9 @@ func (c *conn) closeIfOutdated() {
 	}
 }
 
-// checkRole is called before each command, and returns the error reply or "". A router that was replaced as the
-// master while it was frozen still has commands in its sockets. checkRole refuses those, because they could
-// overwrite what their clients have since written through the new master.
+// checkRole is called before each command, and returns the error reply or "". If this process was paused and another
+// router became the master meanwhile, old commands may still wait in its sockets. checkRole refuses them, because
+// they could overwrite what their clients have since written through the new master.
 func (c *conn) checkRole(in invocation) string {
 	if !c.role.followsSentinel || in.cmd.needs.public { // a login may change the namespace
 		return ""
@@ -135,13 +138,15 @@ func (c *conn) replicaOf() string {
 	return cmp.Or(master, c.server.masterAddr) // a router that knows no master must not claim the role
 }
 
-// reportRole is replicaOf for ROLE and INFO, whose answers clients remember. HELLO does not count: libraries
-// that ignore the role send it too, and may arrive just before a promotion.
+// reportRole returns the same as replicaOf, and records that the client now relies on that role. ROLE and INFO use
+// it, because clients remember their replies. HELLO does not use it: libraries that ignore the role send HELLO too,
+// and may connect just before this router becomes the master.
 func (c *conn) reportRole() (master string) {
 	master = c.replicaOf()
 	if c.role.followsSentinel && !c.inClusterMode() { // cluster clients learn of a change by MOVED
 		c.role.assumed.Store(&assumedRole{c.roleNamespace(), master == ""})
-		c.closeIfOutdated() // ServeAsMaster may have checked this connection just before the store above
+		// ServeAsMaster may have checked this connection just before the assumed role was set above, so check again.
+		c.closeIfOutdated()
 	}
 	return master
 }

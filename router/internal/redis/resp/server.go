@@ -45,19 +45,23 @@ type Config struct {
 	Guard *guard.Guard
 	// EditAccess changes the policy on behalf of a user. It is required with a Guard.
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
-	// Mesh carries published messages and scripts; its hub comes from NewHub. Nil: they stay on this server.
+	// Mesh carries published messages and scripts to other routers. Its hub must come from NewHub. If Mesh is nil,
+	// messages and scripts stay on this server.
 	Mesh *pubsub.Mesh
-	// Feed serves keyspace events and CLIENT TRACKING. Nil: they are refused, as below their feature level.
+	// Feed serves keyspace events and CLIENT TRACKING. If it is nil, both are refused, as they are when the cluster's
+	// feature level is too low.
 	Feed Feed
 	// KeyspaceEvents is the value of notify-keyspace-events for namespaces that have none. Default: none.
 	KeyspaceEvents string
-	// Recorder samples scripts and published messages, and ShardOf finds the shards of their keys.
-	// Without them these are not reported, and a shard that refuses a commit fails all its scripts.
+	// Recorder samples scripts and published messages for load reports, and ShardOf finds the shard of a key. Without
+	// these two fields, scripts and messages are not reported, and when one shard refuses a commit, all scripts in
+	// that commit fail.
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
 	// Size estimates the keys of a namespace, and waits for a count until ctx ends. Nil: INFO shows none.
 	Size func(ctx context.Context, n guard.Namespace) keycount.Size
-	// Counters serves DBSIZE in a namespace. Nil: that scans, as it does in the root.
+	// Counters serves DBSIZE in a namespace. If it is nil, DBSIZE scans the keys, as it always does in the root
+	// namespace.
 	Counters guard.ReadCounters
 	// Removals counts the evicted and the expired keys of a namespace, and waits like Size. Nil: INFO shows none.
 	Removals func(ctx context.Context, n guard.Namespace) (evicted, expired uint64)
@@ -69,7 +73,7 @@ type Config struct {
 	MaxHeldBytes int64
 	// Combined is nil unless a store runs in this process.
 	Combined *Combined
-	// Memory puts the budgets under the router's ceiling. It may be zero.
+	// Memory makes the server's budgets count towards the router's memory ceiling. It may be the zero value.
 	Memory memory.Accounts
 	// WriteTimeout bounds sending each 64 KiB of replies. Default 30 s.
 	WriteTimeout time.Duration
@@ -90,7 +94,7 @@ type Config struct {
 	MultiKey string
 	// Pipelines is whether commands on different keys keep their order. Default PipelinesConcurrent.
 	Pipelines string
-	// Namespace is that of the connections whose user and token have none. Default: the root.
+	// Namespace is the namespace of a connection whose user and token name none. Default: the root namespace.
 	Namespace string
 	// Claims receives the claims of all routers' scripts, so that the Store can hold back writes. It may be nil.
 	Claims *optimistic.Claims
@@ -165,11 +169,13 @@ func (c Config) CheckLimits() error {
 
 // Server serves the Redis protocol.
 type Server struct {
-	config     Config
-	table      table
-	budget     budget.Budget // for what a command needs; without room it is refused
-	lasting    budget.Shared // the part of budget that transactions and blocked commands hold
-	buffers    budget.Budget // for what makes a connection faster; without room it takes smaller steps
+	config  Config
+	table   table
+	budget  budget.Budget // budget bounds the memory that commands need. A command that does not fit is refused.
+	lasting budget.Shared // the part of budget that transactions and blocked commands hold
+	// buffers bounds the memory that only makes connections faster. When it is used up, connections work in smaller
+	// steps.
+	buffers    budget.Budget
 	runID      string
 	cursors    *cursors
 	keyCounter keyCounter
@@ -254,7 +260,8 @@ func New(c Config) (*Server, error) {
 	return s, nil
 }
 
-// runRelayedOp serves the operations of all routers that concern no subscription.
+// runRelayedOp executes an operation that any router has sent through the mesh, other than an operation on
+// subscriptions.
 func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
 	switch op.Verb {
 	case relaypb.Verb_VERB_SHARE_EVENT_SETTING:
@@ -350,7 +357,7 @@ func (s *Server) reject(nc net.Conn) {
 	}
 	go func() {
 		_ = nc.SetDeadline(time.Now().Add(rejectTimeout))
-		_, _ = nc.Write([]byte("-" + commands.ErrMaxClients + "\r\n")) // it may have left
+		_, _ = nc.Write([]byte("-" + commands.ErrMaxClients + "\r\n")) // the client may have disconnected
 		_ = nc.Close()
 		<-s.rejecting
 	}()
@@ -373,14 +380,14 @@ func (s *Server) removeConn(c *conn) {
 	_ = c.net.Close()
 }
 
-// Stop lets commands in flight end and closes every connection. It returns when
-// all are closed or ctx ends; then it cuts those that are left.
+// Stop lets the commands in flight finish, and closes every connection. It returns when all connections are closed.
+// If ctx ends first, Stop closes the remaining connections at once and returns.
 func (s *Server) Stop(ctx context.Context) {
 	if !s.stopping.Swap(true) {
 		close(s.stopped)
 	}
 	for _, c := range s.list() {
-		_ = c.net.SetReadDeadline(time.Now()) // wakes those that wait for commands
+		_ = c.net.SetReadDeadline(time.Now()) // wakes a connection that waits for a command
 	}
 	done := make(chan struct{})
 	go func() {

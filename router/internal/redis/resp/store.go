@@ -16,14 +16,16 @@ type Store interface {
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
 	// DeleteRange removes keys in bounded steps.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// StartInternal is Start for requests of one hash that scripts of several users share. It checks no
-	// rights. Of the options it takes Until and FailFast.
+	// StartInternal is like Start, but checks no permissions. It is for a request on one hash that is sent for the
+	// scripts of several users together. Only the options Until and FailFast apply.
 	StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
 	// StartTxnInternal is StartTxn without a check of rights, like StartInternal.
 	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))
-	// StartWait calls respond once, which must not block: when the key's version may differ from seen
-	// (zero: absent), after about 20 s, when ctx ends, or with an error. With changed, version is one
-	// that the key has had. It checks no rights and charges nothing.
+	// StartWait waits for a change of a key. seen is the version that the caller knows, or zero for an absent key.
+	// StartWait checks no permissions and charges no quota.
+	//
+	// It calls respond once: when the key's version may differ from seen, after about 20 s, when ctx ends, or with an
+	// error. If changed is true, version is a version that the key has had. respond must not block.
 	StartWait(ctx context.Context, key []byte, seen uint64, respond func(changed bool, version uint64, err *kvpb.ErrorDetail))
 	// Ready reports whether the router has routes. It is called for every command.
 	Ready() bool
@@ -39,6 +41,6 @@ type Status struct {
 	// every write that was acknowledged.
 	Copies        int
 	RoutesVersion uint64
-	RoutesAge     time.Duration // negative before the first
+	RoutesAge     time.Duration // negative until the first routes arrive
 	Inflight      int64
 }

@@ -28,16 +28,18 @@ type command struct {
 	adminOnly bool  // allowed only to administrators, and free of quotas
 	ownOnly   bool  // allowed to every user in a namespace, because it shows only that namespace
 	metered   bool  // counts towards quotas, without the write or readonly flag
-	needs     needs // the result, set by classify
+	needs     needs // needs is what classify derives from the flags and the fields above.
 
-	// A row without a plan has one of these. local replies in pipeline order, and alone runs
-	// after all earlier commands were answered. control runs at once and adds its own reply.
-	// configure changes how later commands are planned, also inside EXEC, and returns the error reply or "".
+	// A command without a plan sets one of these functions:
+	//   - local replies in pipeline order.
+	//   - alone runs after all earlier commands have been answered.
+	//   - control runs at once and adds its own reply.
+	//   - configure changes how later commands are planned, also inside EXEC. It returns the error reply or "".
 	local     func(c *conn, w *wire.Writer, args [][]byte)
 	alone     func(c *conn, w *wire.Writer, args [][]byte)
 	control   func(c *conn, q wire.Command)
 	configure func(c *conn, args [][]byte) string
-	// lists works on a whole database, also in MULTI and scripts.
+	// lists implements a command that works on a whole database. It is also used in MULTI and in scripts.
 	lists func(l *listing, w *wire.Writer, args [][]byte)
 	ends  bool // the connection closes after the reply
 
@@ -50,8 +52,9 @@ type command struct {
 	loadsScript     bool // its last argument is a script that later commands of its transaction may call
 	bySHA           bool // names its script by the SHA-1 instead of the source
 
-	// preview lets a script call a command whose effect cannot be undone. It writes the reply
-	// for the script, from any goroutine and without effect; local or alone runs after the commit.
+	// preview lets a script call a command whose effect cannot be undone. It only writes the reply that the script
+	// sees, and may run on any goroutine. The effect comes after the commit, when the command's function in the field
+	// local or alone runs.
 	preview func(c *conn, w *wire.Writer, args [][]byte)
 	// permitChannels checks the arguments after the name, and returns the error reply or "".
 	permitChannels func(c *conn, operands [][]byte) string

@@ -4,7 +4,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// countKeys counts the keys that become requests. Those of a script do not.
+// countKeys returns how many keys of a command lead to requests. The declared keys of a script do not count.
 func (c *command) countKeys(args [][]byte) int {
 	if c.runsScript || c.Group == "pubsub" {
 		return 0
@@ -27,7 +27,7 @@ func (c *command) keysOf(args [][]byte) [][]byte {
 	}
 }
 
-// writeKeySpecs says in the newer form of COMMAND INFO which arguments are keys.
+// writeKeySpecs writes the key specifications of COMMAND INFO (Redis 7), which say which arguments are keys.
 func writeKeySpecs(w *wire.Writer, c *command) {
 	k, specs := c.Keys, 0
 	if k.Step > 0 {

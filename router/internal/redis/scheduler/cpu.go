@@ -34,8 +34,8 @@ type cpu struct {
 	sincePause time.Duration
 }
 
-// permitsPerUser returns how many long runs one user may have. They are enough to use all time slices while
-// some of them wait for reads.
+// permitsPerUser returns how many long runs one user may have. The number is large enough to keep all time slices in
+// use while some of the runs wait for reads.
 func (c *cpu) permitsPerUser() int { return max(8, 2*c.maxSlices) }
 
 // acquire waits for a time slice. It returns false, without a slice, if stop is closed or the run is cancelled.

@@ -35,7 +35,7 @@ const (
 	// sliceTime is the length of a time slice. On a router with one core, a plain command may wait that long
 	// at each of its steps.
 	sliceTime = 3 * time.Millisecond
-	// maxIdleTime bounds the pause between two time slices on a single core. The pause grows with the slice
-	// before it, which is too long if its function did not call Pace in time.
+	// maxIdleTime bounds the pause between two time slices on a single core. The pause is proportional to the
+	// preceding slice, and a slice can be very long if the running function does not call Pace in time.
 	maxIdleTime = 10 * time.Millisecond
 )

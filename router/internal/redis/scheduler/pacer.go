@@ -123,7 +123,8 @@ func (p *Pacer) Resume() { p.resumedAt = time.Now() }
 
 // End releases the time slice, the permit and the run slot of a run. err is what the run has returned.
 func (p *Pacer) End(err error) {
-	// A run with less work has never called Pace, so it has no time slice, and it is not charged.
+	// Each call of Pace adds paceWork. A run with less work than that has never called Pace, so it has no time slice
+	// to release. It is not charged either.
 	if p.work >= paceWork {
 		p.Pause()
 	}

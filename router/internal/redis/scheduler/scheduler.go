@@ -84,7 +84,8 @@ func New(cores int) *Scheduler {
 	}
 }
 
-// Join puts the jobs under the router's memory ceiling, before the first one comes. The account may be nil.
+// Join makes the jobs count towards the router's memory ceiling. It must be called before the first job is admitted.
+// The account may be nil.
 func (s *Scheduler) Join(a *budget.Account) *Scheduler {
 	a.Track(&s.jobs, MaxJobs)
 	s.account = a

@@ -8,8 +8,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// call is one call from Lua into Go. Arguments count from 1. A function pushes
-// its results and returns their number. Methods that fail do not return.
+// call is one call from Lua into a Go function. Arguments are numbered from 1. The Go function pushes its results and
+// returns their number. A method of call that fails raises a Lua error and does not return.
 type call struct {
 	*lua.LState
 	*state
@@ -60,7 +60,8 @@ func (c call) throw(v lua.LValue) {
 	c.Error(v, 0)
 }
 
-// throwAt throws a message that starts with the position of a level of the stack.
+// throwAt raises a Lua error. It prefixes the message with the source position of the function at the given level of
+// the call stack.
 func (c call) throwAt(level int, message string) {
 	if at := position(c.LState, level); at != "" {
 		message = at + ": " + message
@@ -70,7 +71,8 @@ func (c call) throwAt(level int, message string) {
 
 func (c call) fail(format string, args ...any) { c.throwAt(1, fmt.Sprintf(format, args...)) }
 
-// failAtLimit is fail for a limit that is lower than in Redis.
+// failAtLimit raises a Lua error because the script has reached a limit that is lower than in Redis. It also reports
+// the error to Request.OnLimit.
 func (c call) failAtLimit(message string) {
 	c.reportLimit(message)
 	c.throwAt(1, message)

@@ -150,7 +150,8 @@ func tooManyTokens(source string) bool {
 	return true
 }
 
-// link puts the operators in the place of their names, and drops what runs do not need.
+// link replaces each string constant that names an operator (operators.go) with the operator's Go function. It also
+// drops the parts of the compiled function that are not needed to run it.
 func link(p *lua.FunctionProto) {
 	if len(p.DbgUpvalues) > math.MaxUint8 {
 		refuse(p.LineDefined, "function has more than %d upvalues", math.MaxUint8)

@@ -49,8 +49,8 @@ type Request struct {
 	Call func(args [][]byte, proto int) (reply []byte, err error)
 	// Allowed answers redis.acl_check_cmd. Nil allows everything.
 	Allowed func(args [][]byte) (allowed, known bool)
-	// Wide, if set, is called after each command. Once it reports that the run uses very many keys, the run gets
-	// more time.
+	// Wide, if set, is called after each command, and reports whether the run uses very many keys. Once it returns
+	// true, the run gets a longer time limit.
 	Wide func() bool
 	// OnLimit, if set, gets each Lua error that a limit on depth raises, even if the script catches it.
 	// Redis's limits are higher.
@@ -164,7 +164,8 @@ func (e *Engine) end(s *state) {
 	s.release(inTime && s.stopped.Err() == nil)
 }
 
-// Kill aborts the runs that have lasted at least age with ErrKilled, and reports whether there were any.
+// Kill aborts every run whose running time has reached the given age. Those runs fail with ErrKilled. Kill reports
+// whether it has aborted any run.
 func (e *Engine) Kill(age time.Duration) (killed bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

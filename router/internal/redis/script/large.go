@@ -7,16 +7,18 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// largeRuns admits the runs that hold more than smallRunBytes. A single user cannot take the last place.
+// largeRuns limits how many runs may hold more than smallRunBytes at a time. A single user cannot take all of the
+// places.
 //
-// The first run is admitted even without memory. So a run only ever waits for another large run to end.
+// If no large run is in progress, a run is admitted even if the memory budget is used up. A waiting run therefore
+// always has another large run whose end will wake it.
 type largeRuns struct {
 	memory   *budget.Budget
 	runBytes int
 
 	mu     sync.Mutex
 	owners []string      // of each run
-	freed  chan struct{} // closed when one ends; nil while no run waits
+	freed  chan struct{} // closed when a large run ends; nil while no run waits
 }
 
 // take returns nil if it has admitted a run. Otherwise the caller tries again when the channel is closed.

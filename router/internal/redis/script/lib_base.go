@@ -8,7 +8,7 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// baseLibrary returns the global variables. None leads to files or the system.
+// baseLibrary returns the global variables of scripts. None of them gives access to files or the operating system.
 func baseLibrary() *lua.LTable {
 	next := native("next", baseNext)
 	nextIndex := native("ipairs", baseNextIndex)
@@ -78,7 +78,7 @@ func baseError(c call) int {
 	return 0
 }
 
-// basePcall returns the error of a command as a string, as Redis does.
+// basePcall implements Lua's pcall. It returns the error of a Redis command as a string, as Redis does.
 func basePcall(c call) int {
 	c.value(1)
 	thrown := c.try(c.GetTop())

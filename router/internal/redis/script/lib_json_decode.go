@@ -18,7 +18,8 @@ type jsonDecoder struct {
 	offset int
 	buf    []byte
 
-	// The current token. Its kind is the name that cjson's errors use, or what is wrong with it.
+	// These fields describe the current token. kind is the name that cjson's errors use for the token. For an invalid
+	// token, kind describes the problem.
 	kind   string
 	start  int
 	scalar lua.LValue

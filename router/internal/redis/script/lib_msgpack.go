@@ -6,8 +6,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// The first bytes of MessagePack values. Each sized type is followed by the same
-// type with twice the width.
+// These are the type bytes that start MessagePack values. For a type that exists in several widths, adding 1 to the
+// type byte doubles the width.
 const (
 	packFixMap   = 0x80
 	packFixArray = 0x90
@@ -100,7 +100,8 @@ func appendPackedNumber(buf []byte, f float64) []byte {
 	}
 }
 
-// appendSized appends n in the narrowest type from kind on, which has the given width.
+// appendSized appends n in the narrowest MessagePack type that can hold it. kind is the first type to try, and width
+// is that type's size in bytes.
 func appendSized(buf []byte, kind byte, width int, n int64) []byte {
 	for n>>(8*width) != 0 && n>>(8*width-1) != -1 {
 		kind, width = kind+1, 2*width

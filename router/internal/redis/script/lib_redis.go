@@ -31,7 +31,8 @@ func redisLibrary() *lua.LTable {
 		t.RawSetString(name, n)
 	}
 	t.RawSetString("REDIS_VERSION", lua.LString("7.4.0"))
-	// Scripts for Valkey compare these. The version is an early one, so that they expect no later command.
+	// Scripts written for Valkey check these fields. The version is an early one, so that scripts do not expect the
+	// commands of later versions.
 	t.RawSetString("VALKEY_VERSION", lua.LString("7.2.5"))
 	t.RawSetString("SERVER_NAME", lua.LString("miruvor"))
 	return t

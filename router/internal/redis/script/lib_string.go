@@ -169,7 +169,7 @@ func (c call) formatArgument(d directive, arg int) string {
 		return d.sprint(d.verb, n)
 	case "s":
 		s := c.text(arg)
-		if d.precision < 0 && len(s) >= 100 { // Lua copies these whole, zero bytes included
+		if d.precision < 0 && len(s) >= 100 { // Lua copies such long strings whole, zero bytes included
 			return s
 		}
 		return d.pad(cString(span(s, 1, d.precision)))
@@ -178,7 +178,8 @@ func (c call) formatArgument(d directive, arg int) string {
 	return ""
 }
 
-// unsigned differs from fmt as C does: there is no sign, zero has no 0x, and 0x counts in the width.
+// unsigned formats n as C's printf does. Unlike Go's fmt, it prints no sign, omits 0x for zero, and counts 0x towards
+// the width.
 func (d directive) unsigned(n uint64) string {
 	d.flags = strings.ReplaceAll(strings.ReplaceAll(d.flags, "+", ""), " ", "")
 	zeroPadded := d.precision < 0 && strings.Contains(d.flags, "0") && !strings.Contains(d.flags, "-")
@@ -276,7 +277,7 @@ func stringGmatch(c call) int {
 		from = max(m.end, m.start+1)
 		return m.pushCaptures(1)
 	})
-	// As upvalues, the strings count as reachable.
+	// The closure holds both strings as upvalues, so that measuring the run's memory finds them.
 	c.charge(functionBytes + 2*upvalueBytes)
 	return c.results(c.NewClosure(next.GFunction, c.Get(1), c.Get(2)))
 }

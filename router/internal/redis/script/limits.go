@@ -8,12 +8,15 @@ const (
 	DefaultMaxBytes = 64 << 20
 )
 
-// wideTimeouts is how many times Config.Timeout a run has from the moment at which it is wide.
+// wideTimeouts extends the time limit of a run that uses very many keys. From the moment at which Request.Wide
+// returns true, the run may take wideTimeouts times Config.Timeout.
 const wideTimeouts = 6
 
-// Only maxLargeRuns runs of an engine hold more than smallRunBytes at a time. The
-// others wait, so many connections cannot each take Config.MaxBytes. A run with more than
-// freeRunBytes is charged smallRunBytes. If there is no room for that, it waits like a large one.
+// These limits keep many connections from each taking Config.MaxBytes. A run may hold freeRunBytes without a
+// reservation. Beyond that, it reserves smallRunBytes of the engine's budget.
+//
+// A run that needs more than smallRunBytes, or whose reservation fails, must become a large run. An engine has at
+// most maxLargeRuns large runs at a time, and further runs wait.
 const (
 	freeRunBytes  = 64 << 10
 	maxSmallRuns  = 256 // as many as package scheduler starts
@@ -35,7 +38,7 @@ const MaxSourceBytes = 1 << 20
 // The compiler cannot be interrupted, so its input is bounded.
 const (
 	maxTokens    = 50_000
-	tokenBytes   = 1024 // the most that the parser needs for one
+	tokenBytes   = 1024 // the most memory that the parser needs for one token
 	maxConstants = 5000 // the compiler searches them linearly
 	maxFunctions = 1000 // each takes 18 KiB while it is compiled
 	maxNesting   = 500
@@ -63,7 +66,8 @@ const maxPackDepth = 16
 const (
 	logLinesPerSecond = 100
 	maxLogLineBytes   = 1024
-	// The short arguments of a command share an allocation. It is small, because any of them keeps it alive.
+	// sharedArgBytes is the size of the buffer that the short arguments of a command share. It is small, because a
+	// reference to any one argument keeps the whole buffer alive.
 	sharedArgBytes = 64
 )
 

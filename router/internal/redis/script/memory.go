@@ -22,13 +22,15 @@ const (
 	threadBytes    = 96 * maxCallDepth
 )
 
-// memory is the account of a run. Go does not report what it frees, so used only
-// grows until it passes measureAt, and is then set to what is still reachable.
+// memory tracks how many bytes a run holds. Go does not report what it frees, so the field used only grows. When it
+// passes measureAt, it is reset to the size of the values that are still reachable.
 type memory struct {
 	used, measureAt int64
-	scratch         int64 // charged by Go functions that have not returned: not reachable from Lua yet
-	small           bool  // the run holds smallRunBytes of Engine.memory
-	large           bool  // the run holds one of Engine.largeRuns
+	// scratch counts the bytes that were charged by Go functions which have not returned yet. Lua cannot reach those
+	// bytes yet.
+	scratch int64
+	small   bool // the run holds smallRunBytes of Engine.memory
+	large   bool // the run holds one of Engine.largeRuns
 }
 
 // charge accounts for n bytes that the caller is about to allocate.
@@ -138,7 +140,7 @@ func (m *marker) mark(v lua.LValue) {
 		m.bytes += boxBytes
 	case lua.LString:
 		m.bytes += boxBytes
-		// Remembering a short string would cost more than it holds.
+		// A short string is counted at each reference, because an entry in m.seen would cost more than the string.
 		if len(v) < 64 || m.first(unsafe.StringData(string(v))) {
 			m.bytes += len(v)
 		}

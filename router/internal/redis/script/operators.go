@@ -76,8 +76,8 @@ func unfit(verb string) func(call) int {
 	return func(c call) int { c.fail("attempt to %s a %s value", verb, c.Get(1).Type()); return 0 }
 }
 
-// stringMetatable also takes over arithmetic on strings, where the virtual
-// machine would read "010" as 8.
+// stringMetatable returns the metatable of strings. Besides their methods it implements arithmetic on strings,
+// because the virtual machine would read "010" as 8.
 func stringMetatable(methods lua.LValue) *lua.LTable {
 	t := library(functions{
 		"__add": arithmetic("__add", func(a, b float64) float64 { return a + b }),
@@ -103,7 +103,8 @@ func arithmetic(event string, f func(a, b float64) float64) func(call) int {
 	}
 }
 
-// metamethod applies a binary operator to operands that do not fit it.
+// metamethod applies a binary operator through an operand's metamethod. It is for operands whose types the operator
+// does not accept directly.
 func (c call) metamethod(event, verb string, left, right lua.LValue, leftFits bool) lua.LValue {
 	for _, v := range []lua.LValue{left, right} {
 		if handler := c.GetMetaField(v, event); handler != lua.LNil && v.Type() == lua.LTTable {
@@ -117,7 +118,8 @@ func (c call) metamethod(event, verb string, left, right lua.LValue, leftFits bo
 	return nil
 }
 
-// concat joins its arguments from the right, adjacent strings and numbers at once.
+// concat implements Lua's ".." operator. It joins its arguments from right to left, and joins each series of adjacent
+// strings and numbers in one step.
 func concat(c call) int {
 	for top := c.GetTop(); top > 1; top = c.GetTop() {
 		first := top + 1
@@ -153,7 +155,7 @@ func lengthOperator(c call) int {
 	return unfit("get length of")(c)
 }
 
-// spread returns the elements of a list, followed by its further arguments.
+// spread returns the elements of the list that is its first argument, followed by its other arguments.
 func spread(c call) int {
 	top := c.GetTop()
 	c.results(arrayOf(c.table())...)
@@ -163,15 +165,15 @@ func spread(c call) int {
 	return c.GetTop() - top
 }
 
-// The layout of a table constructor has one of these for each field.
+// A layout is a string that describes a table constructor. It has one of these letters for each field.
 const (
 	positionalField = "p"
 	keyedField      = "k"
 )
 
-// construct builds a table from a layout and the keys and values of its fields.
-// These are arguments from the third on, or a list in the second if they are too
-// many. Further arguments are the results of a final call or "...".
+// construct implements a table constructor. The first argument is the layout, a string with one letter for each
+// field. The keys and values of the fields are the arguments from the third on. If they are too many for that, the
+// second argument is a list of them. Any further arguments are the results of a final call or "...".
 func construct(c call) int {
 	layout := c.text(1)
 	values := make([]lua.LValue, 0, 16)

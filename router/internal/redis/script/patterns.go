@@ -12,8 +12,8 @@ const (
 	positionCapture = -2
 )
 
-// matcher matches Lua patterns by backtracking. That can take exponential time,
-// so every step polls.
+// matcher matches Lua patterns by backtracking. That can take exponential time, so every step calls poll to check
+// whether the run must stop.
 type matcher struct {
 	call
 	subject, pattern string

@@ -167,8 +167,9 @@ func (r *rewriter) loop(s ast.Stmt) ast.Stmt {
 	if r.functions == functionsBefore {
 		return s
 	}
-	// A break leaves the upvalues of inner blocks open. The end of an enclosing block
-	// closes them, provided that a variable of its own is captured.
+	// In gopher-lua, a break fails to close the upvalues of the blocks inside the loop. The end of an enclosing block
+	// closes them, but only if a closure captures one of that block's variables. So the loop is wrapped in such a
+	// block.
 	capture := &ast.FunctionExpr{ParList: &ast.ParList{}, Stmts: []ast.Stmt{declare(line, []string{"1"}, variable(line, "0"))}}
 	r.countFunction(line)
 	return scope(line, declare(line, []string{"0"}, at(line, capture)), s)
@@ -264,7 +265,7 @@ func (r *rewriter) concat(e ast.Expr) ast.Expr {
 	}
 }
 
-// table produces a call of construct.
+// table rewrites a table constructor into a call of the Go function construct.
 func (r *rewriter) table(e *ast.TableExpr) ast.Expr {
 	const maxArguments = 16 // each takes one of a function's 200 registers
 	var layout strings.Builder

@@ -33,16 +33,16 @@ type state struct {
 	engine      *Engine
 	globals     *lua.LTable
 	enter, main *lua.LFunction
-	// threads[n] runs the code inside n pcalls. On an error gopher-lua closes all
-	// upvalues of a thread, which would detach closures outside the pcall from
-	// their variables if they shared its thread.
+	// threads[n] is the Lua thread that runs code nested in n pcalls. Each level needs its own thread, because on an
+	// error gopher-lua closes all upvalues of the thread. With a shared thread, that would detach the closures
+	// outside the pcall from their variables.
 	threads []*lua.LState
-	// stopped ends at the time limit of a run, by Kill or by its Pacer. The state is then dropped, so all its runs
-	// can share the context and the timer.
+	// stopped is cancelled when a run reaches its time limit, is killed, or is aborted by its Pacer. A state is never
+	// reused after that, so one context and one timer serve all runs of the state.
 	stopped   context.Context
 	stop      context.CancelCauseFunc
 	timeLimit *time.Timer
-	wide      *atomic.Bool // the run has got more time
+	wide      *atomic.Bool // extendIfWide has extended the run's time limit
 	run
 }
 
@@ -75,7 +75,8 @@ type threadContext struct {
 	chargedSlots int
 }
 
-// Done is called before every instruction. It is the only place that sees the stack grow.
+// Done is called by the virtual machine before every instruction. It charges the run for the growth of the Lua stack,
+// which no other code can observe.
 func (t *threadContext) Done() <-chan struct{} {
 	if grown := len(*t.stack) - t.chargedSlots; grown > 0 {
 		t.chargedSlots += grown
@@ -113,7 +114,7 @@ func newState(e *Engine) *state {
 	s.globals.Metatable = library(functions{"__index": missingGlobal})
 	onError := s.onError
 	s.enter = native("pcall", func(c call) int {
-		c.Panic = onError // PCall has just replaced it
+		c.Panic = onError // PCall has just overwritten this handler
 		c.Call(c.GetTop()-1, lua.MultRet)
 		return c.GetTop()
 	})
@@ -216,8 +217,8 @@ func (s *state) reportLimit(message string) {
 	}
 }
 
-// unwind leaves through the nearest protect. Without a StackTrace, gopher-lua
-// would build one with a line for every tail call ever made.
+// unwind panics up to the nearest call of protect. It sets a placeholder StackTrace, because gopher-lua would
+// otherwise build a trace with a line for every tail call ever made.
 func unwind(thrown lua.LValue) {
 	panic(&lua.ApiError{Type: lua.ApiErrorRun, Object: thrown, StackTrace: "omitted"})
 }
@@ -249,8 +250,8 @@ func (s *state) poll() {
 	}
 }
 
-// try pops n values, a function and its arguments, and calls it. It pushes true
-// and the results, or returns the value thrown.
+// try pops a function and its arguments, n values in all, and calls the function. On success it pushes true and the
+// results. Otherwise it returns the value that was thrown.
 func (c call) try(n int) lua.LValue {
 	if c.pcalls == maxPcallDepth {
 		c.failAtLimit("stack overflow")

@@ -7,7 +7,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// readOnly stands in the place of a metatable in tables that all runs share.
+// readOnly marks the tables that all runs share, and that scripts cannot change. It is stored in their Metatable
+// field.
 var readOnly lua.LValue = lua.LFalse
 
 // sparseKey is a positive integer key beyond the end of a table's array.
@@ -24,7 +25,7 @@ func arrayIndex(key lua.LValue) (int, bool) {
 
 func (c call) newTable(length int) *lua.LTable {
 	c.charge(tableBytes + length*(slotBytes+boxBytes))
-	return c.CreateTable(max(length, 1), 1) // 0 would mean 32 at the first write
+	return c.CreateTable(max(length, 1), 1) // with a capacity of 0, the first write would allocate 32 slots
 }
 
 // tableOf returns {[field] = v}.
@@ -100,8 +101,9 @@ func (c call) setInArray(t *lua.LTable, i int, v lua.LValue) {
 	t.RawSetInt(i, v)
 }
 
-// lengthOf is Lua's length of a table. An array never shrinks, so that a traversal can clear
-// its elements. Like Lua, and unlike LTable.Len, it bisects an array that ends in nil.
+// lengthOf returns the length of a table, as Lua defines it. A table's array may end in nils: it never shrinks, so
+// that a script can clear elements during a traversal. In that case lengthOf finds the length by binary search, as
+// Lua does and LTable.Len does not.
 func lengthOf(t *lua.LTable) int {
 	array := arrayOf(t)
 	if len(array) == 0 || array[len(array)-1] != lua.LNil {
@@ -118,8 +120,8 @@ func lengthOf(t *lua.LTable) int {
 	return present
 }
 
-// detach copies a number out of the block of 32 in which the virtual machine
-// allocated it, and which it would keep alive.
+// detach returns a copy of v if v is a number. The virtual machine allocates numbers in blocks of 32, and a reference
+// to the original would keep its whole block alive.
 func detach(v lua.LValue) lua.LValue {
 	if n, ok := v.(lua.LNumber); ok {
 		return n

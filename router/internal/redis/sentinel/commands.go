@@ -104,9 +104,10 @@ func (c *conn) run(q wire.Command) {
 	}
 }
 
-// authenticate writes the refusal of a client without valid credentials. A router that does not know
-// the users lets all clients in, and names no master. Libraries then ask the next Sentinel, whereas
-// some would give up after an error.
+// authenticate reports whether the client may proceed, and otherwise writes an error reply.
+//
+// A router that does not know the users yet accepts every client, but names no master. Client libraries react to that
+// by asking the next Sentinel, whereas an error would make some of them give up.
 func (c *conn) authenticate(action string) bool {
 	if c.usersUnknown() || c.isGuest() {
 		return true
@@ -114,7 +115,8 @@ func (c *conn) authenticate(action string) bool {
 	refusal := c.caller.Authenticate(action, "")
 	if refusal != nil {
 		c.writer.Fail(commands.RefusalText(refusal))
-		c.quit = errors.Is(c.caller.Err(), access.ErrBadCredentials) // pools log in only when they connect
+		// Disconnect a client whose credentials are invalid, because connection pools log in only when they connect.
+		c.quit = errors.Is(c.caller.Err(), access.ErrBadCredentials)
 	}
 	return refusal == nil
 }
@@ -139,8 +141,8 @@ func runAuth(c *conn, args [][]byte) {
 	}
 }
 
-// login writes the refusal of wrong credentials. A cluster without users accepts any, because many
-// libraries send Sentinel the password of the master.
+// login reports whether the credentials are accepted, and otherwise writes an error reply. A cluster without users
+// accepts any credentials, because many libraries send the master's password to Sentinel too.
 func (c *conn) login(action string, credentials access.Credentials) bool {
 	if c.usersUnknown() || !c.server.config.Guard.Enabled() {
 		c.caller.LoginLater(credentials)

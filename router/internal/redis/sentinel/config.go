@@ -14,8 +14,8 @@ const DefaultName = "mymaster"
 const (
 	// refreshInterval bounds the delay of +switch-master after a router is known to be down.
 	refreshInterval = 100 * time.Millisecond
-	// maxViewAge is how long the master port trusts a view. It is well below the 3 s of silence after
-	// which the other routers replace this one.
+	// maxViewAge is how long the master port trusts the last refreshed choice of masters. It is well below the 3 s of
+	// silence after which the other routers replace this router as master.
 	maxViewAge = time.Second
 	// maxHandover bounds the wait for a successor to accept its role, which takes two probes of 500 ms.
 	maxHandover = 1500 * time.Millisecond
@@ -24,8 +24,8 @@ const (
 	ioTimeout = 30 * time.Second
 	// acceptPause follows a failure to accept, such as when all file descriptors are in use.
 	acceptPause = 50 * time.Millisecond
-	// maxCommandBytes holds a login with the longest password. It is below budget.FreeBytes, so
-	// MaxClients alone bounds the memory.
+	// maxCommandBytes is large enough for a login with the longest password. It is below budget.FreeBytes, the size
+	// up to which a command needs no memory budget, so MaxClients alone bounds the memory.
 	maxCommandBytes = 8 << 10
 	// maxSubscriptions exceeds the number of events that Redis Sentinel has.
 	maxSubscriptions = 64
@@ -36,8 +36,8 @@ const (
 type Config struct {
 	// Self is this router.
 	Self Router
-	// Routers returns those that serve clients now, with or without Self. It must not block. While
-	// the list is not current, the masters stay as they are, and questions about them wait.
+	// Routers returns the routers that serve clients now, which may or may not include Self. It must not block. While
+	// current is false, the masters do not change, and clients that ask for a master wait.
 	Routers func() (serving []Report, current bool)
 	// AwaitRouters delays the first clients until the other routers are known.
 	AwaitRouters func()

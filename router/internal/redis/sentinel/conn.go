@@ -17,8 +17,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// conn is one client. Its goroutine alone reads and writes. Other goroutines wake it with a read
-// deadline in the past, so a slow subscriber delays no other, and needs no queue.
+// conn is the connection of one client. Only its own goroutine reads and writes. To announce a change, other
+// goroutines merely wake that goroutine, by setting a read deadline in the past. A slow subscriber therefore delays
+// no other subscriber, and needs no queue of events.
 type conn struct {
 	server *Server
 	net    net.Conn
@@ -115,7 +116,8 @@ func (c *conn) await() bool {
 	if c.reader.Begun() {
 		deadline = time.Now().Add(ioTimeout)
 	}
-	_ = c.net.SetReadDeadline(deadline) // before the check, so that a later wake replaces it
+	// Set the deadline before checking c.woken. In the other order, it could overwrite the deadline that wake sets.
+	_ = c.net.SetReadDeadline(deadline)
 	if c.woken.Swap(false) {
 		return true
 	}

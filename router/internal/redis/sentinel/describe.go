@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// runClientInfo serves CLIENT LIST too: the other connections may belong to other namespaces.
+// runClientInfo serves CLIENT INFO and CLIENT LIST. Both show only the client's own connection, because the other
+// connections may belong to other namespaces.
 func runClientInfo(c *conn, _ [][]byte) {
 	c.writer.Verbatim(fmt.Sprintf("id=%d addr=%s laddr=%s name=%s flags=N db=0 sub=%d psub=%d multi=-1 user=%s resp=%d\n",
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), c.name, len(c.channels), len(c.patterns), c.caller.Name(), c.writer.Proto))

@@ -70,7 +70,8 @@ func (c *conn) confirm(verb, channel string) {
 	c.writer.Int(int64(c.subscriptions()))
 }
 
-// announce sends a subscriber what has changed. One that is slow skips the views in between.
+// announce sends a subscriber the differences between the last view that it was told of and the current view. A slow
+// subscriber misses the views in between.
 func (c *conn) announce() {
 	if c.subscriptions() == 0 {
 		return
@@ -96,8 +97,9 @@ func (c *conn) announce() {
 	}
 }
 
-// announceSwitch sends the events of a failover. Even +sdown and +odown are sent only once Sentinel names the
-// new master, because node-redis misses +switch-master, and asks for the master after those two.
+// announceSwitch sends the events of a failover. It sends +sdown and +odown only now that the new master is chosen.
+// The reason is node-redis, which misses +switch-master and instead asks for the master when it receives those two
+// events.
 func (c *conn) announceSwitch(name, from, to string, down bool) {
 	old := name + " " + spaced(from)
 	if down {

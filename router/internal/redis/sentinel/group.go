@@ -11,11 +11,12 @@ import (
 // Router is how clients reach a router.
 type Router struct {
 	RedisAddr, SentinelAddr string
-	// MasterAddr is the Redis port that calls itself a master only while this router is named, or "".
+	// MasterAddr is the address of the router's master port, or "". That port calls itself a master only while
+	// Sentinel names this router as the master.
 	MasterAddr string
 	// ReplicaAddr is the Redis port that calls itself a replica, or "".
 	ReplicaAddr string
-	// Namespace is that of its clients whose users have none.
+	// Namespace is the router's default namespace, for clients whose user has no namespace.
 	Namespace string
 }
 
@@ -32,7 +33,8 @@ func (g group) serves(redisAddr string) bool {
 	return slices.ContainsFunc(g, func(r Router) bool { return r.RedisAddr == redisAddr })
 }
 
-// masterPort returns the master port of the router with a Redis address, or that address if it has none.
+// masterPort returns the address of the master port of the router at redisAddr. If that router has no master port, it
+// returns redisAddr.
 func (g group) masterPort(redisAddr string) string {
 	for _, r := range g {
 		if r.RedisAddr == redisAddr {

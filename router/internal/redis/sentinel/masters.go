@@ -26,7 +26,7 @@ func (c *conn) names() []name {
 	}
 	seesAll := c.isGuest() || own.IsRoot() && c.caller.Monitors()
 	home := cmp.Or(own.Name, c.server.config.Self.Namespace)
-	usesMasterPort := !c.isGuest() && !own.RedisCluster // in cluster mode that port answers MOVED
+	usesMasterPort := !c.isGuest() && !own.RedisCluster // in cluster mode the master port answers MOVED
 	var names []name
 	for _, n := range c.server.config.Guard.Policy().Record().Namespaces {
 		if !n.Removing && (seesAll || n.Name == own.Name) {
@@ -116,7 +116,8 @@ func writeSentinels(c *conn, m master) {
 	}
 }
 
-// writeInstance begins with the fields of Redis in their order, because Predis reads them by position.
+// writeInstance writes the description of a server. Its first fields are in the same order as in Redis, because the
+// Predis client reads them by position.
 func (c *conn) writeInstance(name, addr, flags string, more ...string) {
 	host, port, _ := net.SplitHostPort(addr)
 	fields := append([]string{"name", name, "ip", host, "port", port, "runid", runID(addr), "flags", flags}, more...)

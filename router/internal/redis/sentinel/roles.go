@@ -8,14 +8,16 @@ import (
 
 // The master port of a router asks here which role it has for a namespace.
 
-// Master returns the address of a namespace's master, or "" if no router serves, and whether that is
-// this router. It is cheap enough to precede each command.
+// Master returns the address of a namespace's master, or "" if no router serves. own is true if the master is this
+// router. It is cheap enough to call before each command.
 //
-// It waits in two cases. After a freeze this router may have been replaced, so it must hear from the
-// others first. And a successor that does not know of its role yet would send its clients back.
+// It waits in two cases:
+//   - This process was paused, and may have been replaced as master. It must first hear from the other routers.
+//   - The new master does not know of its role yet, and would send the redirected clients back.
 func (s *Server) Master(namespace string) (addr string, own bool) {
 	for {
-		fresh := s.refreshed.age() < maxViewAge // first, so that the view is at least as new
+		// Read the age before the view, so that the view is at least as recent as this age says.
+		fresh := s.refreshed.age() < maxViewAge
 		v := s.view.Load()
 		if !fresh || v.master(namespace) == "" {
 			v = s.awaitView([]name{{namespace: namespace}})
@@ -40,7 +42,8 @@ func (s *Server) MasterPorts() (addrs []string) {
 	return addrs
 }
 
-// Changes gets a value after the masters or the routers have changed. It is for one receiver.
+// Changes returns a channel that receives a value after the masters or the routers have changed. Only one goroutine
+// may receive from it.
 func (s *Server) Changes() <-chan struct{} { return s.changes }
 
 // masterDisagrees reports whether the router that this Sentinel names as the master has itself last named a

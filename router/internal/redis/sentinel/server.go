@@ -104,7 +104,7 @@ func (s *Server) followRouters() {
 func (s *Server) refresh(wanted ...name) (current bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now() // first, in case the process freezes below
+	now := time.Now() // Take the time first. If the process is paused below, the view must not look recent afterwards.
 	reports, current := s.config.Routers()
 	if !current {
 		return false
@@ -155,7 +155,7 @@ func (s *Server) pause() bool {
 // Choices returns the masters that this Sentinel names, for the other routers. It does not block.
 func (s *Server) Choices() *relaypb.Choices { return s.view.Load().choices }
 
-// Drain sends subscribers the last change, which names the successors of this router, and closes.
+// Drain tells subscribers which routers replace this one as master, and then closes the server.
 func (s *Server) Drain(ctx context.Context) {
 	defer s.Close()
 	_ = s.listener.Close() // it may be closed already

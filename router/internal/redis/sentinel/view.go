@@ -47,7 +47,8 @@ func (v *view) announced(n name) string {
 
 func (v *view) choice(namespace string) *relaypb.Choice { return v.choices.GetMasters()[namespace] }
 
-// next returns the view after new reports, in which the wanted names have masters. It may be v.
+// next returns the view that follows from new reports, with a master for each of the wanted names. It may return v
+// itself.
 func (v *view) next(self Router, reports []Report, policy *access.Policy, wanted []name) *view {
 	reports = interchangeable(self, reports)
 	missing := map[string]bool{}
@@ -111,7 +112,8 @@ func (v *view) choose(self Router, namespace string, own *relaypb.Choice, wanted
 	}
 	if own != nil {
 		if !slices.Contains(v.routers, self) {
-			// This router may have replaced the others only because it was being cut off itself.
+			// This router is not among the serving routers, so drop the epoch from its vote. It may have chosen a new
+			// master only because it was itself losing contact with the other routers.
 			own = &relaypb.Choice{RedisAddr: own.RedisAddr}
 		}
 		votes = append(votes, own)

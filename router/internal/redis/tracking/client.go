@@ -17,18 +17,23 @@ const (
 
 // Client is the cache of one connection. Only one goroutine at a time may call its methods.
 type Client struct {
-	table     *Table
-	owner     string
-	broadcast bool // it is told of all keys with its prefixes, whether or not it has read them
+	table *Table
+	owner string
+	// In broadcast mode, the client is notified of every changed key that has one of its prefixes, even if it has not
+	// read the key.
+	broadcast bool
 	prefixes  []string
 	ready     chan struct{}
 
 	// Guarded by table.mu.
-	keys     map[string]*Entry
-	mostKeys int      // the largest size of keys, for which the map still holds memory
+	keys map[string]*Entry
+	// mostKeys is the largest size that the map keys has reached. The map still holds memory for that many entries.
+	mostKeys int
 	marked   []*Entry // in the order of their first changes
 	bytes    int      // the memory of keys
-	flushDue bool     // the whole cache must be dropped, so no key is tracked until Take; also set after Close
+	// flushDue is set if the client must drop its whole cache. No key is tracked until Take has reported that. Close
+	// sets it too.
+	flushDue bool
 }
 
 // Entry is a key that one client may have cached.
@@ -41,7 +46,8 @@ type Entry struct {
 	shown  uint64 // the version that the first read returned; zero if the key was absent or it is unknown
 	forced uint64 // a version that counts as a change, although Apply may not have seen it
 	own    uint64 // the version of the client's last write, which is not to be reported
-	// scripted keeps shown at zero: a script may have seen an older version than the first read.
+	// scripted is set if a script has read the key. The field shown then stays zero, because the script may have seen
+	// an older version than a plain read returns.
 	scripted bool
 
 	// These fields describe the changes of the key since the last Take.
@@ -62,8 +68,8 @@ func (t *Table) NewClient(owner string, broadcast bool) *Client {
 // Owner returns the user whose share pays for the keys and prefixes.
 func (c *Client) Owner() string { return c.owner }
 
-// AddPrefixes adds all prefixes, or none if they do not fit the owner's share. They are those of full
-// keys in database 0.
+// AddPrefixes adds all of the prefixes, or none if they exceed the user's share of memory. Each must be a prefix of
+// full keys, as stored, in database 0.
 func (c *Client) AddPrefixes(prefixes []string) bool {
 	t, size := c.table, 0
 	for _, prefix := range prefixes {
@@ -119,15 +125,16 @@ func (e *Entry) Show(version uint64) {
 	}
 }
 
-// Now returns the moment for HasRead.
+// Now returns the table's current position in the stream of changes, to be passed to HasRead later.
 func (c *Client) Now() Moment {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
 	return c.table.sequence
 }
 
-// HasRead replaces WillRead if the key is not known beforehand, as in a script. The read must
-// have been sent after since. The key counts as changed if it may have changed since then.
+// HasRead starts to track a key that was already read. It is used instead of WillRead if the key is not known
+// beforehand, as in a script. The argument since must come from a call of Now before the read was sent. If the key
+// may have changed after that call, it counts as changed.
 func (c *Client) HasRead(key []byte, since Moment) {
 	t := c.table
 	t.mu.Lock()
@@ -143,8 +150,8 @@ func (c *Client) HasRead(key []byte, since Moment) {
 	}
 }
 
-// Wrote invalidates a key that the client itself has written, without waiting for the change. So
-// the client's next read cannot hit the old value. The version is zero if it is unknown.
+// Wrote invalidates a key that the client itself has written, without waiting for the change to arrive from the
+// store. The client's next read therefore cannot find the old value in its cache. version is zero if it is unknown.
 func (c *Client) Wrote(key []byte, version uint64) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -209,7 +216,8 @@ func (c *Client) Take() (stale []string, all bool, looked int) {
 			stale = append(stale, e.key)
 		}
 		e.changes, e.forced, e.marked = 0, 0, false
-		// A key with a prefix needs its entry only to recognize the client's own change.
+		// A broadcast client tracks keys by prefix. It needs an entry only until the change from its own write has
+		// arrived.
 		if c.broadcast && e.own <= e.newest || !c.broadcast && isStale {
 			t.remove(e)
 		}

@@ -12,10 +12,11 @@ import (
 const (
 	// entryBytes is about what a key of one client takes beside its name, with its slots in two maps.
 	entryBytes = 240
-	// prefixBytes is the same for a prefix.
+	// prefixBytes is the approximate memory overhead of one tracked prefix.
 	prefixBytes = 320
-	// stripes is the length of Table.recent. A script's read is invalidated needlessly if another
-	// key of its stripe changes while it runs: 1 in 80 for 2 ms at 100,000 writes per second.
+	// stripes is the number of hash buckets in Table.recent. A key that a script has read is invalidated needlessly
+	// if another key in the same bucket changes while the script runs. For a script of 2 ms at 100,000 writes per
+	// second, the chance is 1 in 80.
 	stripes = 1 << 14
 )
 
@@ -93,8 +94,8 @@ func (t *Table) SetCurrent(current bool) {
 	}
 }
 
-// RepeatFlush flushes the clients with prefixes again while the table is not current. They may
-// fill their caches through other connections, whose reads the table does not see.
+// RepeatFlush tells the clients with prefixes to drop their caches again, if the table is still not receiving all
+// changes. Those clients may refill their caches through other connections, whose reads the table does not see.
 func (t *Table) RepeatFlush() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,7 +137,8 @@ func (t *Table) addForPrefixes(key []byte) {
 	name := keyspace.InDatabase0(key)
 	namespace, _, _ := keyspace.CutNamespace(name)
 	for length := range t.lengths {
-		if length > len(name) || length < len(namespace) { // a shorter prefix is one of the root
+		// A prefix that is shorter than the namespace's prefix belongs to a client of the root namespace.
+		if length > len(name) || length < len(namespace) {
 			continue
 		}
 		for c := range t.prefixes[string(name[:length])] {
@@ -174,8 +176,9 @@ func (t *Table) add(c *Client, key []byte) (e *Entry, added bool) {
 	return e, true
 }
 
-// largest chooses the client to flush when the table is full: the largest client of the user that holds the
-// most. So no user or client can push out the others. If no client has keys, it returns found.
+// largest chooses the client to flush when the table is full. It picks the user that holds the most memory, and then
+// that user's largest client, so that no user or client can push out the others. If no client has keys, it returns
+// its argument.
 func (t *Table) largest(found *Client) *Client {
 	var users budget.Shared
 	for c := range t.clients {

@@ -19,8 +19,9 @@ type input struct {
 	raw      syscall.RawConn       // nil if it is no socket
 	readOnce func(fd uintptr) bool // created once, which saves each read an allocation
 
-	noWait  bool
-	drained bool // the last read has left the socket empty, which saves asking it
+	noWait bool
+	// drained is true if the last read emptied the socket. A read that must not wait can then skip the system call.
+	drained bool
 	into    []byte
 	got     int
 }
@@ -31,7 +32,8 @@ func newInput(nc net.Conn) *input {
 		in.raw, _ = socket.SyscallConn() // nil after an error
 	}
 	in.readOnce = func(fd uintptr) bool {
-		in.got, _ = syscall.Read(int(fd), in.into) // the next read that waits finds a broken connection too
+		// The error can be ignored, because the next blocking read also notices a broken connection.
+		in.got, _ = syscall.Read(int(fd), in.into)
 		return true
 	}
 	return in

@@ -4,13 +4,14 @@ import "math"
 
 // The limits of a Reader.
 const (
-	// A line, be it a header or an inline command, ends within so many bytes.
+	// maxLineBytes bounds the length of a line, which is either a header or an inline command.
 	maxLineBytes = 64 << 10
 	// Redis's default limits. Exceeding them is a protocol error; a command that exceeds only our
 	// limits is skipped and refused.
 	maxProtocolBulk = 512 << 20
 	maxProtocolArgs = math.MaxInt32
-	// The arguments of one command together, each counted with ArgOverhead.
+	// MaxCommandBytes bounds the total size of one command's arguments. Each argument counts as its length plus
+	// ArgOverhead.
 	MaxCommandBytes = 16 << 20
 	ArgOverhead     = 24
 
@@ -24,6 +25,6 @@ const (
 	// Replies are sent at ownReplyBytes, or at maxReplyBytes if a larger buffer can be borrowed.
 	ownReplyBytes = 4 << 10
 	maxReplyBytes = 64 << 10
-	// headBytes is room for a type and a number, which are appended unchecked.
+	// headBytes is enough for a reply's type byte and a number. Those are appended without a check for free space.
 	headBytes = 32
 )

@@ -29,15 +29,15 @@ func (b protocolError) Error() string { return "ERR Protocol error: " + string(b
 // so a header that announces a gigabyte costs nothing.
 type Reader struct {
 	from      io.Reader
-	Socket    *input // the socket beneath the reader from; may be nil
+	Socket    *input // the socket that underlies r.from; may be nil
 	budget    *budget.Budget
 	Limit     int    // bytes of one command
-	OverLimit string // the reply to a larger one
+	OverLimit string // the error reply to a command that exceeds Limit
 
 	buf        []byte
 	start, end int // what has been read and not looked at: buf[start:end]
 	last       int // how much the last fill brought
-	taken      int // how much reads have brought since the last milestone
+	taken      int // bytes read since Milestones last increased
 	Milestones int // counts progress: each complete command, and each MaxReadBytes of a large one
 
 	// The command that is not complete yet.
@@ -104,7 +104,7 @@ func (r *Reader) Fill() error {
 		r.start = 0
 	}
 	if r.end == len(r.buf) {
-		grown := make([]byte, 2*len(r.buf)) // lines end within maxLineBytes, so this ends
+		grown := make([]byte, 2*len(r.buf)) // the growth is bounded, because no line exceeds maxLineBytes
 		copy(grown, r.buf)
 		r.buf = grown
 	}
@@ -289,7 +289,9 @@ func (r *Reader) body() bool {
 	take := min(have, r.bulk)
 	r.admit(take)
 	if r.refusal == "" {
-		if len(r.arg)+take > cap(r.arg) { // append grows by a quarter, and so copies a value five times
+		// Grow the slice explicitly. append grows it by only a quarter at a time, which would copy a large value five
+		// times over.
+		if len(r.arg)+take > cap(r.arg) {
 			r.arg = append(make([]byte, 0, len(r.arg)+min(r.bulk, len(r.arg)+2*take)), r.arg...)
 		}
 		r.arg = append(r.arg, r.buf[r.start:r.start+take]...)
@@ -357,7 +359,7 @@ func parseLength(b []byte) (int, bool) {
 	return int(n), true
 }
 
-// ParseInt reads a decimal integer of 64 bits in the one form that Redis takes.
+// ParseInt parses a 64-bit decimal integer as Redis does: without a plus sign, blanks or leading zeros.
 func ParseInt(b []byte) (int64, bool) {
 	digits := b
 	if len(b) > 0 && b[0] == '-' {
@@ -373,6 +375,6 @@ func ParseInt(b []byte) (int64, bool) {
 	return n, err == nil
 }
 
-// Lower is an argument as an option or the name of a command. It cuts what is too long for
-// either, because lowering can triple the size.
+// Lower returns an argument in lower case, for comparison with an option or a command name. It first truncates very
+// long arguments, because conversion to lower case can triple the size.
 func Lower(b []byte) string { return strings.ToLower(string(b[:min(len(b), maxLineBytes)])) }

@@ -30,7 +30,7 @@ func firstWord(line []byte) (word, rest []byte, ok bool) {
 	for len(line) > 0 && !blank(line[0]) {
 		switch line[0] {
 		case 0:
-			return word, nil, true // to Redis it ends the line
+			return word, nil, true // Redis treats a zero byte as the end of the line
 		case '"', '\'':
 			word, rest, ok = quoted(word, line[1:], line[0])
 			if !ok || len(rest) > 0 && !blank(rest[0]) {
@@ -60,7 +60,8 @@ func quoted(word, line []byte, quote byte) (_, rest []byte, ok bool) {
 	return nil, nil, false
 }
 
-// escaped reads what a backslash begins, and how many bytes that takes.
+// escaped decodes the escape sequence at the start of line. It returns the decoded byte and the length of the
+// sequence.
 func escaped(line []byte, quote byte) (c byte, used int) {
 	if quote == '\'' {
 		if line[1] == '\'' {

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// SocketWriter writes as much as a socket takes without waiting. Nearly every reply fits, and so needs
-// neither a write deadline nor the timer of read-ahead.
+// SocketWriter writes as much as a socket accepts without blocking. Nearly every reply fits. Such a reply needs
+// neither a write deadline nor the timer that starts reading ahead during a blocked write.
 type SocketWriter struct {
 	raw       syscall.RawConn       // nil with TLS, whose records cannot be written in chunks
 	writeOnce func(fd uintptr) bool // created once, which saves each write an allocation
@@ -27,7 +27,8 @@ func NewSocketWriter(nc net.Conn) *SocketWriter {
 	return w
 }
 
-// TryWrite returns how many bytes it has written. It ignores errors, which the write of the rest meets again.
+// TryWrite writes without blocking, and returns the number of bytes written. It ignores errors: the caller gets them
+// when it writes the remaining bytes.
 func (w *SocketWriter) TryWrite(chunk []byte) int {
 	if w.raw == nil {
 		return 0

@@ -23,7 +23,8 @@ type Writer struct {
 	OnFail func(text string) // if set, it is called with the beginning of each error
 	Flush  func()            // sends what has been gathered, and calls reset
 
-	Buffers  *budget.Budget // pays for borrowed; nil if the writer sends nothing
+	// Buffers is charged when the writer borrows a larger buffer. It is nil if the writer sends nothing.
+	Buffers  *budget.Budget
 	borrowed *[maxReplyBytes]byte
 	own      []byte // the writer's own buffer, while Buf is a borrowed one
 }
@@ -81,8 +82,8 @@ func (w *Writer) Simple(s string) { w.line('+', s) }
 
 func (w *Writer) OK() { w.Simple("OK") }
 
-// Fail writes an error: a word in capitals, and what it means. Line breaks in
-// it would break the protocol.
+// Fail writes an error reply. text is an error code in capitals, followed by a message. Line breaks are replaced with
+// spaces, because they would break the protocol.
 func (w *Writer) Fail(text string) {
 	if strings.ContainsAny(text, "\r\n") {
 		text = strings.NewReplacer("\r", " ", "\n", " ").Replace(text)

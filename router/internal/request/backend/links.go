@@ -48,8 +48,8 @@ func (p *Pool) BrokenLinks() []BrokenLink {
 
 // relay is a stream to a store through any other store. It exists while the direct link is broken.
 //
-// A leader is reached by a majority of its shard. If the router reaches a majority too, one store
-// is in both and can relay. No leader has to move, which could suit one router and not another.
+// A majority of a shard's stores can reach its leader. If the router can reach a majority too, some store is in both
+// majorities and can relay. Moving the leader instead could help one router and cut off another.
 type relay struct {
 	stream *callstream.Stream
 	since  time.Time
@@ -93,7 +93,8 @@ func (p *Pool) newRelay(s *store) *relay {
 	return r
 }
 
-// openRelay connects through one store. Each attempt takes the next that the router reaches.
+// openRelay connects to the store s through another store. Each attempt tries the next store that the router can
+// reach directly.
 func (p *Pool) openRelay(ctx context.Context, s *store, r *relay) (callstream.Wire, error) {
 	via := p.nextReachable(r.tried, s.id)
 	if via == nil {

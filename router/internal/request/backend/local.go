@@ -22,7 +22,7 @@ func (s *store) open(ctx context.Context, local LocalStore) (callstream.Wire, er
 	dialed, hangUp := context.WithCancel(ctx)
 	context.AfterFunc(ctx, hangUp)
 	wire, err := kvpb.NewShardsClient(s.caller).Serve(dialed)
-	if s.is(local) { // it has started during the dial
+	if s.is(local) { // the local store may have started during the dial
 		hangUp()
 		return local.Connect(ctx)
 	}

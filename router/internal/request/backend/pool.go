@@ -24,8 +24,8 @@ type Config struct {
 	Streams int
 	// MaxInflight bounds the unanswered calls per stream. Default 8,192.
 	MaxInflight int
-	// MaxQueueDelay refuses calls while those before them wait longer to be sent.
-	// Default 0: they wait.
+	// MaxQueueDelay makes a stream refuse new calls while its queued calls have waited longer than this to be sent.
+	// The default, 0, sets no limit.
 	MaxQueueDelay time.Duration
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
@@ -185,7 +185,8 @@ func (p *Pool) connect(id ident.StoreID, addr string) (*store, error) {
 	next[id] = s
 	p.stores.Store(&next)
 	if old != nil {
-		p.leaving.Go(old.close) // asynchronous: it notifies owners, which may call Send
+		// Close in the background, because closing notifies the owners of pending calls, which may call Send.
+		p.leaving.Go(old.close)
 	}
 	return s, nil
 }

@@ -83,8 +83,10 @@ func (a *admission) release(bytes int) {
 }
 
 // beginWait admits a request to its first backoff, or to a wait for its quota. A shard can stay unavailable until the
-// deadline, so waiting requests get at most 7/8 of the slots of the router and of their
-// queue. A write with an unknown outcome and a step that releases locks (must) are always admitted.
+// deadline, so waiting requests may take at most 7/8 of the slots of the router, and of their listener's queue.
+//
+// If the argument must is true, the request is always admitted. Callers set it for a write with an unknown outcome,
+// and for a transaction step that releases locks.
 func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail {
 	if join(&a.waiting, must) {
 		if queue := a.queueOf(ctx); queue == nil || join(queue, must) {

@@ -66,9 +66,12 @@ func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	return nil
 }
 
-// endPart records how a part has ended, and starts the parts that are due now. Even a response can make one due,
-// if a split was undone and the parent's part has waited for those of its children. The new parts start on
-// another goroutine, because authorizing them may block and the caller may be a store's stream.
+// endPart records how one shard's part of the batch has ended, and starts the parts that can now be sent. That can
+// happen even after a normal response: if a split was undone, the parent shard's part waits for the parts that went
+// to its children.
+//
+// The new parts start on another goroutine, because authorizing them may block and the caller may be a store's
+// stream.
 func (w *batchWrite) endPart(record func()) {
 	if due := w.advance(record); len(due) > 0 {
 		go w.start(due)

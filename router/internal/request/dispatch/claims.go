@@ -42,8 +42,9 @@ func (f *flight) attemptAfterClaims() {
 	go f.awaitClaims(ends) // transfers ownership
 }
 
-// findClaims returns the ends of the claims for which the flight must wait. The router's own writes never wait,
-// because they include the commit of the claiming script. Nor does a part whose outcome is already unknown.
+// findClaims returns a channel for each claim that the flight must wait for. The channel is closed when the claim
+// ends. The router's own writes never wait, because one of them is the commit of the claiming script. A write whose
+// earlier attempt has an unknown outcome does not wait either.
 func (f *flight) findClaims() (ends []chan struct{}) {
 	claims := f.dispatcher.claims
 	if !f.attempts.Writes() || claims == nil || !claims.HasKeys() || f.attempts.Doubt != nil {
@@ -80,7 +81,8 @@ func writtenKeys(r *kvpb.Request) (keys [][]byte) {
 	return keys
 }
 
-// awaitClaims refuses the write if its time runs out. Sending it then would make the script start again.
+// awaitClaims waits for the claims to end, and then continues the write. If the deadline comes close first, it
+// refuses the write, because sending it would force the claiming script to run again.
 func (f *flight) awaitClaims(ends []chan struct{}) {
 	left := time.Until(f.deadline)
 	late := time.After(left - left/claimMarginShare)

@@ -11,13 +11,13 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// StartWait asks the leader of a key to respond once the key's version differs from seen (C19). An absent key
-// has version zero. respond is called exactly once and must not block. The response says "not changed" after
-// waitTime, and at once when ctx ends.
+// StartWait asks the leader of a key to respond once the key's version differs from the argument seen (C19). An
+// absent key has version zero. respond is called exactly once and must not block. The response says "not changed"
+// after waitTime, or as soon as ctx ends.
 //
-// Like a page of changes, a Wait takes no admission slot, and is neither timed nor logged as slow. It
-// checks no rights: it serves all users that wait for the key, and each of their tries is checked.
-// It counts towards the share of ctx's caller.
+// A Wait takes no admission slot, and is neither timed nor logged as slow. It counts towards the share of the caller
+// in ctx. It checks no permissions, because one Wait serves all users that wait for the key. Their commands are
+// checked each time they are retried.
 func (d *Dispatcher) StartWait(ctx context.Context, key []byte, seen uint64, respond func(*kvpb.Response)) {
 	owner, bytes := guard.From(ctx).Owner(), waitBytes+len(key)
 	if !d.admission.keyWaits.TryAcquire(owner, bytes) {

@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// StartAtStore is Start for a read that only one store can answer, whichever store leads the shard
-// and even if the shard has split: a step of a cut, or a page of its pins.
+// StartAtStore is like Start, but sends a read to the given store, even if another store leads the shard or the shard
+// has split. It serves the requests that take a cut (a consistent snapshot of all shards), and those that read a
+// snapshot which the store has pinned for a cut.
 func (d *Dispatcher) StartAtStore(
 	ctx context.Context, store ident.StoreID, shard ident.ShardID, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response),
 ) {

@@ -36,7 +36,7 @@ type Config struct {
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
 	MaxInflightBytes int64
-	// Memory puts the budgets under the router's ceiling. It may be zero.
+	// Memory makes the dispatcher's budgets count towards the router's memory ceiling. It may be the zero value.
 	Memory memory.Accounts
 	// UnreadResponses is the budget of the responses that clients have not read. Gets of large
 	// values wait while it is scarce.
@@ -50,8 +50,9 @@ type Config struct {
 	WriteInterval time.Duration
 	// NoTxnGroups sends each step of a transaction at once (X24).
 	NoTxnGroups bool
-	// AlwaysShareGets lets gets share a Fetch under any load, and right after one has failed. Only
-	// router/simtest sets it, because its few clients and many faults would hardly ever let them share.
+	// AlwaysShareGets lets gets share a Fetch request even under low load, and even right after a shared Fetch has
+	// failed. Only router/simtest sets it: with its few clients and many faults, gets would otherwise hardly ever
+	// share.
 	AlwaysShareGets bool
 	// Recorder gets samples and slow requests. With nil they are not reported.
 	Recorder *load.Recorder
@@ -182,21 +183,21 @@ func (d *Dispatcher) Reject(cause Cause, retryAfterMS uint32, format string, arg
 	return d.admission.reject(cause, retryAfterMS, format, args...)
 }
 
-// CountRejection is Reject for a listener that builds the error itself.
+// CountRejection counts a rejection as Reject does. It is for a listener that builds the error itself.
 func (d *Dispatcher) CountRejection(cause Cause) { d.admission.count(cause) }
 
 // Close makes every flight fail at its next attempt. Closing the pool ends the attempts under way.
 func (d *Dispatcher) Close() { d.closed.Store(true) }
 
-// launch admits a flight and starts its first attempt. It is the only way for a client's request to a
-// store, so it checks the rights.
+// launch admits a flight and starts its first attempt. It also checks permissions, because every client request
+// passes through here on its way to a store.
 func (d *Dispatcher) launch(f *flight) {
 	f.name = request.Name(f.req)
 	if f.name == "" {
 		f.respond(kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "this router does not know the kind of the request")))
 		return
 	}
-	if f.req.GetLargeTxn() != nil { // the commit of a wide job counts like any other (X30)
+	if f.req.GetLargeTxn() != nil { // The commit of a job with very many keys is counted like any other commit (X30).
 		f.name = "txn"
 	}
 	f.began = time.Now()
@@ -228,8 +229,8 @@ func (d *Dispatcher) launch(f *flight) {
 	f.attemptAfterClaims()
 }
 
-// admit takes an admission slot. A part that inherits an unknown outcome always gets one, because
-// only its response can settle the write.
+// admit takes an admission slot for a flight. It never refuses a write that is resent after a split while the outcome
+// of an earlier attempt is unknown. Only the response to the new attempt can tell whether the write took effect.
 func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 	if f.attempts.Doubt != nil {
 		d.admission.force(f.memory)

@@ -43,7 +43,7 @@ type flight struct {
 	req        *kvpb.Request
 	pin        *parts.Pin // nil if the request is routed by its key
 	deadline   time.Time
-	// respond is called exactly once and must not block. move passes nil.
+	// respond is called exactly once and must not block. flight.move calls it with nil.
 	respond func(*kvpb.Response)
 
 	// At most one of these is set: the flight is a whole transaction, or one of its steps.
@@ -64,8 +64,8 @@ type flight struct {
 	attempts retry.Attempts
 	// waiting is set once admission counts the flight among those that wait, in a backoff or for a quota.
 	waiting bool
-	// urgent is set if the request releases locks. It then bypasses the limits on requests, which those waiting
-	// for the locks may have filled (X8).
+	// urgent is set if the request releases locks. Such a request bypasses the limits on requests in flight, because
+	// the requests that wait for those locks may have used up the limits (X8).
 	urgent bool
 	// routerWrite is the write in the router's session, if the client has none.
 	routerWrite *session.Write
@@ -87,8 +87,8 @@ type flight struct {
 	// as its own.
 	roundTrip, took time.Duration
 
-	// call is the first attempt. Later ones need calls of their own: the old one
-	// may still be in a message that is being written.
+	// call is used for the first attempt only. Each later attempt allocates a new Call, because a stream may still be
+	// writing a message that contains the previous Call.
 	call callstream.Call
 }
 
@@ -156,13 +156,15 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 
 func (f *flight) send(table *routes.Table) {
 	c, a := &f.call, &f.attempts
-	if a.Count > 1 || f.waiting { // a new call also drops a step's Delay, because its group has left
+	// Later attempts need a new Call. That also drops the Delay of a transaction step, whose group of steps has
+	// already been sent.
+	if a.Count > 1 || f.waiting {
 		c = &callstream.Call{}
 	}
 	c.Request.Target = a.Route.Target
 	c.Request.Call = f.req.Call
 	c.Request.Session = f.session()
-	if f.caller != nil { // only launch sets one
+	if f.caller != nil { // only launch sets the caller
 		c.Request.StandbyEpoch = f.caller.StandbyEpoch()
 	}
 	c.Request.LongestValue = f.valueLimit()
@@ -317,7 +319,8 @@ func (f *flight) follow(next retry.Decision) {
 // backOff makes the next attempt after a wait, which ends at the deadline at the latest.
 func (f *flight) backOff(wait time.Duration) {
 	if !f.waiting && f.attempts.Kind != retry.KeyWait { // waits for keys have a budget of their own
-		frees := f.urgent || f.req.GetEvict() != nil // other waiting requests may wait for this one
+		// frees is true if the request releases locks or evicts keys. Other waiting requests may depend on it.
+		frees := f.urgent || f.req.GetEvict() != nil
 		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || frees); d != nil {
 			f.fail(d)
 			return

@@ -48,7 +48,7 @@ func (f *flight) reserve(length uint64) {
 	}
 	if large.unread.Scarce() {
 		ctx, cancel := context.WithTimeout(f.ctx, time.Until(f.deadline)/2)
-		large.unread.AwaitRoom(ctx, int(length)) // without room, the response may still fit
+		large.unread.AwaitRoom(ctx, int(length)) // Continue even if this wait times out, because the response may still fit.
 		cancel()
 	}
 	f.attempts.Repeat()

@@ -7,7 +7,8 @@ import (
 
 func (f *flight) isLargeWrite() bool { return f.attempts.Writes() && f.bytes > budget.FreeBytes }
 
-// attemptWithRoom makes the first attempt. A large write first waits for room in the window of large writes.
+// attemptWithRoom makes the first attempt. A large write first waits until it fits the window that limits the bytes
+// of large writes in flight.
 func (f *flight) attemptWithRoom() {
 	bytes := f.bytes + f.permit.createdBytes()
 	if f.attempts.Writes() && bytes > budget.FreeBytes {
@@ -40,9 +41,9 @@ func (f *flight) attemptInWindow(bytes int64) {
 	}()
 }
 
-// holdRoom arranges for leave to free the flight's room in the window when the flight ends, or when it backs off
-// because its shard is unavailable. A write that backs off for a busy store keeps its room, so that the store
-// does not get even more large writes.
+// holdRoom keeps the flight's reservation in the window of large writes. The function leave frees it, and is called
+// when the flight ends, or backs off because its shard is unavailable. A write that backs off because its store is
+// busy keeps the reservation, so that the store does not get even more large writes.
 func (f *flight) holdRoom(leave func()) {
 	if f.txn != nil {
 		f.txn.leaveWindow = leave

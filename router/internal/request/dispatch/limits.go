@@ -21,8 +21,8 @@ const (
 const (
 	// LargeValueBytes is the largest value that needs no reservation.
 	LargeValueBytes = 256 << 10
-	// maxLargeBytes bounds the reservations. It is enough to fill the network and small enough to
-	// stay in caches.
+	// maxLargeBytes bounds the total memory that is reserved for reading large values. It is enough to saturate the
+	// network, and small enough for the values to stay in CPU caches.
 	maxLargeBytes = 16 << 20
 	// With up to fewRequests in flight, no get needs a reservation.
 	fewRequests = 32
@@ -33,7 +33,8 @@ const (
 	// Gets share a Fetch only while the router has at least minSharedGets requests in flight for each shard. At
 	// 8 requests per shard, sharing saved nothing.
 	minSharedGets = 10
-	// maxSharedGets is small because one reader of the store serves a Fetch. Keys on disk need many readers.
+	// maxSharedGets bounds the gets in one Fetch. It is small because a store serves each Fetch with a single reader,
+	// whereas keys on disk should be read in parallel.
 	maxSharedGets = 16
 	// sharedFetchTime is the timeout of a shared Fetch, and so bounds how long one slow key delays the others. A
 	// get shares only if its own timeout is at least minTimeToShare.
@@ -53,20 +54,21 @@ const MaxResponseBytes = 11 << 20
 
 // Costly writes (throttle.go).
 const (
-	// A subject's window starts at firstWindow writes. It grows until that many writes, each as expensive as the
-	// last one, add up to windowWork.
+	// The throttle first lets firstWindow writes of one subject (a user's op on one key) be in flight. That number
+	// grows until the writes in flight add up to windowWork, assuming that each is as expensive as the last.
 	firstWindow, windowWork = 2, 4 << 20
 	// maxTimePerWork caps the measured duration of a write for each unit of its work, because an election may
 	// have delayed the write.
 	maxTimePerWork = 60 * time.Nanosecond
 
-	// A costly write occupies a lane for minFactor times its duration, but for at most maxTaken. In a shard's
-	// lane the factor is the duration divided by factorStep, between minFactor and maxShardFactor, because a
-	// longer write delays the shard's other requests more.
+	// A costly write holds back the next costly write of its user and of its shard (see lane) for a multiple of its
+	// own duration, but for at most maxTaken. For the user the factor is minFactor. For the shard it is the duration
+	// divided by factorStep, clamped between minFactor and maxShardFactor, because a longer write delays the shard's
+	// other requests more.
 	minFactor, maxShardFactor = 2, 8
 	factorStep                = 20 * time.Millisecond
 	maxTaken                  = 4 * time.Second
-	// maxFurtherWait bounds the wait of a write whose user has another one waiting.
+	// maxFurtherWait bounds how long a costly write may wait if another write of the same user is already waiting.
 	maxFurtherWait = time.Second
 
 	// maxRemembered bounds the entries of throttle.costs. Beyond it, the throttle also forgets the lanes that
@@ -79,13 +81,14 @@ const replicasPerShard = 3
 
 // Groups of steps (txn_groups.go).
 const (
-	// minGrouped is the number of concurrent transactions from which steps wait. Fewer would seldom
-	// share a log entry.
+	// minGrouped is how many transactions must run concurrently before their steps wait to be sent as a group. The
+	// steps of fewer transactions would seldom share a log entry.
 	minGrouped = 16
-	// maxGroup bounds a group, so that under more load the router works on one while stores work on another.
+	// maxGroup bounds the size of a group. Under high load, the router then prepares one group while the stores
+	// process another.
 	maxGroup = 64
-	// A group is sent once its transactions outnumber those with unanswered steps by groupRatio. Waiting for all
-	// responses would let the slowest step set the pace.
+	// A waiting group is sent once it has groupRatio times as many transactions as are still awaiting responses in
+	// earlier groups. Waiting for all responses would let the slowest step set the pace.
 	groupRatio = 10
 	// maxGroupDelay is about what a full group takes on a busy machine.
 	maxGroupDelay = 5 * time.Millisecond
@@ -93,9 +96,10 @@ const (
 
 // The work on transactions that no client waits for (txn_background.go).
 const (
-	// maxResolvers bounds the running resolvers, each of which takes about 2 KiB. Those for locks that requests
-	// have met and those for transactions that stores have listed are counted separately. Otherwise listed
-	// transactions whose home shard is down could keep a lock from being resolved.
+	// maxResolvers bounds the running resolvers, which finish abandoned transactions and take about 2 KiB each. The
+	// limit applies separately to resolvers started because a request met a lock, and to resolvers started because a
+	// store listed a transaction. Otherwise, listed transactions whose home shard is down could use up the limit, and
+	// keep locks from being resolved.
 	maxResolvers = 512
 	// The router tells home shards to forget finished commits after forgetAfter, or once maxUnforgotten are
 	// waiting. That is well before the shards would list them as abandoned (3 s).

@@ -14,8 +14,8 @@ type LocalStore interface {
 	ReadNow(r *kvpb.Request) *kvpb.Response
 }
 
-// readLocally completes an attempt if it is a read that the store in this process answers at once.
-// It replaces only the stream, so such a read is checked and recorded like any other.
+// readLocally completes an attempt if it is a read that the store in this process can answer at once. Only the trip
+// through the stream is skipped: the read is still checked and recorded like any other.
 func (f *flight) readLocally(c *callstream.Call) bool {
 	d := f.dispatcher
 	if d.local == nil || !readsKeys(f.req) {

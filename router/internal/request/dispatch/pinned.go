@@ -19,7 +19,8 @@ type Pinned struct {
 	Deadline time.Time
 	// RouterWrite numbers a write whose client has no session. It comes from BeginWrite.
 	RouterWrite *session.Write
-	// Doubt is what Moved reported of an earlier part with the same writes.
+	// Doubt is set if these writes were sent before, with an unknown outcome. It is the value that Moved received for
+	// the earlier part.
 	Doubt *parts.Doubt
 
 	// One of these is called, once, and must not block. Moved says that other routes have replaced
@@ -33,7 +34,7 @@ type Pinned struct {
 // last part.
 func (d *Dispatcher) BeginWrite() *session.Write { return d.session.Begin() }
 
-// StartPinned is Start for a part of a call.
+// StartPinned is like Start, but sends one shard's part of a call, and does not reroute it if the shard splits.
 func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	pin, respond, moved := p.Pin, p.Respond, p.Moved
 	f := &flight{dispatcher: d, ctx: ctx, req: p.Request, pin: &pin, deadline: p.Deadline}
@@ -54,8 +55,8 @@ func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	d.launch(f)
 }
 
-// move ends a pinned flight whose shard has been replaced. The call goes on, so the metrics count
-// no failure.
+// move ends a flight that is pinned to a shard which has been replaced, as by a split. The metrics count no failure,
+// because the caller continues the call at the new shards.
 func (f *flight) move() {
 	if f.routerWrite != nil {
 		f.routerWrite.End()

@@ -9,12 +9,16 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// A write may have to wait for a count of its quota, or for eviction. The goroutine that starts it may be the
-// reader of a stream, so the write takes an admission slot and waits on a goroutine of its own. It counts among the
-// waiting requests, which leave an eighth of the slots to others, including the eviction that they wait for.
+// A write may have to wait until the usage of its quota has been counted, or until keys have been evicted. It must
+// not block the goroutine that starts it, which may be the reader of a stream. So the write takes an admission slot
+// and waits on a goroutine of its own.
+//
+// Admission counts it as a waiting request. Waiting requests leave an eighth of the slots free, so the eviction that
+// they wait for can still run.
 
-// authorize checks the rights and the quotas of a flight, and reserves what it may add. A part that
-// inherits an unknown outcome reserves nothing, because only its response can settle the write.
+// authorize checks the permissions and quotas of a flight, and reserves quota for the data that it may add. A write
+// that is resent after an attempt with an unknown outcome reserves nothing. It has to reach the store, because only
+// the response can tell whether the write took effect.
 func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
 	denied := f.caller.AuthorizePart(f.name, f.req, guard.Part{Wait: wait})
 	if denied == nil && f.attempts.Writes() && f.attempts.Doubt == nil {

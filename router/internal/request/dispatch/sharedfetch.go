@@ -12,17 +12,18 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// getQueue turns the gets that start together, such as those of pipelines, into one Fetch for each shard.
+// getQueue combines the gets that start together, such as those of pipelines, into one Fetch request for each shard.
 //
-// Each get remains a flight, with its own permissions, quotas, metrics and deadline. Only its first attempt
-// is shared. The Fetch leaves after all its gets have arrived, so each of them is linearizable.
+// Each get remains a flight, with its own permissions, quotas, metrics and deadline. Only its first attempt is
+// shared. The Fetch is sent after all its gets have arrived, so each get is linearizable.
 //
-// A get accepts nothing from the Fetch but a whole string or the absence of its key. Otherwise it is sent
-// alone, and so meets its own errors. A Fetch is as slow as its slowest key, which may be locked or on disk.
-// It therefore has little time, and after a failure no gets share one for a while.
+// A get uses the Fetch's result only if that is a whole string, or shows that the key is absent. In any other case
+// the get is sent again by itself, so that it receives only its own errors. A Fetch is as slow as its slowest key,
+// which may be locked or on disk. It therefore has a short timeout, and after a failure gets are sent singly for a
+// while.
 //
-// With 64 connections and pipelines of 16 over 16 shards, sharing cuts the CPU time of a GET to 0.85
-// (median of nine paired runs).
+// With 64 connections and pipelines of 16 over 16 shards, sharing cuts the CPU time of a GET to 0.85 (median of nine
+// paired runs).
 type getQueue struct {
 	always      bool // Config.AlwaysShareGets
 	pausedUntil atomic.Pointer[time.Time]
@@ -32,7 +33,8 @@ type getQueue struct {
 	count   int
 }
 
-// add takes over a flight whose first attempt is ready, if that may share a Fetch.
+// add takes ownership of a flight whose first attempt is ready, if the flight may share a Fetch. It reports whether
+// it has done so.
 func (q *getQueue) add(f *flight, table *routes.Table) bool {
 	busy := q.always || f.dispatcher.Inflight() >= int64(max(fewRequests, minSharedGets*len(table.Routes())))
 	if !busy || !f.mayShareFetch() {

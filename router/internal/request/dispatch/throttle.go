@@ -11,17 +11,18 @@ import (
 
 // throttle keeps costly writes from crowding out others (docs/operations/quotas.md).
 //
-// A write of a few bytes can occupy every replica of its shard for a second. Once it is in the log, all
-// later writes of that shard wait for it, so it must be held back before. But only running it shows its
-// work. So the throttle remembers what each subject, a user's op on a key, has taken last:
+// A write of a few bytes can occupy every replica of its shard for a second. Once it is in the log, all later writes
+// of that shard wait for it, so it must be held back before it is sent. But its cost is known only after it has run.
+// So the throttle remembers the last cost of each subject, which is one user's op on one key:
 //
-//   - A subject that is not known to be costly has a window of writes in flight. The window starts
-//     small and grows with each cheap result, so a burst puts few costly writes into the log.
-//   - A write with a costly subject reserves time in two lanes, its shard's and its user's, and waits
-//     until both are free. Each reserves a multiple of the write's time, which leaves the rest to others.
-//   - A user who already waits gets only a short part of the future, so users alternate.
+//   - A subject that is not known to be costly may have a limited number of writes in flight, its window. The window
+//     starts small and grows with each cheap result, so a burst puts few costly writes into the log.
+//   - A write with a costly subject books time in two schedules, called lanes: its shard's and its user's. It waits
+//     until both are free. It books a multiple of its expected duration, and the surplus is left to other requests.
+//   - If a user already has a write waiting, that user's further writes may book only a short time ahead. So users
+//     alternate.
 //
-// Writes whose work follows from their size have no subject, and never come here.
+// Writes whose work follows from their size have no subject, and bypass the throttle.
 type throttle struct {
 	mu      sync.Mutex
 	windows map[subject]*window       // one for each subject with writes in flight
@@ -57,12 +58,12 @@ type window struct {
 type permit struct {
 	user    string
 	targets []target // at least one; the write uses the window of the first
-	// groups is how many costly writes the cluster can run on different stores.
+	// groups is how many costly writes the cluster can run at the same time without two of them sharing a store.
 	groups uint64
 
 	// Guarded by throttle.mu.
 	window   *window       // the window in which the write runs, if any
-	wake     chan struct{} // closed when it leaves the queue of a window
+	wake     chan struct{} // closed when the write leaves the queue of a window
 	shard    ident.ShardID // the shard in whose lane the write reserves time
 	reserved time.Duration // the time that it is expected to take
 	startAt  time.Time
@@ -93,7 +94,7 @@ func newThrottle() *throttle {
 	}
 }
 
-// place is where enter has put a write.
+// place is the result of throttle.enter. It says whether a write may start, must wait, or is refused.
 type place int
 
 const (
@@ -140,7 +141,7 @@ func (t *throttle) enter(x *permit, now, deadline time.Time) place {
 	return inQueue
 }
 
-// reserve gives a costly write the first time at which its lanes are free.
+// reserve schedules a costly write for the earliest time at which both its shard's lane and its user's lane are free.
 func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
 	for _, l := range x.lanes() {
 		x.startAt = later(x.startAt, t.freeAt[l])
@@ -181,8 +182,8 @@ func (t *throttle) leaveQueue(x *permit) {
 	}
 }
 
-// leave ends a permit, and learns from the work that the write has taken. Little work marks its subjects as
-// cheap only if the write has succeeded.
+// leave ends a write's passage through the throttle, and remembers its cost for later writes of the same subjects. A
+// write that did little work marks its subjects as cheap only if it has succeeded.
 func (t *throttle) leave(x *permit, now time.Time, work int, succeeded bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -242,8 +243,9 @@ func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	}
 }
 
-// wakeQueue gives the free room of a window to the writes that have waited longest. If the subject has turned
-// out costly, it wakes all of them without room, so that they reserve time in the lanes instead.
+// wakeQueue admits the longest-waiting writes of a subject while its window has free slots. If the subject has turned
+// out to be costly, it wakes all waiting writes without giving them slots, so that they reserve time in the lanes
+// instead.
 func (t *throttle) wakeQueue(s subject, w *window) {
 	costly := t.costs[s] > 0
 	for len(w.queue) > 0 && (costly || w.running < w.size) {

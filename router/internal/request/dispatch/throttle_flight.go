@@ -30,9 +30,10 @@ func (f *flight) attemptWithPermit() {
 	}()
 }
 
-// newPermit returns the flight's permit for the throttle, or nil if the flight bypasses the throttle. A write of
-// the router itself bypasses it unless its job has found it costly, because one commit of hundreds of cheap jobs
-// would look costly too. So does a write whose earlier attempt has an unknown outcome.
+// newPermit returns the flight's permit for the throttle, or nil if the flight bypasses the throttle.
+//
+// A write whose earlier attempt has an unknown outcome bypasses it. So does a write that the router makes for a job,
+// unless the job has marked it as costly. Otherwise one commit of hundreds of cheap jobs would look costly.
 func (f *flight) newPermit() *permit {
 	if !f.attempts.Writes() || f.attempts.Doubt != nil {
 		return nil
@@ -84,8 +85,8 @@ func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
 	return nil
 }
 
-// awaitWindow waits in the queue of a window. It counts among the requests that wait, because the writes
-// before it may be waiting for a shard that is down.
+// awaitWindow waits until the write's subject may have another write in flight. Admission counts the flight as a
+// waiting request, because the writes ahead of it may be stuck on a shard that is down.
 func (f *flight) awaitWindow() *kvpb.ErrorDetail {
 	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if d := a.beginWait(f.ctx, false); d != nil {
@@ -106,7 +107,8 @@ func (f *flight) awaitWindow() *kvpb.ErrorDetail {
 	}
 }
 
-// returnPermit ends the permit of a flight, if it has one. r is nil if the flight has moved.
+// returnPermit tells the throttle that the flight has ended, if the flight has a permit. r is nil if the flight ended
+// because its shard was replaced.
 func (f *flight) returnPermit(r *kvpb.Response) {
 	if f.permit != nil {
 		f.dispatcher.throttle.leave(f.permit, time.Now(), f.cost.work, r != nil && r.GetError() == nil)
@@ -116,7 +118,8 @@ func (f *flight) returnPermit(r *kvpb.Response) {
 // cost is what stores have reported for the attempts of a flight.
 type cost struct{ work, createdBytes int }
 
-// take moves the cost out of a response, because it is for routers only.
+// take adds the cost that a response reports to c. It clears the cost in the response, because it is not meant for
+// clients.
 func (c *cost) take(r *kvpb.Response) {
 	c.work += int(r.Work)
 	c.createdBytes += int(r.CreatedBytes)

@@ -69,7 +69,8 @@ func appendString(targets []target, key []byte, offset int64) []target {
 	if offset <= budget.FreeBytes {
 		return targets
 	}
-	if last := len(targets) - 1; last >= 0 && bytes.Equal(targets[last].key, key) { // a pipeline writes the value once
+	// Consecutive edits of one key, as in a pipeline, rewrite the value only once.
+	if last := len(targets) - 1; last >= 0 && bytes.Equal(targets[last].key, key) {
 		targets[last].rewrittenBytes = max(targets[last].rewrittenBytes, offset)
 		return targets
 	}

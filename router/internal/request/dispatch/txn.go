@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// transaction connects a client's request to the machine that runs it.
+// transaction connects a client's request to the state machine of package transact that runs it.
 //
-// The request is a flight like any other, which sends nothing itself. So its rights are checked
-// once (X21), it takes one admission slot and one sequence, and metrics and the slow log see it
-// once. Each step of the machine is a further flight that does none of that.
+// The request as a whole is a flight that sends nothing itself. Through that flight, the transaction is checked for
+// permissions once (X21), takes one admission slot and one sequence number, and appears once in the metrics and the
+// slow log. Each step of the state machine is a further flight that skips all of this.
 type transaction struct {
 	options transact.Options
 	flight  *flight
@@ -22,7 +22,8 @@ type transaction struct {
 	// heldBytes are the values that the steps of the current phase have returned. Admission is charged
 	// for them.
 	heldBytes int
-	// leaveWindow frees the room of a large write; nil for others.
+	// leaveWindow frees the transaction's reservation in the window of large writes. It is nil if there is no
+	// reservation.
 	leaveWindow func()
 	answered    bool
 }
@@ -41,8 +42,8 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 	d.launch(x.flight)
 }
 
-// startAtomic starts a Txn or an atomic batch. A Txn of one hash needs no coordinator, because it
-// follows its key through any split.
+// startAtomic starts a Txn or an atomic batch. A Txn whose keys all have one hash needs no coordinator, because no
+// split can put those keys in different shards.
 func (d *Dispatcher) startAtomic(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	if req.GetTxn() != nil && hasOneHash(req) {
 		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
@@ -95,8 +96,8 @@ func (x *transaction) releaseValues() {
 	x.heldBytes = 0
 }
 
-// beginPause counts the transaction among the requests that wait, as its first backoff counts any
-// other flight. It reports false if the transaction has to give up. The run's lock is held.
+// beginPause tells admission that the transaction is now a waiting request, as any other flight does at its first
+// backoff. It returns false if the transaction has to give up. The caller holds the run's lock.
 func (x *transaction) beginPause() bool {
 	f := x.flight
 	if f.waiting {
@@ -110,8 +111,8 @@ func (x *transaction) beginPause() bool {
 	return true
 }
 
-// shareWindow lets a step free the room of a large write when it finds its shard unavailable, as
-// holdRoom does for a single flight.
+// shareWindow lets a step free the transaction's reservation in the window of large writes if the step's shard is
+// unavailable. holdRoom does the same for a single flight.
 func (x *transaction) shareWindow(step *flight) {
 	if x.leaveWindow == nil {
 		return

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// background is the work on transactions that no client waits for. All of it may be dropped, because
-// stores list what is left as abandoned (X9).
+// background is the work on transactions that no client waits for. It is safe to drop any of it: stores report
+// unfinished transactions as abandoned, and a router then completes them (X9).
 type background struct {
 	// active counts the running state machines and the TxnForget requests in flight. Drain waits until it is
 	// zero.
@@ -65,7 +65,7 @@ func (d *Dispatcher) Adopt(list *kvpb.Response) {
 	}
 }
 
-// startResolver runs a resolver, unless one is doing the same or there are too many.
+// startResolver runs a resolver, unless another resolver is already doing the same work or too many are running.
 func (d *Dispatcher) startResolver(cause resolveCause, what resolution, resolver *transact.Resolver) {
 	b := &d.background
 	b.mu.Lock()

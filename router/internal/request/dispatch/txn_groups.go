@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// txnGroups lets concurrent transactions take their steps together (X24).
+// txnGroups lets concurrent transactions send their steps together (X24).
 //
-// Each message of steps costs a store a round of Raft and a sync, and each shard in it a log entry,
-// however few steps it has. Steps that leave as soon as they can make many small messages. So while
-// many transactions are under way, new steps stay in the queues of their streams until most of the
-// earlier ones are answered. They then leave as one group, and their responses come together again.
+// However few steps a message holds, it costs a store a Raft round and a sync, and each shard in it a log entry.
+// Sending each step at once would make many small messages. So while many transactions are under way, new steps stay
+// in the queues of their streams until most of the earlier steps are answered. The new steps are then sent as one
+// group, and their responses arrive together again.
 //
-// Only the moment of sending changes. A step keeps its place in the queue, and leaves earlier if any
-// other request goes to its store.
+// Only the moment of sending changes. A step keeps its place in the queue, and is sent earlier if any other request
+// goes to its store.
 //
-// It counts transactions, not steps, so one transaction over many shards never waits for itself.
+// Groups count transactions, not steps, so one transaction over many shards never waits for itself.
 //
 // In groups, a transfer over two shards costs about a quarter less CPU (miruload transactions).
 type txnGroups struct {
@@ -31,8 +31,8 @@ type txnGroups struct {
 	// ending counts the waiting transactions that came through joinAndLeave. They stop being counted once their
 	// group is sent.
 	ending int
-	// sent counts the transactions that still have unanswered steps, in the sent groups that are newer than
-	// overdue.
+	// sent counts the transactions whose steps have been sent and not yet answered. It leaves out the groups up to
+	// and including g.overdue.
 	sent int
 	// overdue is the newest group whose responses took longer than maxDelay. No later group waits for it or for
 	// older ones.
@@ -50,7 +50,8 @@ func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
 	return g
 }
 
-// join moves a transaction that has queued steps from its former group, or from none, to the open one.
+// join adds a transaction that has queued steps to the open group, which is the next to be sent. former is the group
+// that the transaction leaves, or zero.
 func (g *txnGroups) join(former groupID) groupID {
 	g.mu.Lock()
 	defer g.mu.Unlock()

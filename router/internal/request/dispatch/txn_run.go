@@ -11,13 +11,12 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// run drives a machine of package transact: it starts a flight for each step, and a timer for each
-// pause. It has no goroutine.
+// run drives a state machine of package transact: it starts a flight for each step, and a timer for each pause. It
+// has no goroutine.
 //
-// Steps end on the goroutines of different streams, and some end before they have started. The first
-// caller to report an event becomes the driver, and does the machine's work until none is left.
-// Others only record their events. So the work is done in order, without recursion, and without the
-// lock.
+// Steps end on the goroutines of different streams, and a step may end before the call that starts it has returned.
+// The first goroutine to report an event becomes the driver, and does the machine's work until none is left. Other
+// goroutines only record their events. So the work is done in order, without recursion, and without holding the lock.
 type run struct {
 	dispatcher *Dispatcher
 	ctx        context.Context // of the client's request
@@ -125,7 +124,8 @@ func (r *run) do(work *transact.Work) {
 	}
 }
 
-// startSteps queues steps. Those that a store must sync leave with a group (X24).
+// startSteps queues steps for sending. Steps that a store must sync to disk are sent together with those of other
+// transactions (X24).
 func (r *run) startSteps(steps []*transact.Step) {
 	d, grouped, awaited := r.dispatcher, false, false
 	for _, s := range steps {
@@ -166,7 +166,8 @@ func (r *run) end() {
 	r.dispatcher.background.active.Add(-1)
 }
 
-// endStep takes the end of a step's flight. The response is nil if the step has moved.
+// endStep handles the result of a step's flight. The response is nil if the step's shard has been replaced, as by a
+// split.
 func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.dispatcher.syncClock(response)
 	r.mu.Lock()
@@ -183,8 +184,8 @@ func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.drive()
 }
 
-// syncClock adopts a store's time for the router's session, if the store has refused a step because of its
-// timestamp. The step's flight does not do that, unless it has numbered the write itself.
+// syncClock sets the clock of the router's session to a store's time, if the store has refused a step because of its
+// timestamp. A flight does this by itself only for writes to which it has assigned the sequence number.
 func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	if failure := r.GetError(); failure != nil && retry.Mistimed(failure) && failure.NowMs > 0 {
 		d.session.SyncClock(failure.NowMs)
@@ -194,8 +195,8 @@ func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	}
 }
 
-// newStep returns the flight of a step, which the caller must attempt. It runs as the router, and never
-// blocks. A step that releases locks goes on when the client has gone.
+// newStep returns the flight for a transaction step. The caller must call attempt on it. The flight has the router's
+// own permissions, and never blocks. A step that releases locks continues even if the client has gone.
 func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) *flight {
 	f := &flight{dispatcher: d, ctx: ctx, req: s.Request, deadline: s.Deadline, step: s, began: time.Now()}
 	f.respond = func(r *kvpb.Response) { end(f, r) }

@@ -8,7 +8,7 @@ import (
 // Config configures a Scanner. It has no defaults: router.Config holds and validates them.
 type Config struct {
 	Calls *calls.Runner
-	// Gathered is charged for the records that exceed a scan's window.
+	// Gathered is charged for records that do not fit a scan's WindowBytes.
 	Gathered *calls.GatherLimiter
 	// MaxScans bounds the scans that run at once.
 	MaxScans int
@@ -45,5 +45,5 @@ const maxMergedPages = 3
 // deleteStep is how many keys one command removes.
 const deleteStep = 512
 
-// maxMeasured bounds how many keys one count asks for their sizes concurrently.
+// maxMeasured bounds the concurrent requests for the sizes of single keys that one count makes.
 const maxMeasured = 8

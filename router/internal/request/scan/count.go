@@ -18,10 +18,11 @@ func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit fu
 	return s.Measure(ctx, of, partition.Whole, sized, func(record *kvpb.Record) bool { return visit(record.Key, record.Size) })
 }
 
-// Measure implements keycount.Scan. It takes none of the clients' scan slots. The span must be able to
-// hold keys with the hashes.
+// Measure implements keycount.Scan. It takes none of the clients' scan slots. The span must be able to contain keys
+// in the given range of hashes.
 //
-// A page has the sizes of strings and of small collections. The other keys are measured singly (C27).
+// Scan pages include the sizes of strings and small collections. Each other key is measured by separate requests
+// (C27).
 func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error {
 	fetch := func(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 		r.WithSizes = sized

@@ -19,7 +19,7 @@ import (
 func (s *Scanner) ReadCounters(ctx context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
 	ctx = guard.Trusted(ctx)
 	for {
-		// After a split it starts over, which is rare and cheap.
+		// If a shard has split meanwhile, read all counters again. That is rare and cheap.
 		if results, moved := s.readCountersOnce(ctx, namespaces); !moved {
 			return results
 		}
@@ -31,7 +31,7 @@ type counterRead struct {
 	pin       parts.Pin
 	request   kvpb.CountersRequest
 	positions []int          // the indexes of its namespaces in the results
-	response  *kvpb.Response // nil if the shard has moved
+	response  *kvpb.Response // nil if the shard has been replaced, as by a split
 }
 
 func (s *Scanner) readCountersOnce(ctx context.Context, namespaces []keyspace.Namespace) (results []guard.Counters, moved bool) {

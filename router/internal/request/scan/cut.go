@@ -10,12 +10,13 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// SendCut is Send over the pins of a cut (B4). It must run within Admit.
+// SendCut is like Send, but reads a cut: a consistent snapshot that the stores have pinned (B4). It must be called
+// from the function that is passed to Admit.
 func (s *Scanner) SendCut(ctx context.Context, c *cut.Cut, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	return s.mergeFrom(ctx, s.pinsOf(c), r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
-// pinsOf lets a merge read a cut.
+// pinsOf returns a source that reads the shards' snapshots which are pinned for a cut.
 func (s *Scanner) pinsOf(c *cut.Cut) source {
 	pins := make(map[ident.ShardID]cut.Pin, len(c.Pins))
 	for _, p := range c.Pins {

@@ -75,9 +75,10 @@ func (x *deletion) run() error {
 	return x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted()})
 }
 
-// session returns the session for the next step. Its sequence is above all those of the deletion's earlier
-// calls, so shards reject late steps of those calls from now on. A step also carries the timestamp of its call,
-// so a shard that has dropped the session still rejects it as too old.
+// session returns the session for the next step. A client may resume one deletion in several calls. The sequence
+// number is higher than any of the earlier calls, so shards reject delayed steps of those calls from now on. Each
+// step also carries the timestamp of its call, so a shard that has dropped the session still rejects a delayed step
+// as too old.
 func (x *deletion) session() *kvpb.Session {
 	call := x.request.Session
 	if call.GetClient() == 0 {

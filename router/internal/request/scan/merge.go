@@ -36,25 +36,28 @@ import (
 //
 // Owned by the goroutine of the Scan call.
 type merge struct {
-	ctx     context.Context
-	span    span
-	limit   uint64 // records still to return
-	shards  int    // the number of pieces, including those that have ended
-	hashes  uint64 // the number of hashes that those pieces cover
-	ofAll   bool   // set while it asks all shards for a first page, a cost that grows with each split (S25)
+	ctx    context.Context
+	span   span
+	limit  uint64 // records still to return
+	shards int    // shards counts the pieces (hash ranges within one shard) that the scan reads, including finished ones.
+	hashes uint64 // the number of hashes that those pieces cover
+	// ofAll is set while the merge asks every shard for its first page. The cost of that grows with each split (S25).
+	ofAll   bool
 	from    source
 	held    *calls.Gathering // the records that exceed the window
 	cursors []*cursor        // a heap by the first record; none is empty
-	empty   []*cursor        // the others; they must have their next page before the merge goes on
+	// empty holds the cursors that have no record left. Each must get its next page before the merge continues.
+	empty []*cursor
 }
 
-// source is what a merge reads: the shards as they are now, or the pins of a cut.
+// source is what a merge reads: either the live shards, or the snapshots that are pinned for a cut.
 type source struct {
 	divide func(partition.Range) []parts.Piece
 	fetch  fetcher
 }
 
-// leadersOf is the source that follows the routes. The cache must have a table before the merge begins.
+// leadersOf returns a source that reads from the current leader of each shard. The cache must have a route table
+// before the merge begins.
 func leadersOf(cache *routes.Cache, fetch fetcher) source {
 	divide := func(hashes partition.Range) []parts.Piece { return parts.Divide(cache.Table(), hashes) }
 	return source{divide: divide, fetch: fetch}
@@ -112,7 +115,7 @@ func (m *merge) begin(hashes partition.Range, window int) error {
 	m.ofAll = hashes == partition.Whole
 	m.open(hashes, m.span, window)
 	err := m.fill()
-	m.ofAll = false // later cursors only continue
+	m.ofAll = false // cursors that are opened later only continue the scan
 	return err
 }
 
@@ -124,9 +127,10 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 	perShard := min(command.MaxValue, max(minPageBytes, window/(2*len(pieces))))
 	for _, group := range parts.ByLeader(pieces) {
 		c := &cursor{
-			merge:     m,
-			pieces:    group,
-			target:    group[rand.IntN(len(group))], // random, because load statistics count the page for this shard
+			merge:  m,
+			pieces: group,
+			// Load statistics attribute the whole page to the target shard, so the target is chosen at random.
+			target:    group[rand.IntN(len(group))],
 			merged:    len(group) > 1,
 			remaining: s,
 			perShard:  perShard,
@@ -212,7 +216,8 @@ func (m *merge) fixHeap(c *cursor) error {
 		heap.Fix(m, 0)
 		return nil
 	}
-	// Pop would compare the empty cursor, so the last one takes its place.
+	// heap.Pop would compare the cursor, which has no first key now. So remove it by moving the last cursor into its
+	// place.
 	last := len(m.cursors) - 1
 	m.cursors[0] = m.cursors[last]
 	m.cursors = m.cursors[:last]
@@ -267,9 +272,9 @@ type cursor struct {
 
 func (c *cursor) head() []byte { return c.records[0].Key }
 
-// share estimates the cursor's part of the remaining limit. Keys are hashed, so few shards
-// have much more than their part of the hashes. A narrow shard still gets an even part, because
-// it may hold a whole namespace.
+// share estimates how many of the records still to be returned will come from this cursor. Keys are hashed, so a
+// shard's fraction of the keys is usually close to its fraction of the hashes. A shard with few hashes still gets at
+// least an equal share, because it may hold a whole namespace.
 func (c *cursor) share() uint64 {
 	if c.merge.shards == 1 || c.merge.limit > math.MaxUint32 {
 		return c.merge.limit
@@ -288,8 +293,10 @@ func (c *cursor) requestPage() {
 		Start: c.remaining.start, End: c.remaining.end, Limit: limit, MaxBytes: uint32(c.page),
 		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
 		FirstOfAll: c.pages == 0 && c.merge.ofAll,
-		WithTypes:  true, // pop refuses a collection if needed, because the scan may end before it
-		WithHeads:  c.remaining.withPieces,
+		// Always accept collections here. If the client does not accept them, merge.pop fails only when the scan
+		// really reaches one.
+		WithTypes: true,
+		WithHeads: c.remaining.withPieces,
 	}
 	if c.merged {
 		r.Others = parts.Others(c.pieces, c.target.Pin.Shard)
@@ -303,7 +310,8 @@ func (c *cursor) requestPage() {
 	})
 }
 
-// excess is the size of a record that alone is larger than a page. Such a record ends its page.
+// excess returns the size of the last record if that record alone is larger than a page, and otherwise 0. Such a
+// record is always the last of its page.
 func (c *cursor) excess(records []*kvpb.Record) int {
 	if len(records) == 0 || len(records[len(records)-1].Value) <= c.max {
 		return 0
@@ -311,7 +319,7 @@ func (c *cursor) excess(records []*kvpb.Record) int {
 	return len(records[len(records)-1].Value)
 }
 
-// errReopen ends a cursor whose target has been replaced, or whose shards are no longer merged.
+// errReopen ends a cursor whose target shard has been replaced, or whose shards must now be read separately.
 var errReopen = errors.New("the pieces need new cursors")
 
 // nextPage loads the next page and prefetches another if it is likely to be needed. It returns
@@ -367,7 +375,8 @@ func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
 	c.merge.reopen(c, leftOut)
 }
 
-// keepOwnRecords drops the records of other pieces from a new page, and releases their excess.
+// keepOwnRecords drops the records of a new page whose hashes are outside the cursor's range. If it drops an
+// oversized record, it releases the memory that was charged for it.
 func (c *cursor) keepOwnRecords() {
 	admitted := c.excess(c.records)
 	c.records = c.target.Own(c.records)
@@ -379,7 +388,7 @@ func (c *cursor) keepOwnRecords() {
 // range, and says where it ends if there is more.
 func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
 	if n := len(page.Records); page.More && len(page.Last) == 0 && n > 0 {
-		page.Last = page.Records[n-1].Key // a store of an earlier version
+		page.Last = page.Records[n-1].Key // stores of earlier releases do not set Last
 	}
 	if page.More && !c.remaining.holds(page.Last) {
 		return fault(c.target.Pin.Shard, "a page that continues outside the requested range")

@@ -28,7 +28,8 @@ func bounds(prefix, start, end []byte) (from, to []byte) {
 	return start, end
 }
 
-// sharedPrefix returns what every key of a scan begins with. If that has a tag, one shard has them all.
+// sharedPrefix returns the prefix that all keys of a scan share. If the prefix contains a hash tag, all of the keys
+// are in one shard.
 func sharedPrefix(r *kvpb.ScanRequest) []byte {
 	if len(r.Prefix) > 0 {
 		return r.Prefix

@@ -27,8 +27,8 @@ func New(c Config) *Scanner {
 	return &Scanner{calls: c.Calls, gathered: c.Gathered, scans: scans.Join(c.Account), windowBytes: c.WindowBytes}
 }
 
-// Send hands the records of all shards to send, in key order. A slow client holds up its own scan
-// and no more than its window of memory.
+// Send passes the records of all shards to the function send, in key order. A slow client delays only its own scan,
+// which buffers no more than its window.
 func (s *Scanner) Send(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
 }
@@ -53,7 +53,8 @@ func (s *Scanner) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*m
 	return s.Admit(ctx, r, func() error { return s.mergeShards(ctx, r, consume) })
 }
 
-// Admit checks a scan and the client's rights, and calls run with one of the router's slots.
+// Admit validates a scan and checks the client's permissions. It then calls run while it holds one of the router's
+// scan slots.
 func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() error) error {
 	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
 		return kvpb.Error(d)

@@ -81,10 +81,11 @@ func damagedToken() *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: restart without a token")
 }
 
-// resumeHash names a shard in the token of a range deletion. Such a token claims
-// that earlier shards are done, which is true only in the cluster that issued it.
-// So the cluster ID selects one of the shard's hashes, of which there are at
-// least 2^20. Routers of older releases accept any of them, and issue the first.
+// resumeHash returns the hash that identifies a shard in the token of a range deletion.
+//
+// The token implies that all earlier shards are done, which is true only in the cluster that issued it. To make
+// tokens of other clusters recognizable, the cluster ID selects one of the shard's hashes, of which there are at
+// least 2^20. Routers of older releases accept any hash of the shard, and issue its first hash.
 func resumeHash(cluster ident.ClusterID, shard partition.Range) partition.Hash {
 	return shard.Last - partition.Hash(uint64(cluster)%max(1, uint64(shard.Last-shard.First)))
 }

@@ -12,13 +12,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// The one hash in a range deletion's token of format 1 cannot tell a parent from its second child.
-// Taken for that child's, the parent's token would skip the first child. So format 1 names only the
-// shards with which a cluster was created, and all others get this one:
+// A range deletion's token of format 1 identifies its shard by a single hash. After a split, that hash could mean the
+// parent or its second child. If the parent's token were taken for the second child's, the deletion would skip the
+// first child. So format 1 is used only for the shards with which a cluster was created. All other shards use format
+// 2:
 //
 //	format u8, checksum u32, cluster u64, first and last hash of the shard u32, key
 //
-// Only routers that know splits see it, because no shard splits while older ones may run.
+// Routers that predate splits never see format 2, because no shard splits while such routers may run.
 const (
 	splitTokenFormat = 2
 	splitTokenHead   = tokenHead + 8 + 4 + 4
@@ -38,8 +39,8 @@ func ResumeToken(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID, route *rou
 	return append(b, key...)
 }
 
-// parseResumeToken returns where a range deletion goes on, or nil if it starts over: without a
-// token, with one of another cluster, or with one of format 1 whose shard has split.
+// parseResumeToken returns the position at which a range deletion resumes. It returns nil if the deletion must start
+// over: there is no token, the token is from another cluster, or it has format 1 and its shard has split.
 func parseResumeToken(r *kvpb.DeleteRangeRequest, table *routes.Table) (*parts.Checkpoint, *kvpb.ErrorDetail) {
 	if len(r.PageToken) == 0 {
 		return nil, nil

@@ -24,7 +24,7 @@ func describeRouter(ctx context.Context, instance string, log *slog.Logger) *res
 	if err != nil {
 		log.Warn("ignoring a part of OTEL_RESOURCE_ATTRIBUTES: write it as key=value,key=value", "cause", err)
 	}
-	// Protobuf would refuse every batch for one invalid byte.
+	// Replace invalid UTF-8. One invalid byte in these attributes would make protobuf refuse to encode any batch.
 	valid := func(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 	router := &resourcepb.Resource{}
 	for _, a := range merged.Attributes() {

@@ -16,8 +16,8 @@ import (
 // Header is the name of the HTTP header and of the gRPC metadata that continue a trace.
 const Header = "traceparent"
 
-// Span is the router's span of one call. It never changes and keeps none of its children. So any
-// goroutine may add them, even after End, and a long call takes no more memory than a short one.
+// Span is the router's span of one call. It is immutable and holds no references to its child spans. So any goroutine
+// may add child spans, even after End, and a long call takes no more memory than a short call.
 type Span struct {
 	tracer     *Tracer
 	trace      trace.TraceID

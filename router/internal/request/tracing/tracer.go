@@ -53,7 +53,8 @@ func New(c Config) (*Tracer, error) {
 	return t, nil
 }
 
-// openExporter gives the exporter a connection, so that no OTEL_* variable changes its address or TLS.
+// openExporter creates the exporter with a connection of our own, so that OTEL_* environment variables cannot change
+// the address or the TLS settings.
 func (t *Tracer) openExporter(endpoint string) error {
 	addr, secure, err := address.SplitCollector(endpoint)
 	if err != nil {
@@ -79,8 +80,8 @@ func (t *Tracer) openExporter(endpoint string) error {
 	return nil
 }
 
-// Run exports spans in the name of the router at instance. When ctx ends it sends the remaining
-// ones, but only to a collector that is connected.
+// Run exports spans until ctx ends. instance identifies this router in the spans. At the end Run sends the remaining
+// spans, but only if the collector is connected.
 func (t *Tracer) Run(ctx context.Context, instance string) {
 	if t == nil {
 		return

@@ -30,10 +30,11 @@ type Config struct {
 
 // For cursor.go.
 const (
-	// lingerTime is how long a cursor outlives its last watch. Watches that reconnect find its ring.
+	// lingerTime is how long a cursor keeps running after its last watch has ended. A watch that reconnects within
+	// that time can catch up from the cursor's recent pages.
 	lingerTime = 30 * time.Second
-	// pageWait is how long a page waits at its store. Asking again this often notices new routes and
-	// unresponsive stores, and costs an idle shard one message.
+	// pageWait is how long a store may hold a request for a page while there are no changes. Each new request lets
+	// the router notice new routes and unresponsive stores, and costs an idle shard one message.
 	pageWait = 2 * time.Second
 )
 
@@ -50,12 +51,15 @@ const (
 
 // For hub.go.
 const (
-	// The history of a busy shard lasts less than a minute. So an idle watch needs a new token now and
-	// then, or it could not resume although it has missed nothing. Ten thousand tokens cost about as
-	// much as ten thousand changes, so they are sent as rarely as the history allows.
-	// idleTokenBytes is a small part of the least history that a shard is given.
+	// idleTokenBytes is how many bytes of changes a cursor reads before idle watches are due a new resume token. It
+	// is a small part of the smallest history that a shard keeps.
+	//
+	// A busy shard keeps less than a minute of history. With an older token, an idle watch could not resume although
+	// it has missed nothing. A token costs about as much to send as a change, so tokens are sent as rarely as the
+	// history allows.
 	idleTokenBytes = 1 << 20
-	// idleTokenEvery also keeps proxies from closing the connection.
+	// idleTokenEvery is how often idle watches get a resume token even if few changes pass. These messages also keep
+	// proxies from closing the connection.
 	idleTokenEvery = 20 * time.Second
 	// When the hub sends tokens to all idle watches, it pauses after every tokenGroup watches, so that changes
 	// are not delayed.
@@ -74,7 +78,8 @@ const (
 const (
 	// promptTime is how long a cursor asks for pages without pauses after a change that some watch has selected.
 	promptTime = 100 * time.Millisecond
-	// unwantedEvery is the interval between a cursor's pages once promptTime has passed without such a change.
+	// unwantedEvery is the interval between a cursor's requests for pages once no watch has selected any of its
+	// changes for promptTime.
 	unwantedEvery = 20 * time.Millisecond
 )
 
@@ -82,7 +87,7 @@ const (
 const (
 	// maxQueueBytes bounds the events that cursors queue for one watch.
 	maxQueueBytes = 32 << 10
-	// maxReplayBytes bounds the events that a watch which is behind takes from rings in one turn.
+	// maxReplayBytes bounds the events that a lagging watch takes at a time from the pages that cursors keep.
 	maxReplayBytes = 64 << 10
 )
 
@@ -94,7 +99,8 @@ const (
 
 // For ring.go.
 const (
-	// maxOlderPages bounds the search in ring.older, and maxPagesAtOnce what a watch takes in one turn.
+	// maxOlderPages bounds the length of ring.older, and thus the time to search it. maxPagesAtOnce bounds the pages
+	// that a lagging watch takes from a ring at a time.
 	maxOlderPages  = 256
 	maxPagesAtOnce = 64
 )
@@ -116,8 +122,8 @@ const (
 
 // For token_timers.go.
 const (
-	// timerSpread is how much too early a shared timer may fire for a watch. It is small enough that tokenEvery
-	// has still passed.
+	// timerSpread is how much earlier than tokenWithin a shared timer may fire for a watch. Even then, at least
+	// tokenEvery has passed.
 	timerSpread = 100 * time.Millisecond
 )
 
@@ -132,8 +138,8 @@ const (
 const (
 	// tokenWithin bounds how long after a change the next token comes.
 	tokenWithin = time.Second
-	// tokenEvery bounds how often a watch of many shards sends a token with its changes. A token has
-	// 16 bytes for each shard. It is below tokenWithin, so that steady changes carry all tokens, and
-	// none needs a message of its own.
+	// tokenEvery is the shortest interval at which a watch of many shards attaches a resume token to its changes. A
+	// token takes 16 bytes for each shard. The interval is shorter than tokenWithin, so that under steady changes no
+	// token needs a message of its own.
 	tokenEvery = 750 * time.Millisecond
 )

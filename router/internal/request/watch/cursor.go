@@ -12,23 +12,23 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// cursor follows the changes of one shard's hashes for all watches of the router. It has one page
-// in flight, and passes each to the live parts of the matching watches.
+// cursor reads the changes of one shard on behalf of all watches of the router. It requests one page at a time, and
+// queues each change for the matching watches that are live (caught up) in this shard.
 //
-// Invariant: position is stored after the changes up to it are queued, and both happen under mu.
-// So a part that joins under mu misses nothing, and a live part is at least at position.
+// Invariant: the field position advances only after the changes up to it are queued, and both happen under mu. So a
+// watch that joins under mu misses nothing, and a live watch is never behind the cursor's position.
 type cursor struct {
 	hub      *Hub
 	hashes   partition.Range
-	ctx      context.Context // ends when it is retired
+	ctx      context.Context // cancelled when the cursor is stopped
 	cancel   context.CancelFunc
-	users    atomic.Int64             // the parts that are bound to it
+	users    atomic.Int64             // counts the parts of watches that use this cursor
 	position atomic.Pointer[position] // nil before the first page
 
 	mu          sync.Mutex
 	ring        ring
 	backfilling bool
-	// waiters are woken by the first position, and by the end of a backfill.
+	// waiters holds the watches to wake when the cursor gets its first position, or when a call of backfill ends.
 	waiters map[*watch]struct{}
 
 	// Owned by run.
@@ -155,7 +155,7 @@ func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
 	}
 }
 
-// retire ends the cursor, and frees its parts.
+// retire stops the cursor, and detaches the parts of watches that use it.
 func (c *cursor) retire() {
 	c.hub.unlist(c, true)
 	c.mu.Lock()
@@ -166,8 +166,9 @@ func (c *cursor) retire() {
 	}
 }
 
-// join makes a part live if it has reached the cursor. Otherwise it returns the part's next pages.
-// If there are none yet, the watch is woken when there may be.
+// join switches a watch's part to live delivery if the part has caught up with the cursor. Otherwise it returns the
+// next pages that the part must replay. If those are not available yet, it returns none, and the watch is woken
+// later.
 func (c *cursor) join(w *watch, p *part) []page {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -191,11 +192,13 @@ func (c *cursor) join(w *watch, p *part) []page {
 	return nil
 }
 
-// backfill reads the page after a part's position from the store, which also verifies it.
+// backfill fetches from the store the page that follows a lagging part's position. The store also verifies that
+// position.
 func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	r := &kvpb.FeedPageRequest{After: from.message()}
 	if verified {
-		r.WaitMs = uint32(busyPause.Milliseconds()) // only a deposed leader lacks the changes, and so waits
+		// These changes exist already, so the request waits only at a deposed leader that lacks them.
+		r.WaitMs = uint32(busyPause.Milliseconds())
 	}
 	got, d := c.hub.fetch(c.ctx, c.hashes, r)
 	c.hub.metrics.olderPages.Inc()

@@ -54,7 +54,8 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	}()
 	reads, d := w.fill(m, events)
 	if d == nil {
-		d = w.reading.Authorize() // last, because the steps before may have waited (F18)
+		// Check the permissions last, because they may have been revoked while the steps above waited (F18).
+		d = w.reading.Authorize()
 	}
 	if d != nil {
 		w.sink.Budget.Release(charged)
@@ -69,7 +70,7 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	}
 	runtime.KeepAlive(reads) // so that other watches can share these values meanwhile
 	w.hub.metrics.changes.Add(float64(len(events)))
-	// The dispatcher has charged the reads of the state.
+	// Events of the initial state are not charged here, because the dispatcher has already charged for reading them.
 	if w.caller.Metered() && len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
 		w.caller.ChargeResponse(bytes)
 		w.caller.Pace(w.ctx)

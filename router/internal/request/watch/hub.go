@@ -17,17 +17,16 @@ import (
 
 // Hub serves the watches of one router. It is safe for concurrent use.
 //
-// Ten thousand watches must cost the stores no more than one, and must cost nothing while their
-// keys do not change. So they share one cursor per shard (F14), an index finds the watches of a
-// changed key, and a watch that is up to date has no position of its own to maintain: it is that
-// of its cursors.
+// Ten thousand watches must cost the stores no more than a single watch, and must cost nothing while their keys do
+// not change. So all watches share one cursor per shard (F14), and an index finds the watches of a changed key. A
+// watch that is up to date need not track its own position, because it has the positions of its cursors.
 type Hub struct {
 	config  Config
 	index   *index
 	slots   budget.Shared // one for each watch
 	values  *values
 	metrics metrics
-	// trusted is the context of the hub's own requests. running also ends when the hub stops.
+	// trusted is the context of the hub's own requests. running is the same, but is cancelled when the hub stops.
 	trusted, running context.Context
 	stop             context.CancelFunc
 	// passedBytes is set by a cursor that has read at least idleTokenBytes of changes since all watches were
@@ -68,7 +67,9 @@ func (h *Hub) Run(stopping <-chan struct{}) {
 			}
 			h.stop()
 			return
-		case <-policy: // a watch checks its rights before each token
+		// When the policy changes, send all watches a token, because a watch checks its permissions before each
+		// token.
+		case <-policy:
 			policy = h.config.Guard.Changed()
 		case <-tick.C:
 			if h.passedBytes.Load() < idleTokenBytes && time.Since(last) < idleTokenEvery {
@@ -113,8 +114,8 @@ func (h *Hub) acquire(hashes partition.Range) *cursor {
 	return c
 }
 
-// share returns allCursors if that equals cursors, and otherwise stores cursors there. The watches of all hashes
-// thus share one slice.
+// share deduplicates the slices of cursors that watches of all hashes hold. It returns h.allCursors if that has the
+// same elements as the argument. Otherwise it stores the argument in h.allCursors.
 func (h *Hub) share(cursors []*cursor) []*cursor {
 	if last := h.allCursors.Load(); last != nil && slices.Equal(*last, cursors) {
 		return *last
@@ -133,7 +134,7 @@ func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	}
 	if h.cursors[c.hashes] == c {
 		delete(h.cursors, c.hashes)
-		h.allCursors.Store(nil) // or it would keep the rings in memory
+		h.allCursors.Store(nil) // otherwise the slice would keep the cursor's pages in memory
 	}
 	return true
 }

@@ -2,16 +2,16 @@ package watch
 
 import "time"
 
-// pace spaces out the pages of a shard whose changes no watch wants (F14). A page for each batch
-// of a busy shard costs about a tenth as much as its writes.
+// pace slows down the requests for a shard's changes while no watch selects any of them (F14). On a busy shard,
+// fetching a page after each batch of writes costs about a tenth as much as the writes themselves.
 type pace struct {
 	wanted     bool // some watch has selected a change of the current page
 	lastWanted time.Time
 }
 
-// pauseAfter returns how long to wait after a page of some size. All cursors wait for the same
-// instants, so that they share their messages to a store. There is no pause after a full page, or
-// the cursor could fall behind for good.
+// pauseAfter returns how long to wait after a page of the given size. The pauses of all cursors end at the same
+// instants, so that their requests to a store share a message. There is no pause after a full page, because the
+// cursor might otherwise never catch up.
 func (p *pace) pauseAfter(bytes, fullBytes int, now time.Time) time.Duration {
 	if p.wanted {
 		p.wanted, p.lastWanted = false, now

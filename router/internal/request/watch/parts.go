@@ -11,13 +11,13 @@ import (
 
 // part is a watch's progress in one range of hashes, which lies within one shard. watch.mu guards it.
 //
-// A live part gets its changes from its cursor. Any other is behind, and its watch reads them from
-// the cursor's ring until it has caught up. A part whose queue is full falls behind in the same way,
-// so no cursor ever waits for a watcher.
+// A part is either live or behind. For a live part, the shard's cursor queues each change. For a part that is behind,
+// the watch itself reads the changes from the cursor's ring until it has caught up. When the watch's queue is full, a
+// live part falls behind, so a cursor never waits for a watch.
 type part struct {
 	// Every selected change up to the position is queued or sent.
 	mark
-	cursor *cursor // nil until it is bound, and after its cursor was retired
+	cursor *cursor // nil before watch.bind, and after the cursor has stopped
 	live   bool
 	// verified is set once a store has accepted the position. A position from a token may be too old, or from
 	// another history.
@@ -54,8 +54,8 @@ func (w *watch) noteAhead(p *part) {
 	}
 }
 
-// cut divides the parts at the bounds of ranges, which must cover them. For every new part it calls the function
-// each with the index of the part's range. None of the parts may be bound to a cursor.
+// cut splits the parts at the boundaries of the given ranges, which must cover all parts. The callback receives every
+// resulting part and the index of its range. None of the parts may be bound to a cursor.
 func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
 	pieces := make([]part, 0, len(parts)+len(ranges)-1)
 	at := 0
@@ -73,8 +73,8 @@ func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
 	return pieces
 }
 
-// bind gives each part the cursor of its shard, and divides those whose shards have split.
-// prepare, if not nil, first replaces the parts.
+// bind attaches each part to the cursor of its shard. It divides a part whose shard has split. If prepare is not nil,
+// bind first replaces the watch's parts with the result of prepare.
 func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	shards, d := w.hub.shards(w.selection.hashes)
 	if d != nil {
@@ -137,7 +137,8 @@ func (w *watch) partsIn(hashes partition.Range) []part {
 	return w.parts[first:end]
 }
 
-// partAt is partsIn for one hash. Shards are mostly of one size, so it guesses before it searches.
+// partAt returns the part that contains a hash, as a slice like that of partsIn. Most shards have the same size, so
+// it first tries the index that equal sizes would give.
 func (w *watch) partAt(hash partition.Hash) []part {
 	if i := uint64(hash) * uint64(len(w.parts)) >> 32; len(w.parts) > 0 && w.parts[i].hashes.Contains(hash) {
 		return w.parts[i : i+1]
@@ -145,7 +146,8 @@ func (w *watch) partAt(hash partition.Hash) []part {
 	return w.partsIn(partition.Range{First: hash, Last: hash})
 }
 
-// offer queues a selected change, if its part is live at this cursor and has yet to see it.
+// offer queues a change that the watch selects. It does so only if the part that contains the hash gets its changes
+// live from the cursor c, and has not yet passed this change.
 func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -190,7 +192,7 @@ func (w *watch) goLive(p *part, at *position) (from position, verified, live boo
 	return p.position, p.verified, p.live
 }
 
-// skipTo moves a part that is behind over a page without changes.
+// skipTo advances a lagging part past a page that contains no changes.
 func (w *watch) skipTo(p *part, at position) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -198,7 +200,7 @@ func (w *watch) skipTo(p *part, at position) {
 	p.verified = true
 }
 
-// leave frees the parts of a retired cursor.
+// leave detaches the watch's parts from a cursor that has stopped.
 func (w *watch) leave(c *cursor) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -221,8 +223,8 @@ func (w *watch) failIfBound(c *cursor, d *kvpb.ErrorDetail) {
 	}
 }
 
-// catchUp queues up to room bytes of changes for the parts that are behind, and makes those live that have
-// reached their cursors. It reports whether another call would find more to do at once.
+// catchUp queues changes for the parts that lag behind their cursors. room bounds the bytes that it queues. Parts
+// that reach their cursors switch to live delivery. It reports whether another call would find more to do at once.
 func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	behind, unbound := w.behind, w.unbound
@@ -254,7 +256,8 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	return more, nil
 }
 
-// replay queues a part's changes from pages that continue it, and returns the room that is left.
+// replay queues a lagging part's changes from the pages that follow its position. room is how many bytes it may
+// queue, and it returns how many of those are left.
 func (w *watch) replay(p *part, next []page, room int) (int, *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	at := p.position

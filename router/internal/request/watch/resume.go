@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// resume takes the positions of a token, and sends it back as the first message. The changes after
-// it may fill several messages, of which only the last has a token.
+// resume starts the watch at the positions in a token. It sends that token back as the first message, because the
+// missed changes may fill several messages, of which only the last carries a new token.
 func (w *watch) resume(token []byte) error {
 	marks, d := parseToken(token, &w.issuer, &w.selection)
 	if d != nil {

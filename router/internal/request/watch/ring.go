@@ -14,8 +14,9 @@ type page struct {
 // pageOverhead is the memory of a page beside its changes.
 const pageOverhead = 96
 
-// continues reports whether the page has the next changes after a position. The position may have any generation
-// from the page's first to its last: a store has accepted the first, and so would accept the later ones too.
+// continues reports whether the page contains the changes that directly follow a position. The position's generation
+// may be any from p.after.generation to p.reached.generation. A store has accepted the first of these generations,
+// and so would accept the later ones too.
 func (p *page) continues(at position) bool {
 	return p.after.version <= at.version && at.version < p.reached.version &&
 		p.after.generation <= at.generation && at.generation <= p.reached.generation
@@ -25,12 +26,13 @@ func (p *page) continues(at position) bool {
 type ring struct {
 	// live are the newest pages of the cursor, without a gap.
 	live pages
-	// older were fetched for watches further behind. After a router has failed, its watches arrive
-	// with similar positions, and one read from the store serves them all.
+	// older holds the pages that were fetched for watches which lag behind the pages in the field live. After another
+	// router has failed, its watches arrive here with similar positions, and one read from the store serves them all.
 	older pages
 }
 
-// after returns pages that continue a position one after another, or none.
+// after returns consecutive pages, starting with the page that follows the position. It returns none if the ring
+// lacks that page.
 func (r *ring) after(at position) []page {
 	live := r.live.list
 	i := sort.Search(len(live), func(i int) bool { return live[i].reached.version > at.version })

@@ -25,16 +25,17 @@ type Stream struct {
 
 // shared serves the watches of one stream (F19).
 //
-// A goroutine and a gRPC message for each watch would cost several times what its change does. So
-// a watch with nothing to do has no goroutine, and the stream's own sends the changes of all
-// watches together. That one never waits for a single watch: whatever may take time, such as the
-// state, catching up or a large value, runs on a goroutine that lasts until the watch is idle again.
+// A goroutine and a gRPC message for each watch would cost several times as much as the change itself. So an idle
+// watch has no goroutine, and the stream's goroutine sends the changes of all watches together.
+//
+// The stream's goroutine never waits for a single watch. For slow work, such as sending the initial state, catching
+// up or reading a large value, a watch gets its own goroutine until it is idle again.
 type shared struct {
 	hub    *Hub
 	stream Stream
 	ctx    context.Context
 	end    context.CancelCauseFunc
-	// work tells run that a member is ready or gone, or that the batch has messages.
+	// work wakes shared.run when a watch has work or has ended, or when the batch has messages.
 	work  chan struct{}
 	batch batch
 
@@ -61,8 +62,8 @@ func (h *Hub) Serve(ctx context.Context, stream Stream) error {
 	return nil
 }
 
-// run is the stream's goroutine. After an error it goes on until all members have ended, because it also runs
-// their last turns.
+// run is the stream's goroutine. After an error it continues until all watches of the stream have ended, because idle
+// watches need this goroutine in order to end.
 func (s *shared) run() {
 	var ready []*member
 	for done := false; !done; {
@@ -179,7 +180,7 @@ func (s *shared) leave(m *member) {
 	s.signal()
 }
 
-// schedule hands a parked member to run.
+// schedule queues an idle watch for the stream's goroutine.
 func (s *shared) schedule(m *member) {
 	s.mu.Lock()
 	s.ready = append(s.ready, m)

@@ -19,10 +19,10 @@ const (
 	messagesField = 1
 )
 
-// batch collects the messages of a stream. It encodes them at once, because a watch reuses its message.
+// batch collects the messages of a stream. It encodes each message at once, because the watch reuses it.
 //
-// All watches that wait for room add a message when there is some. So the bound on what it holds is one
-// message for each watch, as if each had its own stream.
+// When a full batch is emptied, every watch that was waiting adds its message. So the batch may hold one message for
+// each watch, which is what separate streams would hold too.
 type batch struct {
 	mu     sync.Mutex
 	chunks []chunk

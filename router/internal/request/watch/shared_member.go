@@ -8,10 +8,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// member is a watch on a shared stream.
-//
-// At any time it is parked, or scheduled, or has one owner that runs its turns: the stream's
-// goroutine or one of its own. The notification that finds it parked schedules it.
+// member is a watch on a shared stream. At any time it is in one of three conditions:
+//   - It is parked: idle, and without a goroutine. The next notification schedules it.
+//   - It is scheduled: queued for the stream's goroutine.
+//   - It is being run by exactly one owner: the stream's goroutine, or a goroutine of its own.
 type member struct {
 	stream *shared
 	watch  *watch
@@ -27,8 +27,8 @@ type member struct {
 	inState  bool
 }
 
-// The states of a member. They share one atomic word, so that a single operation both parks the member and ends
-// its ownership.
+// These are the states of a member. The state is one atomic word, so that a goroutine can mark the member as idle
+// (parked) and give up its ownership in a single operation.
 const (
 	running  = iota
 	notified // scheduled, or running and due for another turn
@@ -55,7 +55,7 @@ func (m *member) begin(r *kvpb.WatchRequest) {
 	m.work()
 }
 
-// work runs turns that may wait, until the watch is idle.
+// work runs the watch on its own goroutine, where it may block, until the watch is idle.
 func (m *member) work() {
 	if err := m.watch.turns(); err != nil {
 		m.end(err)
@@ -64,8 +64,8 @@ func (m *member) work() {
 	m.park()
 }
 
-// resume runs on the stream's goroutine. It sends a few small changes at once, and leaves anything
-// else to a goroutine.
+// resume runs a woken watch on the stream's goroutine. If only a few small changes are due, it sends them at once.
+// For any other work it starts a goroutine.
 func (m *member) resume(now time.Time) {
 	w := m.watch
 	m.unpark()
@@ -88,7 +88,7 @@ func (m *member) resume(now time.Time) {
 	m.park()
 }
 
-// unpark begins a turn, which covers all notifications so far.
+// unpark marks the member as running. That clears any earlier notification, which the caller is about to handle.
 func (m *member) unpark() { m.state.Store(running) }
 
 // park ends the caller's ownership of the member.
@@ -98,8 +98,8 @@ func (m *member) park() {
 	}
 }
 
-// wake marks the member as notified, and schedules it if it was parked. It reports whether it was, in which case
-// no goroutine needs to be woken.
+// wake marks the member as notified. If the member was idle (parked), wake schedules it and returns true. The caller
+// then has no goroutine to wake.
 func (m *member) wake() bool {
 	wasParked := m.state.Swap(notified) == parked
 	if wasParked {
@@ -162,7 +162,7 @@ func (m *member) acknowledge(bytes int64) {
 	}
 }
 
-// UnreadState is the error of a watch whose client has read none of its state for that long.
+// UnreadState returns the error for a watch whose client has read none of the initial state within the timeout.
 func UnreadState(timeout time.Duration) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "watch canceled because the client read none of the state for %v: watch again", timeout)
 }

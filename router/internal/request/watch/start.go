@@ -71,9 +71,9 @@ func (w *watch) now(ctx context.Context) ([]mark, error) {
 	}
 }
 
-// sendState sends the records that have not changed since the first positions (F9). The others
-// follow as changes, so no key arrives twice or goes back in time. The state is complete at the
-// positions after the scan.
+// sendState sends the watch's initial state (F9). first holds the shards' positions from before the scan. A record
+// that has changed since then is skipped and arrives later as a change, so no key arrives twice or goes back in time.
+// The state is complete once the watch reaches the positions that the shards have after the scan.
 func (w *watch) sendState(first []mark) error {
 	w.stateBegins, w.incomplete = true, true
 	err := w.readState(func(scanned *kvpb.ScanResponse) error {
@@ -114,11 +114,11 @@ func (w *watch) aimAt(target []mark) error {
 	return nil
 }
 
-// stateEvent takes over a record of the state.
+// stateEvent converts a record of the initial state to an event, and takes ownership of the record.
 //
-// The values of a scan count against its window. Nothing counts the value of a single key while its
-// message waits for memory, and thousands of watches may ask for it at once. So a large one is
-// dropped, and read again once its message is charged.
+// For a watch of a single key it drops a large value, which is read again once memory is reserved for its message.
+// Until then no budget would count that value, and thousands of watches may ask for it at once. The values of a scan
+// are kept, because they count against the scan's window.
 func (w *watch) stateEvent(r *kvpb.Record) *event {
 	e := &event{change: kvpb.Change{
 		Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,
@@ -159,7 +159,8 @@ func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 // scanState is readState for a prefix or a range.
 func (w *watch) scanState(send func(*kvpb.ScanResponse) error) error {
 	s, scan := &w.selection, w.hub.config.Scan
-	if len(s.prefix) > 0 && s.whole { // with a whole tag, a scan of a prefix asks one shard
+	// Scan by prefix where possible: if the prefix contains a complete hash tag, the scan asks only one shard.
+	if len(s.prefix) > 0 && s.whole {
 		return scan(w.ctx, &kvpb.ScanRequest{Prefix: s.prefix, KeysOnly: w.keysOnly, WithTypes: true}, send)
 	}
 	ranges, divided := w.keys.Divide(nil, s.span.Start, s.span.End)

@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// issuer marks the tokens of a watch, and refuses those that it would not have issued (F22).
+// issuer stamps the resume tokens of a watch, and refuses tokens that it would not have issued (F22).
 //
-// The history of a shard outlives a namespace, and a client can write any position into a token. So
-// for a user of a namespace, a token has a signature in place of the cluster's ID. Such a user can
-// only go back to a position that a watch of the same namespace has had.
+// A shard's change history may still hold the changes of a removed namespace, and a client can write any position
+// into a token. So for a user of a namespace, a token has a signature in place of the cluster's ID. Such a user can
+// only resume from a position that a watch of the same namespace has reached.
 //
 // It is not safe for concurrent use.
 type issuer struct {

@@ -26,10 +26,12 @@ const (
 	maxPlainRanges = 350
 )
 
-// shape is what many ranges have in common: shards begin with one size, and most split into halves.
+// shape is the size and the generation of a hash range. Many ranges have the same shape, because all shards begin
+// with one size, and most split into halves.
 type shape struct{ hashesLess1, generation uint32 }
 
-// PackToken returns a token that resumes like the given one, and is shorter if that is too long for proxies.
+// PackToken returns an equivalent, shorter token if the given token is too long for HTTP proxies. Otherwise it
+// returns the token unchanged.
 func PackToken(token []byte) []byte {
 	ranges := (len(token) - tokenHeadBytes - checksumBytes) / tokenPartBytes
 	if ranges <= maxPlainRanges || isPacked(token) {
@@ -83,8 +85,8 @@ func columnsOf(ranges []byte) (shapes []shape, indexes []int, steps []uint64) {
 
 func indexBits(shapes int) int { return bits.Len(uint(shapes - 1)) }
 
-// unpackRanges returns the cluster and the ranges of a packed token as a plain one has them. It takes
-// what lies between the head and the checksum.
+// unpackRanges decodes the bytes between the head and the checksum of a packed token. It returns the cluster, and the
+// ranges in the encoding of a plain token.
 func unpackRanges(packed []byte) (cluster ident.ClusterID, ranges []byte, ok bool) {
 	r := bitReader{bytes: packed}
 	cluster = ident.ClusterID(r.read(64))

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// tokenTimers asks watches for a token once tokenWithin has passed.
+// tokenTimers tells watches to send a resume token once tokenWithin has passed.
 //
-// One change may start the timers of thousands of watches, and the next one stops them all. A timer of
-// Go for each would take a tenth of their CPU time, so those that start together share one.
+// One change may start the timers of thousands of watches, and the next change stops them all. A Go timer for each
+// watch would take a tenth of the watches' CPU time, so watches whose timers start together share one Go timer.
 type tokenTimers struct {
 	mu     sync.Mutex
 	newest *sharedTimer
 }
 
-// sharedTimer serves the watches that started within timerSpread of the first.
+// sharedTimer is one Go timer for all watches that start their token timers within timerSpread of its creation.
 type sharedTimer struct {
 	began   time.Time
 	used    int // guarded by tokenTimers.mu

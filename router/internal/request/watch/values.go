@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// values reads the values that changes do not hold (F1).
+// values reads the values that are not included in the recorded changes (F1).
 //
-// After a router has failed, thousands of watches replay the same changes at another one, each by
-// itself. They must neither read each value again nor crowd out the requests of clients. So reads are
-// shared by key and version, whose value never changes, and only so many run at once.
+// After a router has failed, thousands of its watches reconnect to another router, and each replays the same changes.
+// They must not each read the same value, nor crowd out client requests. So watches share the read of a given key and
+// version, whose value never changes, and the number of concurrent reads is limited.
 type values struct {
 	// slots holds an element for each running read.
 	slots chan struct{}

@@ -24,25 +24,27 @@ type Sink struct {
 	Send func(m *kvpb.WatchResponse, charged int) error
 }
 
-// watch is one call of Hub.Watch, or a member of a stream of Hub.Serve.
+// watch is one call of Hub.Watch, or one of the watches on a stream of Hub.Serve.
 //
-// Each turn takes the queue together with the positions that it leads to, under one lock. A token
-// therefore resumes exactly after the changes that were sent before it (F10).
+// Before it sends, a watch takes its queued changes and the positions after them under one lock. A token therefore
+// resumes exactly after the changes that were sent before it (F10).
 type watch struct {
 	hub       *Hub
 	selection selection
 	keysOnly  bool
 	wake      chan struct{}
-	slot      int // the watch's position in its list of the index, whose lock guards it
+	slot      int // slot is the watch's position in its list in Hub.index. The index's lock guards it.
 	// member is unused unless the watch is on a shared stream. It and the parts are stored by value: a change
 	// may go to thousands of watches, and each pointer would cost a cache miss for each of them.
 	member member
 
-	mu          sync.Mutex
-	parts       []part    // ascending; only the watch's goroutine replaces them
-	cursors     []*cursor // the cursors of the parts, or nil unless each part covers its whole cursor; shared
-	behind      int       // parts that are not live
-	ahead       []*part   // includes all live parts that are beyond their cursors
+	mu    sync.Mutex
+	parts []part // ascending; only the watch's goroutine replaces them
+	// cursors holds the cursor of each part. It is nil unless every part covers all hashes of its cursor. Watches may
+	// share the slice.
+	cursors     []*cursor
+	behind      int     // parts that are not live
+	ahead       []*part // includes all live parts that are beyond their cursors
 	aheadRoom   [2]*part
 	unbound     bool // some part has no cursor
 	queue       []*event
@@ -61,16 +63,16 @@ type watch struct {
 	checksum uint32
 	turn     int
 	spare    []*event
-	// ignoreContext stops the end of ctx from failing the watch.
+	// ignoreContext unregisters the callback that fails the watch when ctx ends.
 	ignoreContext func() bool
 	releaseQuota  func()
 	owner         string // the user to whom its slot in Hub.slots is charged
-	// stateBegins is set until the beginning of the initial state has been sent, and incomplete until its end
-	// has.
+	// stateBegins is set until the first message of the initial state has been sent. incomplete is set until the
+	// whole initial state has been sent.
 	stateBegins, incomplete bool
 	// catchingUp is set from a resume until the message that says that the watch has caught up (F20).
 	catchingUp bool
-	// hasTarget is set from aimAt until the parts have reached those positions.
+	// hasTarget is set while the parts have yet to reach the positions that were passed to aimAt.
 	hasTarget  bool
 	lastToken  time.Time
 	tokenTimer *tokenTimer // nil unless changes were sent after the last token
@@ -92,7 +94,7 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 	return w.close(err)
 }
 
-// open admits a watch, which must be closed. It does not wait. On a stream, sink needs no Send.
+// open admits a watch, without waiting. The caller must close the watch. If stream is not nil, sink.Send may be nil.
 func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
 	keys, d := guard.From(ctx).Keyspace("watch")
 	if d == nil {
@@ -178,7 +180,7 @@ func (w *watch) close(err error) error {
 	return err
 }
 
-// turns catches up and sends, until there is nothing to do before the next notify.
+// turns alternately catches up on missed changes and sends the queue, until the watch is idle.
 func (w *watch) turns() error {
 	for {
 		more, d := w.catchUp(maxReplayBytes)
@@ -191,7 +193,7 @@ func (w *watch) turns() error {
 	}
 }
 
-// delivery is what one turn sends.
+// delivery is what a watch takes from its queue and sends at one time.
 type delivery struct {
 	at     time.Time
 	events []*event
@@ -231,8 +233,8 @@ func (w *watch) take(now time.Time) delivery {
 	return due
 }
 
-// takeSmall is like take, but only if the watch is up to date and sending cannot wait for a value, for memory or
-// for a quota. It locks mu itself.
+// takeSmall is like take, but succeeds only if the watch is up to date and sending will not have to wait for a value,
+// for memory or for a quota. Unlike take, it locks mu itself.
 func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
 	if w.caller.Metered() {
 		return due, false
@@ -303,7 +305,8 @@ func (w *watch) appendMarks(b []byte) []byte {
 	return b
 }
 
-// scheduleToken makes sure that a token follows the changes just sent, unless they had one.
+// scheduleToken makes sure that a resume token follows the changes just sent, unless their message already carried a
+// token.
 func (w *watch) scheduleToken(hadToken bool, now time.Time) {
 	switch {
 	case hadToken:
@@ -338,7 +341,7 @@ func (w *watch) failure() error {
 	return w.err
 }
 
-// notify asks for another turn.
+// notify wakes the watch, so that it looks for work.
 func (w *watch) notify() {
 	if w.member.stream != nil && w.member.wake() {
 		return

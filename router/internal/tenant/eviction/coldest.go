@@ -6,22 +6,22 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Keys count as equally cold if their idle times differ by at most 1/idlePart. Shards under an even load
-// then evict in the same round, although each estimates its idle time from a sample.
+// Keys count as equally cold if their idle times differ by at most 1/idlePart. Each shard only estimates its idle
+// time from a sample, and this tolerance lets evenly loaded shards evict at the same time.
 const idlePart = 8
 
-// comparison says which parts of a cache have its coldest keys.
+// comparison says which shards of a cache have its coldest keys.
 //
-// Each shard reports how long its next victims have been idle. Only those near the longest time evict, and
-// only keys that have been idle about as long. A report may be outdated, but then the step evicts nothing
-// and renews it. A shard that cannot tell the age of its keys, such as one with a new leader, evicts in
-// proportion to its size.
+// Each shard reports how long the keys that it would evict next have been idle. Only the shards near the longest idle
+// time evict, and they evict only keys that have been idle about as long. If a shard's report was outdated, the shard
+// evicts nothing and sends a new report. A shard that cannot tell the age of its keys, for example because its leader
+// is new, evicts in proportion to its size.
 type comparison struct {
 	cold      []*part
 	minIdleMs uint64
 	// largestBytes is the size of the largest key that is likely to be evicted.
 	largestBytes uint64
-	// toScan are other parts, which should read keys without evicting any.
+	// toScan holds the parts that should only look for cold keys, without evicting any.
 	toScan []*part
 }
 
@@ -47,7 +47,8 @@ func compareParts(all []*part, random float64) (c comparison) {
 		switch keys := p.coldKeys(); {
 		case keys == nil || keys.Untracked || keys.IdleMs >= c.minIdleMs:
 			c.cold = append(c.cold, p)
-		case i == int(random*float64(len(able))): // a sample of mostly hot keys can miss the cold ones
+		// One random shard scans again, because its sample may have held mostly hot keys and missed its cold keys.
+		case i == int(random*float64(len(able))):
 			c.toScan = append(c.toScan, p)
 		}
 	}

@@ -38,8 +38,8 @@ import (
 const (
 	// maxRequests bounds the requests that one round has in flight for a namespace.
 	maxRequests = 64
-	// measureTimeout is how long the shards of a cache wait for one that does not report its size. It is well
-	// below the time for which a write waits for eviction.
+	// measureTimeout is how long eviction in a cache waits for a shard to report its size. It is well below the time
+	// for which a write waits for eviction.
 	measureTimeout = 2 * time.Second
 	// refusedPause is the wait after an eviction step that no shard has accepted. A new policy ends it early.
 	refusedPause = 250 * time.Millisecond
@@ -77,7 +77,7 @@ type part struct {
 	// got is the shard's last response. If err is set, got is from an earlier call, or nil.
 	got *kvpb.EvictResponse
 	err error
-	// refusing says that the shard's last step has failed.
+	// refusing is true if the shard's last request to evict keys has failed.
 	refusing bool
 }
 
@@ -85,9 +85,10 @@ type part struct {
 // It does not wait long for an unavailable shard, so that the others go on.
 func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.CacheSize, error) {
 	changed := e.guard.Changed()
-	// Take the quota from the policy whose revision goes into the requests, because record may be older.
+	// Take the quota from the current policy, whose revision goes into the requests. The argument record may come
+	// from an older policy.
 	n, policy := guard.NamespaceOf(record), e.guard.Policy()
-	var quota *pdpb.Quota // without limits, unless the namespace is still this cache
+	var quota *pdpb.Quota // quota stays nil, meaning no limits, if the namespace was removed or is no longer a cache.
 	if current := policy.Namespace(n.Name); current.GetId() == n.ID && access.Evicts(current.GetQuota()) {
 		quota = current.GetQuota()
 	}
@@ -101,7 +102,9 @@ func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.Cac
 	evicting := setTargets(all, quota, rand.Float64())
 	e.askAll(ctx, n, request, evicting, false)
 	if len(evicting) > 0 && !slices.ContainsFunc(evicting, (*part).answered) {
-		select { // the stores may know a newer policy; the cache's writers wait for it too
+		// The stores may have refused because they know a newer policy than this router. Wait briefly for that
+		// policy; the cache's writers wait meanwhile.
+		select {
 		case <-changed:
 		case <-time.After(refusedPause):
 		case <-ctx.Done():
@@ -138,7 +141,8 @@ func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.
 	}
 	all, asked := e.recall(n, pins)
 	othersWait := len(asked) > 1
-	if len(asked) == 0 { // all shards have failed before, so waiting for them delays no healthy one
+	// Every shard has failed before. Ask them all, because there is no healthy shard that the wait could delay.
+	if len(asked) == 0 {
 		asked = all
 	}
 	e.askAll(ctx, n, request, asked, othersWait)
@@ -172,7 +176,8 @@ func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []
 	return all, available
 }
 
-// askAll sends a request to each part, and stores the result in it. With hurry, each has only measureTimeout.
+// askAll sends a request to the shard of each part, and stores each result in its part. If hurry is true, the
+// requests time out after measureTimeout.
 func (e *Evictor) askAll(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part, hurry bool) {
 	var group errgroup.Group
 	group.SetLimit(maxRequests)
@@ -200,7 +205,8 @@ func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.Evic
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	t := e.tallyOf(n)
-	if p.target == nil && !errors.Is(err, errMoved) { // an available shard may refuse a target
+	// Only a measurement shows whether the shard is available. An available shard may still refuse to evict.
+	if p.target == nil && !errors.Is(err, errMoved) {
 		t.failures[p.pin.Shard] = err
 	}
 	if p.target != nil {

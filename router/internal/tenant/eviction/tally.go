@@ -14,7 +14,7 @@ type tally struct {
 	exhausted        bool
 	// failures has the error of each shard whose last measurement has failed, and nil for the others.
 	failures map[ident.ShardID]error
-	// refusing has the shards whose last request with a target has failed.
+	// refusing holds the shards whose last request to evict keys has failed.
 	refusing map[ident.ShardID]bool
 	// probing has the failed shards to which a request is under way in the background.
 	probing map[ident.ShardID]bool

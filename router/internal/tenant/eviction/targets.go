@@ -21,7 +21,8 @@ func sizeOf(all []*part) guard.CacheSize {
 	return size
 }
 
-// setTargets returns the parts that should take a step, with their targets. random is in [0, 1).
+// setTargets decides how much each shard should evict, and returns the parts that need a request. random is in [0,
+// 1).
 func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*part) {
 	capUnavailable(all, quota)
 	size := sizeOf(all)
@@ -44,8 +45,8 @@ func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*par
 	return append(evicting, c.toScan...)
 }
 
-// capUnavailable lets a shard that has not answered count with at most an equal share of the quota. It cannot
-// evict, so the others would otherwise be emptied for its excess.
+// capUnavailable caps the assumed size of each shard that has not answered at an equal share of the quota. Such a
+// shard cannot evict, so without the cap the other shards would be emptied to make up for its excess.
 func capUnavailable(all []*part, quota *pdpb.Quota) {
 	capped := func(size, limit uint64) uint64 {
 		if limit == 0 {
@@ -77,8 +78,9 @@ func target(size, share uint64) uint64 {
 	return size - min(size, share)
 }
 
-// divideBytes is divide for keys of any sizes. The last victim of each part may exceed its share by nearly a
-// large key. So up to half of the excess is left for the next round, which sees what was really freed.
+// divideBytes is like divide, but shares an excess of bytes among shards whose keys vary in size. Each shard may
+// overshoot its share by almost the size of a large key. So up to half of the excess is left for the next eviction
+// step, which sees how much was really freed.
 func divideBytes(all []*part, excess, meanKey, largestKey uint64, random float64) []uint64 {
 	if len(all) > 1 && excess >= 2*largestKey {
 		excess -= min(excess/2, uint64(len(all)-1)*(largestKey-min(largestKey, meanKey)))
@@ -88,8 +90,8 @@ func divideBytes(all []*part, excess, meanKey, largestKey uint64, random float64
 
 // divide shares an excess among parts, in proportion to their sizes.
 //
-// A shard evicts at least one key for any share, which would empty a small cache on many shards. So the shares
-// are whole units of about one key, and random decides which parts round up.
+// A shard evicts at least one key however small its share is, which would empty a small cache that has many shards.
+// So each share is a whole number of units of about one key. The argument random decides which shares are rounded up.
 func divide(all []*part, sizeOf func(*kvpb.EvictResponse) uint64, excess, keySize uint64, random float64) []uint64 {
 	var total uint64
 	for _, p := range all {

@@ -64,7 +64,7 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 	return accounts
 }
 
-// cacheOf returns the namespace of an account if that evicts, and otherwise nil.
+// cacheOf returns an account's namespace if that namespace is a cache, which evicts keys. Otherwise it returns nil.
 func cacheOf(p *access.Policy, account string) *pdpb.Namespace {
 	name, ofNamespace := strings.CutPrefix(account, namespacePrefix)
 	if n := p.Namespace(name); ofNamespace && access.Evicts(n.GetQuota()) {

@@ -26,7 +26,9 @@ func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Log
 		if expired {
 			g.state.Store(&state{
 				policy: current.policy, accounts: current.accounts, occupancies: current.occupancies, outdated: true, replaced: make(chan struct{}),
-				counted: current.counted, // the next policy reuses these quotas, and a stopped cacheGate cannot start again
+				// Keep these quotas running. The next policy reuses them, and a cacheGate cannot be restarted once it
+				// has stopped.
+				counted: current.counted,
 			})
 			close(current.replaced)
 		}

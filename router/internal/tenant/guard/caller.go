@@ -26,7 +26,7 @@ import (
 //
 // The action that checks take names the command or call in the audit log.
 type Caller struct {
-	guard    *Guard // nil if the view is fixed
+	guard    *Guard // nil if the caller's permissions do not depend on the policy
 	listener string
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
@@ -83,8 +83,8 @@ func (c *Caller) Present(connection *tls.ConnectionState, header string) {
 	c.view.Store(nil)
 }
 
-// Login replaces the caller's credentials if the new ones are valid. It also checks them while
-// the cluster is open.
+// Login replaces the caller's credentials if the new credentials are valid. It checks them even while authentication
+// is off.
 func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.ErrorDetail {
 	s := c.guard.state.Load()
 	v := &view{err: errNoPolicy}
@@ -198,7 +198,9 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 		id = s.policy.Certificate(certificate)
 	} else {
 		id, v.err = g.authenticate(s, *credentials)
-		if s.policy.User(credentials.User) != nil { // any other name may be a mistyped password
+		// Record only the name of an existing user. Any other name may be a password that was typed in the wrong
+		// place.
+		if s.policy.User(credentials.User) != nil {
 			v.name = credentials.User
 		}
 	}
@@ -279,7 +281,8 @@ func With(ctx context.Context, c *Caller) context.Context {
 // Trusted returns a context for the router's own requests, which need no rights and use no quota.
 func Trusted(ctx context.Context) context.Context { return With(ctx, fixed(nil)) }
 
-// ForStandby is Trusted for the writes that a standby copies from its primary, which has checked them.
+// ForStandby is like Trusted, for the writes that a standby cluster copies from its primary. The primary has already
+// checked them.
 func ForStandby(ctx context.Context, epoch uint64) context.Context {
 	c := fixed(nil)
 	c.standbyEpoch = epoch

@@ -9,7 +9,8 @@ import (
 // NewShares returns the connection limit of a port, which the namespaces and the root share. flag names the
 // command-line flag that sets the limit.
 //
-// Without authentication and namespaces all clients are alike, so a silent one is never evicted.
+// In a cluster with neither authentication nor namespaces, all clients are alike. A connection that has sent nothing
+// is then never closed to make room for another.
 func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
 	mayEvict := func() bool {
 		p := g.Policy()
@@ -25,8 +26,8 @@ func (c *Caller) ClaimConnection(slot *listen.Slot) *kvpb.ErrorDetail {
 	if v.err != nil || v == c.claimed.Load() {
 		return nil
 	}
-	// Without authentication every client is an administrator. Only those in the root then count as such here,
-	// because that is where operators connect.
+	// Without authentication every client is an administrator. For the connection limit, only clients in the root
+	// namespace are then treated as administrators, because that is where operators connect.
 	administers := v.allows((*access.User).Administers) && (v.user != nil || v.namespace == nil)
 	return c.claim(slot, v, administers)
 }

@@ -15,13 +15,13 @@ import (
 // amount is a number of keys and a number of bytes.
 type amount struct{ keys, bytes uint64 }
 
-// dataQuota limits the keys and the bytes in some spans. Stores do not know who wrote a key, and
-// expire keys by themselves, so the router counts: from the shards' counters for whole namespaces and
-// databases, and by scanning otherwise.
+// dataQuota limits the keys and the bytes in some spans. The router has to count them, because stores do not know who
+// wrote a key, and expire keys by themselves. It reads the shards' counters for whole namespaces and databases, and
+// scans other spans.
 //
-// A write that can add data is refused once a count has reached the limit. Workers must still be able
-// to empty their queues, which can add a little, so those writes pass up to the ceiling. A scan ends
-// there.
+// A write that can add data is refused once a count has reached the limit. But applications must still be able to
+// empty their work queues, which can add a little data. Such writes are accepted up to the ceiling, which is twice
+// the limit. A scan stops counting at the ceiling.
 type dataQuota struct {
 	limit amount // a field that is zero sets no limit
 	spans []Span
@@ -80,7 +80,7 @@ const (
 // Part describes a request that belongs to a larger command or to a script. The zero value is a request by itself.
 type Part struct {
 	Move Move
-	// Margin lets its writes pass up to the ceiling of a quota.
+	// Margin lets the request's writes exceed a quota's limit, up to twice that limit.
 	Margin bool
 	// Wait applies if a quota needs a new count. It may be nil.
 	Wait *Wait
@@ -158,9 +158,9 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	return nil
 }
 
-// needsRecount reports whether a write should wait for a new count before it is refused. It should if the last
-// count has reached the bound, because data may have been deleted since. If counting needs a scan, which takes
-// too long, it only requests one and returns false.
+// needsRecount reports whether a write should wait for the quota's data to be counted again before it is refused.
+// That is the case if the last count has reached the bound, because data may have been deleted since. If counting
+// needs a scan, the wait would be too long: needsRecount then requests a count and returns false.
 func (q *dataQuota) needsRecount(bound amount) bool {
 	switch keys, bytes := q.reaches(bound); {
 	case !keys && !bytes:

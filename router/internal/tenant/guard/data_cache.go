@@ -24,11 +24,12 @@ type CacheSize struct {
 
 // cacheGate makes the writers of a cache wait for its eviction (R58).
 //
-// Each count of a cache also evicts. The gate admits an allowance of writes between two counts, and asks for
-// the next at half of it. While the cache can evict, its quota refuses nothing. Otherwise it is an ordinary one.
+// Each count of a cache's data also evicts keys. Between two counts the gate admits a limited amount of writes, the
+// allowance. It requests the next count when half of the allowance is used. While the cache can evict, its quota
+// refuses nothing. When it cannot, the quota refuses writes like any other.
 //
-// The jobs of one commit end together, so none of them may wait for another. Their writes therefore count
-// only once they have ended.
+// Jobs that share a commit end together, so they must not wait for each other. Their writes therefore use up the
+// allowance only once they have ended.
 type cacheGate struct {
 	record    *pdpb.Namespace
 	limit     amount
@@ -43,7 +44,7 @@ type cacheGate struct {
 	size, allowance amount
 	// These sum up the writes that no count has included yet: those still in flight, and those that have ended.
 	inFlight, ended amount
-	strings         uncounted     // only its lengths are used
+	strings         uncounted     // only the field lengths is used
 	counted         chan struct{} // closed by the next count; nil once counts have stopped
 }
 
@@ -120,7 +121,8 @@ func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait)
 	}
 }
 
-// tryReserve admits a growth of any size while some allowance is left. Otherwise it returns what to wait for.
+// tryReserve admits a write of any size while some of the allowance is left. Otherwise it returns a channel that is
+// closed when the cache has been counted again.
 func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r cacheReservation, counted <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -142,8 +144,8 @@ func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r ca
 	return r, nil
 }
 
-// usesUp reports whether used reaches the allowance divided by shares, in keys or in bytes. The caller must hold
-// the lock.
+// usesUp reports whether the used amount is at least 1/shares of the allowance, in keys or in bytes. The caller must
+// hold the lock.
 func (g *cacheGate) usesUp(used amount, shares uint64) bool {
 	return used.keys*shares >= g.allowance.keys || used.bytes*shares >= g.allowance.bytes
 }
@@ -163,8 +165,8 @@ func (r *cacheReservation) settle(routers uint64) {
 	g.ended = g.ended.plus(r.growth)
 }
 
-// count measures the cache, which also evicts if it is over its quota. The writes that had ended before stop
-// using up the allowance even if that fails, as in countOnce.
+// count measures the cache, and evicts keys if the cache is over its quota. Writes that ended before the call no
+// longer use up the allowance afterwards, even if the measurement fails (see countOnce).
 func (g *cacheGate) count(ctx context.Context, q *dataQuota, shrink Shrink) error {
 	g.mu.Lock()
 	ended, before := g.ended, g.size
@@ -200,10 +202,11 @@ func (g *cacheGate) endCount(seen, size amount) {
 	g.counted = make(chan struct{})
 }
 
-// allowanceAt returns what may be written until the next count, given the cache's new size. A cache that is far
-// above its quota, as after that was lowered, admits at most half of what it has lost since the previous count.
-// So it shrinks, but no writer waits for all of the eviction. The caller must hold the lock, and g.size must
-// still be the previous size.
+// allowanceAt returns how much may be written until the next count, given the cache's new size. The caller must hold
+// the lock, and g.size must still be the previous size.
+//
+// A cache can be far above its quota, for example after the quota was lowered. It then admits at most half of what it
+// has shrunk by since the previous count. So it keeps shrinking, but no writer has to wait for the whole eviction.
 func (g *cacheGate) allowanceAt(size amount) amount {
 	allowance := func(size, before, limit uint64) uint64 {
 		usual := max(1, limit/cacheAllowancePart)

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Scan calls visit for each key of a span, until visit returns false. With sized it also passes
-// the bytes that the key takes.
+// Scan calls visit for each key of a span, until visit returns false. If sized is true, it also passes the bytes that
+// the key takes.
 type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, bytes uint64) bool) error
 
 // Sources are the functions that measure the data under a quota. Scan is used for the spans that have no
@@ -65,7 +65,7 @@ func (g *Guard) CountData(ctx context.Context, sources Sources, log *slog.Logger
 	}
 }
 
-// repeat counts for one quota until ctx ends.
+// repeat counts the data under one account's quota again and again, until ctx ends.
 func (c *counting) repeat(ctx context.Context, a *account) {
 	rounds := &a.data.rounds
 	defer rounds.stop()
@@ -77,7 +77,8 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 		end := rounds.begin()
 		result := c.countOnce(ctx, a.data)
 		end(result)
-		starting := kvpb.DetailOf(result.err).GetReason() == kvpb.Reason_REASON_NOT_READY // the policy comes before the routes
+		// A starting router gets its policy before its routes, so its first counts may fail with NOT_READY.
+		starting := kvpb.DetailOf(result.err).GetReason() == kvpb.Reason_REASON_NOT_READY
 		if result.err != nil && ctx.Err() == nil && !starting {
 			c.log.Warn("cannot count the data of a quota; the last count stays in force", "of", a.owner, "cause", result.err)
 			c.guard.failedCounts.Inc()
@@ -117,7 +118,8 @@ func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, wri
 	}
 }
 
-// pauseAfterScan spaces the scans. If writes need a count, the pause is only as long as the last one took.
+// pauseAfterScan waits between two scans of a quota's data. If writes need a new count, it waits only as long as the
+// last scan took.
 func (c *counting) pauseAfterScan(ctx context.Context, rounds *countRounds, last countResult) {
 	quotas := c.scanning.Add(1)
 	defer c.scanning.Add(-1)
@@ -139,8 +141,8 @@ func (c *counting) pauseAfterScan(ctx context.Context, rounds *countRounds, last
 	}
 }
 
-// pause waits for d, or until ctx ends or until is raised. It reports whether that signal, which may be nil, has
-// ended the wait.
+// pause waits until d has passed, ctx has ended or the given signal is raised. It reports whether the signal ended
+// the wait. The signal may be nil.
 func pause(ctx context.Context, d time.Duration, until signal) bool {
 	select {
 	case <-until:
@@ -151,8 +153,9 @@ func pause(ctx context.Context, d time.Duration, until signal) bool {
 	return false
 }
 
-// countOnce measures the data under a quota. The writes that had ended before stop using up the allowance even
-// if the count fails. Otherwise one unavailable shard would stop the writes to all others.
+// countOnce measures the data under a quota. Writes that ended before the call no longer use up the allowance for
+// uncounted writes, even if the count fails. Otherwise one unavailable shard would stop the writes to all other
+// shards.
 func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countResult) {
 	if q.cache != nil {
 		return countResult{err: q.cache.count(ctx, q, c.sources.Shrink)}
@@ -175,7 +178,8 @@ func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countRes
 	return result
 }
 
-// scan adds the keys of spans to found, up to the quota's ceiling. It does not count its wait for a slot.
+// scan adds the keys and bytes in the spans to *found, and stops at the quota's ceiling. The returned duration
+// excludes the wait for a scan slot.
 func (c *counting) scan(ctx context.Context, q *dataQuota, spans []Span, mark *countMark, found *amount) (took time.Duration, err error) {
 	select {
 	case c.slots <- struct{}{}:

@@ -69,7 +69,7 @@ func (c *countedSpans) add(s Span) bool {
 	return true
 }
 
-// read returns the amount in the spans, and those of them whose shards have no counters yet.
+// read returns the keys and bytes in the spans. It also returns the spans whose shards have no counters yet.
 func (c *countedSpans) read(ctx context.Context, read ReadCounters) (found amount, lacking []Span, err error) {
 	if len(c.spans) == 0 {
 		return found, nil, nil

@@ -12,8 +12,9 @@ import (
 // request could thus exceed a small quota many times over, so it is cut into batches that fit.
 type PipelineGrowth struct {
 	total   amount
-	strings uncounted // only its lengths are used
-	// first is the growth of the first command that adds anything. It cannot be cut, so it always fits.
+	strings uncounted // only the field lengths is used
+	// first is the growth of the first command that adds any data. A single command cannot be split, so that command
+	// is always admitted to the batch.
 	first amount
 }
 
@@ -44,7 +45,7 @@ func (p *PipelineGrowth) EndCommand(c *Caller) (fits bool) {
 	return true
 }
 
-// batchLimit is what the commands of a batch may add besides the first.
+// batchLimit returns how much data the commands of a batch may add, not counting the first command.
 func (q *dataQuota) batchLimit(routers uint64) amount {
 	if q.cache == nil {
 		q.uncounted.mu.Lock()

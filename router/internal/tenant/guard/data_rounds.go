@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// signal is a channel of capacity 1. Raising one that is raised already takes no lock.
+// signal is a flag that a goroutine can wait for, implemented as a channel of capacity 1. Raising a signal that is
+// already raised takes no lock.
 type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
@@ -29,8 +30,8 @@ func (s signal) take() bool {
 
 // countRounds connects the writes under one quota with the goroutine that counts for it.
 type countRounds struct {
-	// needed asks for a count as soon as possible. written says that a write has arrived, and refused that one
-	// was refused.
+	// needed asks the counting goroutine for a count as soon as possible. The signal written is raised when a write
+	// arrives, and the signal refused is raised when a write is refused.
 	needed, written, refused signal
 
 	mu sync.Mutex
@@ -85,9 +86,11 @@ func (r *countRounds) scans() bool {
 	return r.last.scanned
 }
 
-// await waits until limit for the end of a count that began later than after, and reports whether there was one.
-// A zero after means now. It asks for a count if needed. It does not wait while counts fail or take too long, so
-// that an unavailable shard does not hold up every write.
+// await waits for a new count of the quota's data to end, and reports whether one has. The count must have begun
+// later than the argument after, where zero means now. limit is the deadline of the wait.
+//
+// await requests a count if needed. It does not wait while counts fail or take too long, so that an unavailable shard
+// does not hold up every write.
 func (r *countRounds) await(w *Wait, after, limit time.Time) bool {
 	r.mu.Lock()
 	ended := r.next

@@ -12,26 +12,28 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// uncounted bounds what this router's writes may have added since the last count of a quota of storage.
+// uncounted is an upper bound on what this router's writes have added since the data under a storage quota was last
+// counted.
 //
-// The router cannot know whether a write adds its bytes or replaces others, so it assumes the worst.
-// That is no ground to call the quota exceeded. Half of the allowance therefore starts a count, and
-// at the whole, writes wait for that count. They are refused, as BUSY, only if it does not end in time.
+// The router cannot know whether a write adds bytes or replaces existing bytes, so it assumes that it adds them. Such
+// an estimate cannot prove that the quota is exceeded. Instead, the router may admit a certain number of uncounted
+// bytes, the allowance. When half of the allowance is used, a new count starts. When all is used, writes wait for
+// that count, and are refused with BUSY only if it does not end in time.
 //
-// A count is sure to see only the writes that had ended when it began, so only those are forgotten.
+// A count is only sure to see the writes that ended before it began, so only those are subtracted afterwards.
 type uncounted struct {
 	mu      sync.Mutex
 	room    uint64 // the bytes left under the limit at the last count; zero before the first
 	bytes   uint64
-	settled uint64 // the part of bytes whose writes have ended
-	// lengths has what is counted already for the strings that were written at an offset, by keyHash.
-	// Without it each SETBIT would count as its whole bitmap.
+	settled uint64 // the part of u.bytes that belongs to finished writes
+	// lengths holds, by keyHash, the length that is already accounted for of each string that was written at an
+	// offset. Without it, each SETBIT would count as adding its whole bitmap.
 	lengths map[uint64]uint64
 	// lengthsAt is when a count last replaced lengths.
 	lengthsAt time.Time
-	// changed is closed when a write ends or the room grows. It is nil unless a write has asked for it.
+	// changed is closed when a write ends or the room grows. It is nil until a waiting write needs the channel.
 	changed chan struct{}
-	// stalled is set when a write's wait for changed has timed out. Later writes then do not wait.
+	// stalled is set when a write has timed out waiting on u.changed. Later writes then do not wait.
 	stalled bool
 }
 
@@ -70,7 +72,7 @@ func (g *Growth) AddDeliveries(r *kvpb.Request, response *kvpb.Response) {
 	g.bytes += uint64(request.AddedByDeliveries(r, response))
 }
 
-// keySeed keeps clients from finding keys with one hash.
+// keySeed is random, so that clients cannot construct keys whose hashes collide.
 var keySeed = maphash.MakeSeed()
 
 func keyHash(key []byte) uint64 { return maphash.Bytes(keySeed, key) }
@@ -97,7 +99,8 @@ func (a *account) limitsStorage() bool {
 	return a.data != nil && (a.data.limit.bytes > 0 || a.data.cache != nil)
 }
 
-// ReserveFor is Reserve for one request. It also waits for the writes in flight to end.
+// ReserveFor is like Reserve, but for a single request. Unlike Reserve, it may also wait for other writes in flight
+// to end.
 func (c *Caller) ReserveFor(action string, r *kvpb.Request, w *Wait) (*Reservation, *kvpb.ErrorDetail) {
 	if !c.LimitsStorage() {
 		return nil, nil
@@ -115,9 +118,11 @@ func (c *Caller) ReserveFor(action string, r *kvpb.Request, w *Wait) (*Reservati
 	return reservation, nil
 }
 
-// Reserve notes the writes of a job that are about to be sent, or refuses them with BUSY. The caller must
-// settle the reservation when they have ended. It may wait for a count, but not for other reservations: those
-// of the jobs in the same commit cannot end before this one.
+// Reserve reserves quota for the writes that a job is about to send, or refuses them with BUSY. The caller must
+// settle the reservation when the writes have ended.
+//
+// Reserve may wait for the quota's data to be counted. It never waits for other reservations, because they may belong
+// to jobs in the same commit, which cannot end before this job.
 func (c *Caller) Reserve(action string, g *Growth, w *Wait) (*Reservation, *kvpb.ErrorDetail) {
 	reservation, _, d := c.reserve(action, g, false, w)
 	return reservation, d
@@ -139,7 +144,8 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *
 			case d != nil:
 				return nil, true, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
 			}
-			waited = waited || a.data.cache.exhausted.Load() // only then can a count have reached the quota
+			// A cache's quota can refuse the write only if the cache has no key left to evict.
+			waited = waited || a.data.cache.exhausted.Load()
 			continue
 		}
 		routers := uint64(c.guard.routers.Load())
@@ -221,7 +227,8 @@ func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool, w 
 	}
 }
 
-// reserve admits a growth of any size while some allowance is left, and returns its bytes.
+// reserve admits writes of any size while some of the allowance for uncounted bytes is left. It returns the bytes
+// that it has reserved.
 func (q *dataQuota) reserve(g *Growth, routers uint64) (bytes uint64, ok bool) {
 	u := &q.uncounted
 	u.mu.Lock()
@@ -278,8 +285,8 @@ func (u *uncounted) settle(bytes uint64) {
 	u.wake()
 }
 
-// progress reports whether some uncounted writes have ended, so that a count would free a part of the allowance.
-// It also returns the channel changed to wait on, or nil while stalled is set.
+// progress reports whether some uncounted writes have ended, so that a count would free a part of the allowance. It
+// also returns u.changed for the caller to wait on, or nil while u.stalled is set.
 func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -301,7 +308,7 @@ func (u *uncounted) stall(awaited <-chan struct{}) {
 	}
 }
 
-// wake wakes the writes that wait on changed, and clears stalled. The caller must hold the lock.
+// wake wakes the writes that wait on u.changed, and clears u.stalled. The caller must hold the lock.
 func (u *uncounted) wake() {
 	if u.changed != nil {
 		close(u.changed)
@@ -309,7 +316,7 @@ func (u *uncounted) wake() {
 	u.changed, u.stalled = nil, false
 }
 
-// countMark is what a count changes in uncounted when it ends.
+// countMark collects the updates that a count applies to dataQuota.uncounted when the count ends.
 type countMark struct {
 	room, settled uint64
 	scanned       bool

@@ -10,8 +10,8 @@ import (
 // Wait says how a write may wait for a count or for eviction. Each field is optional, and with a nil Wait
 // only this package's own bounds apply. A write whose wait ends early gets the refusal of its quota.
 type Wait struct {
-	// Arrived is when the router got the write. A count that began later is recent enough to refuse it, so
-	// one count serves a whole pipeline.
+	// Arrived is when the router received the write. Any count of the quota's data that began after that time is
+	// recent enough to justify a refusal. So one count serves all writes of a pipeline.
 	Arrived  time.Time
 	Context  context.Context
 	Deadline time.Time
@@ -33,7 +33,8 @@ func (w *Wait) arrived() time.Time {
 	return w.Arrived
 }
 
-// receive reports whether a channel was ready before the limit, the deadline and the end of the context.
+// receive waits on a channel, and reports whether it became ready. It gives up at the given limit, at w.Deadline, or
+// when w.Context ends.
 func (w *Wait) receive(ready <-chan struct{}, limit time.Time) (ok bool) {
 	if w == nil {
 		w = &Wait{}

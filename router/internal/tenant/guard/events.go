@@ -5,16 +5,16 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// StoresKeyspaceEvents reports whether each namespace can have its own notify-keyspace-events. Below that
-// feature level, all share one value.
+// StoresKeyspaceEvents reports whether the cluster's feature level lets each namespace have its own
+// notify-keyspace-events. If not, all namespaces share one value.
 func (g *Guard) StoresKeyspaceEvents() bool {
 	p := g.Policy()
 	return p != nil && p.Record().StoresKeyspaceEvents
 }
 
-// NarrowsKeyspaceEvents reports whether the caller turns the other classes of events off by asking for only some
-// of the enabled ones. Until a namespace has stored its own setting, its classes are the operator's choice, and
-// only an administrator may narrow them.
+// NarrowsKeyspaceEvents reports whether the caller can turn classes of keyspace events off, by setting
+// notify-keyspace-events to a subset of the enabled classes. Until a namespace has stored its own setting, the
+// enabled classes are the operator's choice, and only an administrator may turn any off.
 func (c *Caller) NarrowsKeyspaceEvents() bool {
 	v := c.current()
 	if _, stored := v.state.policy.KeyspaceEvents(v.namespace.GetName()); stored {

@@ -46,7 +46,7 @@ type Guard struct {
 type state struct {
 	policy   *access.Policy      // nil until a driver has sent one
 	accounts map[string]*account // of the users, the namespaces and the cluster that have a quota
-	counted  []*account          // those with a quota of keys or storage
+	counted  []*account          // the accounts with a quota of keys or storage
 	open     *view               // the view that callers share while authentication is off
 	logins   logins
 	outdated bool          // see LimitAge
@@ -147,7 +147,7 @@ func (g *Guard) Await(ctx context.Context, revision uint64) {
 	}
 }
 
-// Age returns the time since a driver confirmed the policy, or -1 s before the first.
+// Age returns the time since a placement driver last confirmed the policy. It returns -1 s if none has yet.
 func (g *Guard) Age() time.Duration {
 	if at := g.confirmed.Load(); at != nil {
 		return g.now().Sub(*at)
@@ -158,7 +158,8 @@ func (g *Guard) Age() time.Duration {
 // Authenticator returns the router's one authenticator, which limits how many passwords are hashed at once.
 func (g *Guard) Authenticator() *access.Authenticator { return g.authenticator }
 
-// Register adds the metrics. No label names a user, because metrics need no credentials.
+// Register adds the metrics. No label contains a user's name, because anyone can read the metrics without
+// credentials.
 func (g *Guard) Register(r prometheus.Registerer) {
 	gauge := func(name, help string, value func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "miruvor_router_" + name, Help: help}, value)

@@ -8,7 +8,7 @@ const (
 	maxNameBytes = 256 // longer than any user's name
 )
 
-// busyPause is how long a Caller refuses requests after the hash queue was full.
+// busyPause is how long a Caller refuses requests after it has found the queue for password hashing full.
 const busyPause = 100 * time.Millisecond
 
 // connectionRetryAfter is how long a client waits before it asks for a connection again.
@@ -18,7 +18,7 @@ const connectionRetryAfter = time.Second
 const (
 	// burst is how much unused rate a bucket saves up.
 	burst = time.Second
-	// maxDebt bounds how long large responses can lock an account.
+	// maxDebt bounds how long an account's requests are refused after large responses have overdrawn its rate.
 	maxDebt = time.Minute
 )
 
@@ -65,13 +65,15 @@ const (
 const (
 	// countInterval is the least time between two routine counts for one quota.
 	countInterval = time.Second
-	// idleInterval is the time between two reads of counters for a quota that gets no writes through this router.
-	// Other routers may fill it, the console shows its usage, and stores would forget an idle cache.
+	// idleInterval is the time between two reads of the shards' counters for a quota that gets no writes through this
+	// router. The reads are still needed: other routers may fill the quota, the console shows its usage, and stores
+	// forget a cache that no router asks about.
 	idleInterval = 10 * time.Second
 	// fullPause is the least time between two reads of counters for a quota that refuses writes.
 	fullPause = 2 * time.Millisecond
-	// maxCountWait bounds how long a write waits for counts. It waits for a scan only if the last took at most
-	// maxAwaitedScan, because a running scan and a pause may come first.
+	// maxCountWait bounds how long a write waits for its quota's data to be counted. If counting needs a scan, the
+	// write waits only if the last scan took at most maxAwaitedScan. That is shorter, because a running scan and a
+	// pause may precede the scan that the write needs.
 	maxCountWait   = 2 * time.Second
 	maxAwaitedScan = maxCountWait / 4
 
@@ -80,10 +82,11 @@ const (
 	// pausePerScanAtLimit is the ratio of pauses to scans for a quota that refuses writes. It is lower, so that
 	// deletions are noticed sooner.
 	pausePerScanAtLimit = 4
-	// failedCountPause is the least pause after a failed count. It also caps the duration by which that pause is
-	// scaled, because a failed count has mostly waited.
+	// failedCountPause is the shortest pause after a failed count. Pauses grow with the duration of the count, and
+	// for a failed count that duration is capped at this value too, because most of it was spent waiting.
 	failedCountPause = time.Second
-	// maxScans run at once, so that a long scan does not hold up the writes that wait for a short one.
+	// maxScans is how many scans may run at once. It is more than 1, so that a long scan does not hold up the writes
+	// that wait for a short scan.
 	maxScans = 4
 )
 

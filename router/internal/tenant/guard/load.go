@@ -14,7 +14,7 @@ import (
 
 // Viewer is what a caller may see of the load that clients cause.
 type Viewer struct {
-	user *access.User // nil in an open cluster
+	user *access.User // nil if authentication is off
 }
 
 // View returns the caller's rights at this moment, or refuses a caller that may do nothing.
@@ -69,8 +69,8 @@ func (c *Caller) Remote() string {
 	return c.remote.String()
 }
 
-// ReportUserTo makes the caller store its user's name whenever it authenticates. The name is empty
-// in an open cluster. It must precede the first check.
+// ReportUserTo makes the caller store its user's name in *name whenever it authenticates. The name is empty if
+// authentication is off. ReportUserTo must be called before the caller's first check.
 func (c *Caller) ReportUserTo(name *atomic.Pointer[string]) { c.reportTo = name }
 
 // Credentials returns what identifies the caller to another router: an Authorization header, else
@@ -88,11 +88,13 @@ func (c *Caller) Credentials() (header, certificateUser string) {
 	return "", ""
 }
 
-// OnBehalfOf takes c as another router that forwards a call, and returns the Caller of that router's client. The
-// client has the call's Authorization header. It has a certificate only if certificateUser is not empty.
+// OnBehalfOf returns the Caller for a client whose call another router has forwarded. c is the forwarding router. The
+// client gets the call's Authorization header. If certificateUser is not empty, the client counts as having that
+// user's certificate.
 //
-// Only a node is trusted to have verified that certificate. If another router names a user, the
-// client is refused: as an anonymous one it could have more rights than that user.
+// Only a router with a node certificate is trusted to have verified the client's certificate. If any other router
+// names a user, the client is refused. Treating the client as anonymous instead could give it more permissions than
+// that user has.
 func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	if c.guard == nil {
 		return c
@@ -111,9 +113,11 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	return client
 }
 
-// AuthorizeKill refuses a caller that may not close the connections of other clients. In an open
-// cluster everyone is an administrator, and a firewall around the placement driver may be all that
-// limits them. So there the operator must have allowed it.
+// AuthorizeKill refuses a caller that may not close the connections of other clients.
+//
+// Without authentication, it also requires allowedIfOpen, which the operator sets. Every client is then an
+// administrator, and the operator may be relying on a firewall around the placement driver to keep clients from
+// acting as one.
 func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	switch {
@@ -127,8 +131,7 @@ func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDet
 	return c.refuse(k.view, causeRights, action, "the cluster", d)
 }
 
-// AuditAlways records an action that affects other clients. Unlike Audit it does so in an open
-// cluster too.
+// AuditAlways records an action that affects other clients. Unlike Audit, it does so even if authentication is off.
 func (c *Caller) AuditAlways(action, target string) {
 	if c.guard != nil {
 		c.record(c.current(), access.Event{Action: action, Target: target, Outcome: access.Done})
@@ -143,7 +146,7 @@ type QuotaUsage struct {
 	Throttled          bool
 }
 
-// QuotaUsage returns the quotas in force by user. The cluster's has the empty name.
+// QuotaUsage returns the state of the quotas in force, by user name. The cluster's quota is under the empty name.
 func (g *Guard) QuotaUsage() map[string]QuotaUsage {
 	usage := map[string]QuotaUsage{}
 	for name, a := range g.state.Load().accounts {

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-// logins remembers the outcomes of authentication under one policy, failures too. Otherwise
-// one connection pool with an outdated password would keep the hash queue full for all users.
+// logins caches the outcomes of authentication under one policy. It caches failures too. Otherwise one connection
+// pool with an outdated password would keep the queue for password hashing full for all users.
 type logins struct {
 	mu       sync.Mutex
 	outcomes map[loginKey]func() (access.Identity, error)

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ErrNoNamespace refuses a caller whose default namespace does not exist. It must not get the root.
+// ErrNoNamespace refuses a caller whose default namespace does not exist. Such a caller must not fall back to the
+// root namespace.
 var ErrNoNamespace = errors.New("the namespace of this router's --redis-namespace does not exist")
 
 // Namespace is where a caller works. The zero value is the root.
@@ -28,8 +29,8 @@ func NamespaceOf(record *pdpb.Namespace) Namespace {
 	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines(), record.GetRedisCluster()}
 }
 
-// SetDefaultNamespace names the namespace of the caller while its user and token have none. It must
-// precede the first check.
+// SetDefaultNamespace sets the namespace that the caller uses if neither its user nor its token names a namespace. It
+// must be called before the caller's first check.
 func (c *Caller) SetDefaultNamespace(name string) { c.defaultNamespace = name }
 
 // Namespace returns the caller's namespace, and false while the caller may do nothing. A login or a
@@ -39,8 +40,8 @@ func (c *Caller) Namespace() (Namespace, bool) {
 	return NamespaceOf(v.namespace), v.err == nil
 }
 
-// HasKeyspaces reports whether the prefixes of databases and namespaces are in use as such. Until
-// then, keys with these prefixes are ordinary keys of the root's database 0.
+// HasKeyspaces reports whether the cluster has reserved the key prefixes of databases and namespaces. Until it has,
+// keys with these prefixes are ordinary keys of the root's database 0.
 func (g *Guard) HasKeyspaces() bool {
 	p := g.Policy()
 	return p != nil && p.HasKeyspaces()
@@ -50,8 +51,8 @@ func (g *Guard) HasKeyspaces() bool {
 // or nil if there is none.
 func (g *Guard) SetBlockingKey(key []byte) { g.blockingKey.Store(&key) }
 
-// AuthorizeDatabases refuses unless the cluster has databases other than 0. The refusal names the
-// key that is in the way, if the caller may read it.
+// AuthorizeDatabases returns an error unless databases other than 0 are enabled. If an existing key with a reserved
+// prefix prevents that, the error names the key, provided that the caller may read it.
 func (c *Caller) AuthorizeDatabases(action string) *kvpb.ErrorDetail {
 	v := c.current()
 	switch {

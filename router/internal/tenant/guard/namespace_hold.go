@@ -32,15 +32,18 @@ func (g *Guard) Hold(id uint64) (Hold, bool) {
 	if h.of == nil {
 		return Hold{}, false
 	}
-	h.of.holds.Add(1) // first, so that either this call sees the removal or SettledRevision sees the hold
+	// Count the hold before checking for a removal, so that either this call sees the removal or SettledRevision sees
+	// the hold.
+	h.of.holds.Add(1)
 	if h.of.closed.Load() {
 		h.Release()
 	}
 	return h, h.Held()
 }
 
-// HoldNamespace holds the caller's namespace, unless that is the root. It must precede the check of
-// the request, which notices if the namespace is gone already.
+// HoldNamespace delays the removal of the caller's namespace until the Hold is released. It does nothing for the
+// root. It must be called before the request is authorized, because only the authorization notices a namespace that
+// is already gone.
 func (c *Caller) HoldNamespace() (h Hold) {
 	v := c.current()
 	if n := cmp.Or(v.namespace, v.selected); n != nil {
@@ -77,8 +80,8 @@ func (g *Guard) SettledRevision() uint64 {
 	return revision
 }
 
-// occupanciesOf returns an occupancy for each namespace that serves clients under a policy. It reuses those in
-// previous.
+// occupanciesOf returns an occupancy, which counts the work under way, for each namespace that serves clients under a
+// policy. A namespace that is in the previous map keeps its occupancy.
 func occupanciesOf(p *access.Policy, previous map[uint64]*occupancy) map[uint64]*occupancy {
 	all := map[uint64]*occupancy{}
 	for _, n := range p.Record().Namespaces {
@@ -95,8 +98,8 @@ func occupanciesOf(p *access.Policy, previous map[uint64]*occupancy) map[uint64]
 	return all
 }
 
-// closeRemoved refuses further holds on the namespaces that next no longer has, and tracks their remaining
-// holds. It must be called after next is stored, with g.replacing held.
+// closeRemoved handles the namespaces that are in the old state and not in the next state. It refuses further holds
+// on them, and tracks their remaining holds. It must be called after the next state is stored, with g.replacing held.
 func (g *Guard) closeRemoved(old, next *state) {
 	for id, o := range old.occupancies {
 		if next.occupancies[id] == nil {

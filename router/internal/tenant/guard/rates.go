@@ -58,8 +58,8 @@ func (b *bucket) allowedPart() float64 { return math.Float64frombits(b.part.Load
 
 func (b *bucket) allowedPerSecond() float64 { return b.allowedPart() * float64(b.perSecond) }
 
-// measure returns the part of the rate that this router has used lately. A bucket in debt uses all that
-// it is allowed, also while it admits nothing.
+// measure returns the fraction of the rate that this router has used lately. A bucket in debt counts as using its
+// whole allowed fraction, even though it admits no requests meanwhile.
 func (b *bucket) measure(now, elapsed time.Duration) float64 {
 	if b == nil {
 		return 0
@@ -76,7 +76,8 @@ func (b *bucket) measure(now, elapsed time.Duration) float64 {
 	return b.usage
 }
 
-// explainPart is a remark for a refusal. It is empty if this router allows the whole rate.
+// explainPart returns a remark for an error message, which says that this router allows only a fraction of the rate.
+// It is empty if the router allows the whole rate.
 func (b *bucket) explainPart() string {
 	if b.allowedPart() > 1-minUsage {
 		return ""
@@ -131,8 +132,8 @@ func (c *Caller) ChargeMore(requests, bytes int) {
 	}
 }
 
-// Pace waits until the bytes charged so far are within the quotas. It slows down a running scan,
-// which a refusal would end.
+// Pace waits until the bytes charged so far are within the caller's rate quotas. It is for slowing down a running
+// scan, because a refusal would end the scan.
 func (c *Caller) Pace(ctx context.Context) {
 	for _, a := range c.current().accounts {
 		if debt := a.bytes.debt(c.guard.uptime()); debt > 0 {

@@ -19,7 +19,8 @@ func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
 	return c.AuthorizePart(action, r, Part{})
 }
 
-// AuthorizePart is Authorize for a request that may be part of a move or a script.
+// AuthorizePart is like Authorize, for a request that may belong to a script, or to a command that moves data between
+// keys.
 func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	k.part = part
@@ -249,9 +250,11 @@ func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
 	return k.denyShowing(need, s.String(), Span{start, end}.String())
 }
 
-// session refuses an ID that was evidently not drawn at random. A shard returns a stored outcome
-// to any request with its session, so the ID is the secret that protects it. Mixing the user
-// into the ID instead would apply a write twice if the policy changed between two attempts.
+// session refuses a session ID that is evidently not random. A shard returns a write's stored outcome to any request
+// with the same session, so the ID must be hard to guess.
+//
+// Mixing the user into the ID would protect the outcome too. But a policy change between two attempts could then
+// change the ID, and the write would be applied twice.
 func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
 	if id := s.GetClient(); k.user == nil || id == 0 || id > math.MaxUint32 {
 		return nil
@@ -285,7 +288,7 @@ func (k check) denyShowing(need access.Right, target, shown string) *kvpb.ErrorD
 	if k.err != nil {
 		return k.caller.refuseCaller(k.view, k.action, target)
 	}
-	// The action is left to the audit log: it often names a step, and not what the user has asked for.
+	// Only the audit log gets k.action. It often names an internal step rather than the command that the user sent.
 	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for this request: it needs %v on %s", k.name, need, shown)
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }

@@ -9,19 +9,21 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// selection is the namespace and database in which a caller of gRPC or HTTP uses plain keys.
+// selection is the namespace and database that a gRPC or HTTP client has selected. The client sends keys without
+// their prefix, and the router adds it.
 //
-// It grants nothing: requests are checked with their full keys, as those of any other caller are. So
-// unlike SetDefaultNamespace, which the operator chooses, it does not move a user's grants.
+// A selection grants no permissions: requests are checked with their full keys, as for any other caller. In this it
+// differs from SetDefaultNamespace, with which the operator moves a user's grants into a namespace.
 //
-// Its first prefix stays fixed. A request is translated under one policy and may be checked under the
-// next, and a watch lasts for many.
+// The key prefix never changes once it is determined. A request may be translated under one policy and checked under
+// the next, and a watch outlasts many policies.
 type selection struct {
 	plainkeys.Selection       // Caller.mu guards Confirmed
 	invalid             error // why it could not be parsed
 }
 
-// Select gives the caller the arguments of plainkeys.Parse. It must precede the caller's requests.
+// Select sets the namespace and database that the client has chosen. It takes the same arguments as plainkeys.Parse,
+// and must be called before the caller's first request.
 func (c *Caller) Select(namespace, database, confirmed []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,8 +93,8 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 	return plainkeys.New(access.NamespaceOf(namespace).Database(s.Database), policy.HasKeyspaces())
 }
 
-// forgotSelection reports whether a user of a namespace has sent a key of the root's database 0 by gRPC
-// or HTTP without a selection. It only chooses the message of a refusal.
+// forgotSelection reports whether a user of a namespace seems to have forgotten to select it: the user has sent a key
+// of the root's database 0 over gRPC or HTTP, with no selection. The result only affects the wording of the refusal.
 func (k check) forgotSelection(key []byte) bool {
 	if k.namespace == nil || k.keys != nil || keyspace.Reserved(key) {
 		return false

@@ -12,15 +12,16 @@ import (
 
 // sharing divides the quotas of rates and watches among the routers, by demand.
 //
-// No request may wait for another process. So each router enforces limits of its own, tells the others
-// what it uses, and derives the limits from their reports:
+// No request may wait for another process. So each router enforces limits of its own, tells the other routers what it
+// uses, and derives its limits from their reports:
 //
-//   - A router that is silent may be cut off, or of a release that reports nothing. It then allows an
-//     equal part of each quota, so that part is left to it. The others share the rest, the pool.
-//   - Of a rate, a router allows what max-min fairness would give it if it wanted everything. That is
-//     the whole pool while the others are idle, and never less than an equal part. A client that moves to
-//     another router thus has that much at once, and the rest as the old router's average fades.
-//   - Watches are held, not spent, so their free room is divided instead (watch_quota.go).
+//   - A router that sends no reports may be cut off, or run a release without reports. Such a router allows an equal
+//     share of each quota, so that share is set aside for it. The other routers share the rest, which is called the
+//     pool.
+//   - For a rate, a router allows what max-min fairness would give it if its demand were unlimited. That is the whole
+//     pool while the other routers are idle, and never less than an equal share. A client that moves to another
+//     router thus gets an equal share at once, and the rest as the old router's average usage decays.
+//   - A watch occupies its quota while it is open, so routers divide the unused capacity instead (watch_quota.go).
 //
 // Routers that get busy at the same moment each admit a burst before they hear of each other.
 type sharing struct {

@@ -71,7 +71,9 @@ func spansOf(u *access.User, right access.Right) []Span {
 				spans = append(spans, Span{g.Prefix, append(bytes.Clone(g.Prefix), 0)})
 			case all.All():
 				return []Span{{}}
-			case u.Databases() > 1 && !keyspace.Reserved(g.Prefix): // a prefix such as "_" leaves out the other keyspaces
+			// A short prefix such as "_" must not cover the keys of other databases and namespaces, although they
+			// begin with it.
+			case u.Databases() > 1 && !keyspace.Reserved(g.Prefix):
 				spans = append(spans, all.Within(spansOfRanges(keyspace.Keyspace{}.Ranges()))...)
 			default:
 				spans = append(spans, all)

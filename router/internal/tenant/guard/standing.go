@@ -9,7 +9,7 @@ import (
 // Standing is a caller's identity and its roles in the cluster as a whole. It is zero if the caller has no
 // access.
 type Standing struct {
-	// User is empty in an open cluster.
+	// User is empty if authentication is off.
 	User string
 	// Identified is true if the caller has proved to be User with a password, a token or a certificate. It is
 	// false if a client without credentials would be the same user.
@@ -43,12 +43,13 @@ func (c *Caller) AuthorizeMonitor(action string) *kvpb.ErrorDetail {
 	return c.refuse(v, causeRights, action, "the cluster", d)
 }
 
-// AuditAction is Audit that also records the actions in an open cluster.
+// AuditAction is like Audit, but records the action even if authentication is off.
 func (c *Caller) AuditAction(action, target string, err error) {
 	c.record(c.current(), actionEvent(action, target, err))
 }
 
-// ReadGrants returns the grants with which the caller may read keys of database 0, unless it may read all. It records nothing.
+// ReadGrants returns the grants that let the caller read keys of database 0. If the caller may read every key, it
+// returns nil and true. It writes no audit line.
 func (c *Caller) ReadGrants() (grants []*pdpb.Grant, all bool) {
 	v := c.current()
 	if v.err != nil {

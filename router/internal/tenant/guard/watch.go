@@ -24,8 +24,8 @@ func (c *Caller) Reading(action string, s Span) Reading {
 	return Reading{caller: c, action: action, span: s}
 }
 
-// Authorize is AuthorizeSpan for the right to read. It costs a comparison while neither the policy
-// nor the validity of the credentials has changed.
+// Authorize checks that the caller may still read the span. While the policy and the validity of the credentials are
+// unchanged, it only compares a pointer.
 func (r *Reading) Authorize() *kvpb.ErrorDetail {
 	k := r.caller.begin(r.action)
 	if k.view == r.allowed {

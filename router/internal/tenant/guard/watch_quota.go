@@ -15,10 +15,12 @@ type openWatches struct {
 	counts map[string]uint64
 }
 
-// watchQuota is this router's part of an account's quota. openWatches.mu guards it. Nil has no limit.
+// watchQuota is this router's part of an account's quota of watches. openWatches.mu guards it. A nil watchQuota has
+// no limit.
 //
-// An open watch is not taken back, so routers must not hand out the same room twice. Each may add an equal
-// part of the room that the reports leave. One that needs more announces that, and then gets all of it.
+// An open watch is never closed to meet the quota, so two routers must not hand out the same free capacity. Each
+// router may use an equal share of the capacity that is free according to the routers' reports. A router that needs
+// more announces that, and then gets all of the free capacity.
 type watchQuota struct {
 	limit   uint64 // over all routers; constant
 	allowed uint64 // on this router

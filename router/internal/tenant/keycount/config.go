@@ -20,8 +20,8 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Scan calls visit for each key of a span that has one of the hashes, until visit returns false. The
-// records have no values; with sized they have their sizes.
+// Scan calls visit for each key of a span whose hash is in the given range, until visit returns false. The records
+// have no values. If sized is true, they have their sizes.
 type Scan func(ctx context.Context, s guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error
 
 const (
@@ -35,7 +35,8 @@ const (
 
 // The limits of scans, which count the keys for which shards keep no counters.
 const (
-	// maxScans run at once, so that a long scan does not hold up the short ones.
+	// maxScans is how many scans may run at once. It is more than 1, so that a long scan does not hold up short
+	// scans.
 	maxScans = 4
 	// maxExactKeys is the most keys that are counted exactly, which takes a few seconds. Beyond it, the size of
 	// the root or of a spread namespace is estimated from one shard.
@@ -51,6 +52,7 @@ const (
 	pausePerRoutineScan = 200
 	routineGap          = 100 * time.Millisecond
 
-	// maxFailedScan is the most that a failed scan adds to a pause: it was mostly waiting.
+	// maxFailedScan caps the duration of a failed scan when the following pause is computed. A failed scan has spent
+	// most of its time waiting.
 	maxFailedScan = 100 * time.Millisecond
 )

@@ -22,7 +22,7 @@ type Size struct {
 // Amount describes some keys.
 type Amount struct {
 	Keys uint64
-	// Bytes is as in a quota of storage. It is not counted for the root.
+	// Bytes is the size of the keys, counted as a storage quota counts it. It is not counted for the root namespace.
 	Bytes uint64
 	// Expiring counts the keys with an expiry, and AverageTTL is the time that they had left.
 	Expiring   uint64
@@ -39,7 +39,8 @@ func (s *Size) Total() Amount {
 	return total
 }
 
-// count scans a namespace. Large says that the last count was an estimate.
+// count scans a namespace to find its size. large is true if the namespace had too many keys for an exact count last
+// time.
 func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	if n.OneShard() {
 		return c.scan(n, partition.Whole, 0)
@@ -49,7 +50,7 @@ func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 			return size, err
 		}
 	}
-	table := c.config.Routes.Table() // an earlier scan has succeeded, so there is one
+	table := c.config.Routes.Table() // not nil, because an earlier scan has succeeded
 	sample := table.FindHash(partition.Hash(rand.Uint32())).Range
 	size, err := c.scan(n, sample, 0)
 	factor := float64(uint64(partition.Whole.Last)+1) / float64(uint64(sample.Last-sample.First)+1)
@@ -60,7 +61,7 @@ func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	return size, err
 }
 
-// scan counts the keys with some hashes, up to a limit unless that is zero.
+// scan counts the keys of a namespace in a range of hashes. It stops at limit keys, unless limit is zero.
 func (c *Counter) scan(n keyspace.Namespace, hashes partition.Range, limit uint64) (size Size, err error) {
 	ranges, split := n.Ranges(), n.Split
 	if !c.config.Guard.HasKeyspaces() {

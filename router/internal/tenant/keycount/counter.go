@@ -69,7 +69,8 @@ func (c *Counter) Run(ctx context.Context) {
 	c.stop()
 }
 
-// spread returns a pause of that length on average, so that routers which started together take turns.
+// spread returns a random duration whose mean is the given pause, so that routers which started together do not work
+// at the same times.
 func spread(pause time.Duration) time.Duration { return pause/2 + rand.N(pause) }
 
 // Size returns the size of a namespace or of the root. If ctx ends first, it returns the previous size, so

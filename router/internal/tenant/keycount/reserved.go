@@ -19,7 +19,8 @@ type ReservedKeys struct {
 	First []byte
 }
 
-// Reserved returns the answer for the placement driver.
+// Reserved returns the result of the last search for keys under the reserved prefixes, to be reported to the
+// placement driver.
 func (c *Counter) Reserved() ReservedKeys {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -39,7 +40,8 @@ func (c *Counter) checkReserved(policy *access.Policy) {
 	c.reserved = found
 }
 
-// findReserved returns the zero value if a shard is unavailable.
+// findReserved searches for a key under the prefixes of databases and namespaces. It returns the zero value if a
+// shard is unavailable.
 func (c *Counter) findReserved() (found ReservedKeys) {
 	for _, r := range keyspace.ReservedRanges() {
 		err := c.config.Scan(c.ctx, guard.Span(r), partition.Whole, false, func(record *kvpb.Record) bool {

@@ -56,8 +56,9 @@ type conn struct {
 	ofRouter atomic.Bool             // another router has opened it
 }
 
-// localAddr leads from a call to its connection without a lookup. Addresses are the one property
-// that every server passes on, also through TLS.
+// localAddr is a local address that also points to its connection, so that a call's handler finds the connection
+// without a lookup. The address is used because it is the only property of a connection that every server passes to
+// its handlers, even through TLS.
 type localAddr struct {
 	net.Addr
 
@@ -165,7 +166,7 @@ func (all *Connections) list() []*conn {
 func (c *conn) describe(router string) *loadpb.Client {
 	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
 	if user := c.user.Load(); user != nil {
-		d.User = cmp.Or(*user, access.DefaultUser) // the callers of an open cluster have no name
+		d.User = cmp.Or(*user, access.DefaultUser) // without authentication, callers have no name
 	}
 	if c.ofRouter.Load() {
 		d.Name = routerName

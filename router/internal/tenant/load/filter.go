@@ -13,7 +13,8 @@ import (
 // maxFilterBytes has room for the longest client name.
 const maxFilterBytes = 2 << 10
 
-// filter is a valid ClientFilter. The router is not compared here: only that router is asked.
+// filter is a validated ClientFilter. It ignores the condition on the router, which is met by sending the call only
+// to that router.
 type filter struct {
 	*loadpb.ClientFilter
 

@@ -17,7 +17,7 @@ const (
 	maxKeyBytes = 128
 )
 
-// keyName is the beginning of a key, and enough to tell it from others. It is comparable.
+// keyName identifies a key in a fixed size: the key's first bytes, its length and a checksum. It is comparable.
 type keyName struct {
 	prefix   [maxKeyBytes]byte
 	length   uint32
@@ -38,7 +38,8 @@ func (n *keyName) proto() *loadpb.Key {
 	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum}
 }
 
-// keyID separates the users of a key, because a caller may be allowed to see only its own requests.
+// keyID is a key together with a user. Each user's requests are counted separately, because a caller may be allowed
+// to see only its own.
 type keyID struct {
 	name keyName
 	user string
@@ -81,8 +82,8 @@ func (t *keyTable) add(key []byte, user string, shard ident.ShardID, c counts) {
 	e.samples++
 }
 
-// evictColderHalf compares samples, not estimates. A single sample of a burst may stand for more
-// requests than a hot key had before it.
+// evictColderHalf drops the half of the keys that were sampled least often. It does not go by the estimated number of
+// requests: during a burst, a single sample may stand for more requests than a hot key had before the burst.
 func (t *keyTable) evictColderHalf() {
 	var samples [maxKeys]uint64
 	for i := range t.entries {

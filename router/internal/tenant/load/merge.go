@@ -11,8 +11,8 @@ import (
 // maxKeyUsers is how many users are named for a key.
 const maxKeyUsers = 3
 
-// mergeLoad adds up the responses of routers, and sorts and cuts the lists. It reuses their parts.
-// The first response is this router's, which decides the scope.
+// mergeLoad adds up the responses of routers, sorts each list and truncates it to limit rows. It reuses the memory of
+// the responses. The first response must be this router's, and determines the scope of the result.
 func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadResponse {
 	all := parts[0]
 	for _, p := range parts[1:] {
@@ -108,7 +108,7 @@ func sumTraffic(a, b *loadpb.Traffic) *loadpb.Traffic {
 	}
 }
 
-// mergeClients is mergeLoad for connections.
+// mergeClients merges the routers' lists of connections, as mergeLoad merges their load.
 func mergeClients(parts []*loadpb.ListClientsResponse, limit int) *loadpb.ListClientsResponse {
 	all := parts[0]
 	for _, p := range parts[1:] {

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// peerTimeout bounds the wait for all other routers. It has room for a password hash.
+	// peerTimeout bounds the wait for all other routers. It leaves them time to hash the caller's password.
 	peerTimeout = 3 * time.Second
 	// maxCalls bounds the concurrent calls that ask other routers. Administrators and other users each have that
 	// many.
@@ -40,11 +40,13 @@ const (
 
 const sharedAddress = "another router answers at this address: give each its own --advertise-peer-addr"
 
-// callerOf returns the caller of a call. For a call from another router that is the router's client.
+// callerOf returns the caller of a call. If another router has forwarded the call, the caller is that router's
+// client.
 //
-// A certificate cannot be passed on, so the router names its user instead. Only a node certificate
-// may do that, which already has every right at the placement driver. Any other certificate of a
-// router is ignored, so that a client never gains the rights of a user with the router's name.
+// A client's certificate cannot be forwarded, so the forwarding router names the certificate's user instead. Only a
+// router with a node certificate may do that, because such a certificate already has every permission at the
+// placement driver. Any other certificate of a router is ignored, so that a client never gains the permissions of a
+// user with the router's name.
 func (s *Service) callerOf(ctx context.Context) *guard.Caller {
 	direct := guard.From(ctx)
 	users := metadata.ValueFromIncomingContext(ctx, forwardedUserKey)
@@ -66,8 +68,9 @@ type plan struct {
 	release      func()
 }
 
-// plan chooses the routers: this one, the one with an address, or all that the placement driver
-// last listed. The caller must release the plan.
+// plan chooses the routers that a call asks. If local is true, that is just this router. If the argument only is set,
+// it is the router with that address. Otherwise it is all routers that the placement driver last listed. The caller
+// must release the plan.
 func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local bool, only string) (*plan, error) {
 	table := s.config.Routes.Table()
 	if table == nil || s.addr.Load() == nil {
@@ -85,7 +88,8 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 			p.peers = append(p.peers, cmp.Or(r.PeerAddr, r.GrpcAddr))
 		}
 	}
-	if i := slices.Index(p.peers, p.self.Addr); i >= 0 { // a second router with this address must be reported
+	// Remove only one occurrence of this router's address, so that a second router with the same address is reported.
+	if i := slices.Index(p.peers, p.self.Addr); i >= 0 {
 		p.peers = slices.Delete(p.peers, i, i+1)
 	}
 	known := append([]string{p.self.Addr}, p.peers...)
@@ -159,9 +163,11 @@ func timeForPeers(ctx context.Context) time.Duration {
 	return peerTimeout
 }
 
-// connect returns a connection to a router that names this cluster as its own. It sends no
-// credentials. A listed address may lead elsewhere: it may be a loopback address of another machine,
-// or have a new owner while no placement driver updates the list. Only TLS keeps out an impostor.
+// connect connects to a router, and checks that it belongs to this cluster before any credentials are sent.
+//
+// A listed address may lead to the wrong process: it may be the loopback address of another machine, or may have been
+// reused while no placement driver updated the list. The check catches such accidents. Only TLS keeps out an
+// impostor.
 func (p *plan) connect(ctx context.Context, addr string) (*grpc.ClientConn, error) {
 	conn, err := p.dial(addr)
 	if err != nil {

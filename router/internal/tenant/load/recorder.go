@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// samplesPerTick is the target for one tick of a second. A key with 1 % of the requests then
+	// samplesPerTick is how many samples the Recorder aims to take each second. A key with 1 % of the requests then
 	// gets 25 to 100 samples in a report.
 	samplesPerTick = 512
 	// maxInterval bounds the sampling interval. It is enough for 30 million keys per second.
@@ -46,7 +46,7 @@ type Recorder struct {
 	slow slowRequests
 }
 
-// window holds the samples since it began. Their number bounds the maps.
+// window holds the samples of one period. Its maps are bounded because the number of samples is.
 type window struct {
 	began  time.Time
 	keys   keyTable
@@ -79,19 +79,20 @@ func newWindow(now time.Time) window {
 	}
 }
 
-// Pick is the keys of a request that are sampled: first, and every interval-th after it.
+// Pick says which keys of a request are sampled: those at the indexes first, first+interval, first+2*interval, and so
+// on.
 type Pick struct{ first, interval, keys int }
 
-// Pick decides whether a request with so many keys, at least one, must be passed to Add. It costs
-// an atomic load and a random number.
+// Pick decides whether a request with the given number of keys (at least 1) is sampled, and so must be passed to Add.
+// It costs an atomic load and a random number.
 func (r *Recorder) Pick(keys int) (Pick, bool) {
 	mask := r.mask.Load()
 	first := int(rand.Uint32() & mask)
 	return Pick{first, int(mask) + 1, keys}, first < keys
 }
 
-// Add counts the picked keys of a client's request. It ignores the router's own requests, and
-// those without valid credentials, whose user is only a claim.
+// Add counts the sampled keys of a client's request. It ignores the router's own requests. It also ignores requests
+// without valid credentials, because their user name is unverified.
 func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
 	user, known := caller.User()
 	if !known {
@@ -163,7 +164,7 @@ func (r *Recorder) Tick(now time.Time) {
 	}
 }
 
-// reset keeps the memory, so that samples allocate nothing under a steady load.
+// reset empties the window. It keeps the allocated memory, so that sampling does not allocate under a steady load.
 func (w *window) reset(now time.Time) {
 	w.began, w.longestInterval = now, 0
 	w.keys.reset()

@@ -12,16 +12,17 @@ import (
 type Request struct {
 	Request  *kvpb.Request // nil for a message
 	Response *kvpb.Response
-	// Shard is zero if the request was refused before it was routed. It then counts only for its
-	// user, so that users cannot list keys that they have no rights on.
+	// Shard is zero if the request was refused before it was routed. Such a request is counted for its user but not
+	// for its key. Otherwise users could make keys on which they have no permissions appear in the reports.
 	Shard ident.ShardID
-	// Routes is set if the keys lie in several shards. Each then counts for its own.
+	// Routes is set if the keys lie in several shards. Each key is then counted for the shard that owns it.
 	Routes *routes.Table
 	// MessageBytes is the size of a published message.
 	MessageBytes int
 }
 
-// CountKeys returns the argument of Recorder.Pick: what a quota charges for the request.
+// CountKeys returns the number of keys in a request as quotas count them, which is at least 1. Recorder.Pick takes
+// this number.
 func CountKeys(r *kvpb.Request) int {
 	_, keys := request.Parts(r)
 	return max(1, keys)
@@ -36,7 +37,8 @@ func (q Request) shardOf(key []byte) ident.ShardID {
 	return q.Routes.Find(key).Shard
 }
 
-// operation returns the i-th of the CountKeys keys. A page of a scan has none.
+// operation returns the request's key at index i, which is below the result of CountKeys. A page of a scan has no
+// key.
 func (q Request) operation(i int) (key []byte, writes bool) {
 	if q.Request == nil {
 		return nil, true

@@ -72,7 +72,9 @@ func (s *Service) GetLoad(ctx context.Context, r *loadpb.GetLoadRequest) (*loadp
 	const action = "get_load"
 	caller := s.callerOf(ctx)
 	viewer, refusal := caller.View(action)
-	if refusal == nil && !viewer.SeesCluster() { // operators must see a cluster that is over its quota
+	// Callers that monitor the cluster are not charged, because they must see the load even when the cluster is over
+	// its quota.
+	if refusal == nil && !viewer.SeesCluster() {
 		refusal = caller.Charge(func() (string, int, int) { return action, 1, 0 })
 	}
 	if refusal != nil {
@@ -86,7 +88,8 @@ func (s *Service) GetLoad(ctx context.Context, r *loadpb.GetLoadRequest) (*loadp
 		return nil, err
 	}
 	defer plan.release()
-	// A key may be in the top ten of the cluster without being in that of any router.
+	// Ask each router for the maximum number of rows. A key may be in the cluster's top ten without being in the top
+	// ten of any one router.
 	forward := &loadpb.GetLoadRequest{Limit: maxRows, Local: true}
 	others, coverage := askPeers(ctx, plan, loadpb.LoadClient.GetLoad, forward)
 	all := mergeLoad(append([]*loadpb.GetLoadResponse{s.report(viewer)}, others...), int(cmp.Or(r.Limit, defaultRows)))
