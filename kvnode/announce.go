@@ -11,16 +11,16 @@ import (
 // notifier is the stream of a router. Notify reports whether it took the response.
 type notifier interface{ Notify(*kvpb.Response) bool }
 
-// announcer passes the store's lists of abandoned transactions to routers, which then resolve them. Each list
-// goes to one router (X9).
+// announcer passes the store's lists of abandoned transactions to routers, which then resolve them. Each list goes to
+// one router (X9).
 //
-// The streams take turns, because an older router ignores the list, and another may not reach the shard that
-// decides a transaction. Each round has a new order. In a fixed one, a worker could meet the same router every
-// time.
+// The routers' streams take turns, because a router of an older release ignores the list, and another router may be
+// unable to reach the shard that decides a transaction. The order changes after each pass. With a fixed order, one
+// worker's lists could go to the same router every time.
 type announcer struct {
 	mu      sync.Mutex
 	streams []notifier
-	next    int // the streams before it have had their turn in this round
+	next    int // index of the stream whose turn is next
 }
 
 // add includes a stream until remove is called.
@@ -35,7 +35,8 @@ func (a *announcer) add(stream notifier) (remove func()) {
 	}
 }
 
-// announce drops a list that no stream takes. The store repeats it.
+// announce sends a list of abandoned transactions to one router. If no stream accepts the list, it is dropped, and
+// the store announces it again later.
 func (a *announcer) announce(list *kvpb.Response) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

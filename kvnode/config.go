@@ -40,9 +40,10 @@ type Config struct {
 	MetricsReach telemetry.Reach
 	// PDs are the placement drivers. Default 127.0.0.1:7510.
 	PDs []string
-	// RaftLogDir holds the Raft log. With raft.log=memory the default is in /dev/shm, per user,
-	// cluster and store, so that the log survives a process crash. With raft.log=disk the default
-	// is DataDir/raft, and a tmpfs is refused, or ignored if the cluster has changed to raft.log=disk.
+	// RaftLogDir holds the Raft log. With raft.log=memory the default is in /dev/shm, per user, cluster and store, so
+	// that the log survives a process crash. With raft.log=disk the default is DataDir/raft, and a directory on a
+	// tmpfs is refused. If the cluster changed to raft.log=disk after its creation, such a directory is ignored
+	// instead.
 	RaftLogDir string
 	// logSuffix is appended to the default RaftLogDir if DataDir is a clone, so that clone and original do not
 	// share a log. The node sets it at its start.
@@ -63,7 +64,8 @@ type Config struct {
 	CollectionCacheBytes int
 	// RecencyBytes: see store.Config. The daemon derives it from --memory.
 	RecencyBytes int
-	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots, and that of the copies for splits: 64 MiB.
+	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots, and the rate at which splits copy data.
+	// Default 64 MiB.
 	SnapshotBytesPerSecond int64
 	// NoQuiesce disables the quiescing of idle groups. All nodes of a cluster should agree.
 	NoQuiesce bool
@@ -163,7 +165,8 @@ func (c Config) validate() error {
 // segmentBytes is the budget of the log files.
 func (c *Config) segmentBytes() int64 { return int64(memory.LogFiles(memory.Size(c.RetainBytes))) }
 
-// restoredCluster returns the ID for RestoreAs, on which all stores agree without a placement driver.
+// restoredCluster derives a cluster ID from the name in RestoreAs, so all stores get the same ID without a placement
+// driver. It returns 0 if RestoreAs is empty.
 func (c Config) restoredCluster() ident.ClusterID {
 	if c.RestoreAs == "" {
 		return 0

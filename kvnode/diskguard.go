@@ -48,7 +48,7 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 	return problems, nil
 }
 
-// judgeRoom sets low and room, and returns the problem of a low disk.
+// judgeRoom updates g.low and g.room from the measured free space. It returns a problem if the disk is low on space.
 func (g *diskGuard) judgeRoom() *pdpb.StoreProblem {
 	reserve := diskspace.ReserveOf(g.space)
 	if g.reserve != nil {

@@ -22,7 +22,8 @@ func (n *Node) durabilityReport() *pdpb.DurabilityReport {
 	return report
 }
 
-// quiesceAfter returns 0 for the store's default, -1 for never.
+// quiesceAfter returns the setting for when the store quiesces an idle Raft group: 0 for the default, or -1 for
+// never.
 func (n *Node) quiesceAfter() int {
 	if n.config.NoQuiesce {
 		return -1

@@ -184,7 +184,8 @@ func (n *Node) openStore() error {
 	if err != nil {
 		return err
 	}
-	// A store at a new address may be a clone, and the saved addresses those of its original (R69).
+	// A store at a new address may be a clone. Its saved peer addresses would then belong to the original's cluster,
+	// so it does not use them (R69).
 	if slices.ContainsFunc(known.Stores, func(s *metapb.Store) bool { return s.Id == id.Store && s.Addr != n.Addr() }) {
 		n.config.Log.Info("this store has a new address; it calls no other store until its placement driver has listed them")
 		return nil
@@ -220,7 +221,7 @@ func (n *Node) openTransport() error {
 func (n *Node) setPeerAddresses(stores []*metapb.Store) {
 	addresses := make(map[ident.StoreID]string, len(stores))
 	for _, s := range stores {
-		if !s.Replaced { // its address now belongs to its successor
+		if !s.Replaced { // a replaced store's address now belongs to its successor
 			addresses[ident.StoreID(s.Id)] = s.Addr
 		}
 	}

@@ -9,17 +9,18 @@ import (
 )
 
 const (
-	// maxKeptCalls bounds the calls that wait for their turn.
+	// maxKeptCalls bounds the queue of an administrator's calls to read or discard kept copies (see package kept).
 	maxKeptCalls = 8
 	// keptAnswerTimeout ends the attempts to deliver an answer. The caller has asked again by then.
 	keptAnswerTimeout = 10 * time.Second
 )
 
-// keptSources lists what holds the store's kept copies.
+// keptSources returns the two holders of data that the store keeps for an administrator: former replicas, and the
+// directories of replaced stores.
 func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside} }
 
-// keptCalls queues the administrator's calls for kept copies. The calls arrive with the placement driver's
-// instructions, and must not delay them.
+// keptCalls queues an administrator's calls to read or discard kept copies (see package kept). The calls arrive with
+// the placement driver's instructions, and must not delay those instructions.
 type keptCalls chan *pdpb.KeptCall
 
 // answerKeptCalls starts the loop that answers one call at a time, so that at most one page is in memory.
@@ -51,7 +52,7 @@ func (n *Node) answerKeptCall(ctx context.Context, call *pdpb.KeptCall) {
 	}
 }
 
-// add drops the calls that find the queue full. Their callers ask again.
+// add queues the calls, and drops those that do not fit. Their callers will retry.
 func (queue keptCalls) add(calls []*pdpb.KeptCall) {
 	for _, call := range calls {
 		select {

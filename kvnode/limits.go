@@ -19,32 +19,34 @@ const (
 // For links.go.
 const (
 	linkCheckInterval = 250 * time.Millisecond
-	// maxSilentChecks spans 20 store heartbeats. The watcher counts checks, not time, so that a
-	// process that was paused itself does not blame its peers.
+	// maxSilentChecks is the number of checks without a heartbeat after which a link counts as broken. It spans 20
+	// store heartbeats. The watcher counts checks, not time, so that a process that was paused itself does not blame
+	// its peers.
 	maxSilentChecks = 8
 )
 
 // For monitor.go.
 const (
-	// monitorInterval is short enough that a store at full speed cannot write its way
-	// through its reserve between two checks.
+	// monitorInterval is short enough that a store that writes at full speed cannot use up its reserve of disk space
+	// between two checks.
 	monitorInterval = 250 * time.Millisecond
 )
 
 // For oldcopy_refusals.go.
 const (
-	// servingAfter is for how long after a store was accepted the refusal of a single peer still stops it. It
-	// exceeds the longest pause between two handshakes, 3 s, so every peer that runs at the start has answered by
-	// then.
+	// servingAfter is how long a store still counts as starting after its boot was accepted. In that time, a refusal
+	// by a single peer stops the store. It exceeds the longest pause between two handshakes, 3 s, so every running
+	// peer has answered by then.
 	servingAfter = 5 * time.Second
-	// refusalLifetime is how long a refusal counts. A peer that runs repeats it at each handshake.
+	// refusalLifetime is how long a peer's refusal of this store counts. A running peer repeats its refusal at each
+	// handshake.
 	refusalLifetime = 10 * time.Second
 )
 
 // For oldcopy_witness.go.
 const (
-	// witnessInterval is how often the witnessFile is saved, and so bounds what a power failure takes from it. Each
-	// save costs two syncs.
+	// witnessInterval is how often the witnessFile is saved, and so how outdated the file can be after a power
+	// failure. Each save costs two syncs.
 	witnessInterval = 2 * time.Second
 )
 
@@ -60,7 +62,8 @@ const (
 const (
 	// firstVerdictTimeout is how long a restarted store waits for a placement driver before it is ready without one.
 	firstVerdictTimeout = 5 * time.Second
-	// unreadyAfter keeps a ready store ready through an election or a burst of writes.
+	// unreadyAfter is the grace period before a ready store becomes unready. It covers an election or a burst of
+	// writes.
 	unreadyAfter = 5 * time.Second
 )
 
@@ -76,7 +79,7 @@ const (
 	summaryInterval = 2 * time.Second
 	// exportIdleTimeout is how long the database of a kept directory stays open after a read.
 	exportIdleTimeout = 30 * time.Second
-	// maxReasonBytes bounds what a heartbeat takes from a file.
+	// maxReasonBytes bounds the reason for keeping a directory, which is read from a file and sent in heartbeats.
 	maxReasonBytes = 512
 )
 

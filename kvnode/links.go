@@ -18,8 +18,8 @@ var (
 	errNoMessages = errors.New("its messages do not arrive")
 )
 
-// linkWatcher finds the store's broken links: streams that it cannot open, and stores whose
-// heartbeats do not arrive. Both show whether the shards are busy or idle.
+// linkWatcher finds the store's broken links: streams that it cannot open, and stores whose heartbeats do not arrive.
+// Both symptoms appear even when the shards are idle.
 type linkWatcher struct {
 	// inbound has an entry for each store that shares a group with this one. check owns it.
 	inbound map[ident.StoreID]inboundLink
@@ -53,7 +53,8 @@ func (n *Node) watchLinks(ctx context.Context) *linkWatcher {
 	return w
 }
 
-// check updates the broken links. Only the stores in sharing send heartbeats.
+// check updates the list of broken links. sharing lists the stores that have a Raft group in common with this store;
+// only they send heartbeats.
 func (w *linkWatcher) check(peers []transport.Peer, sharing []ident.StoreID, now time.Time) {
 	var broken []*pdpb.BrokenLink
 	inbound := make(map[ident.StoreID]inboundLink, len(sharing))

@@ -38,7 +38,7 @@ func (p logPlaces) ignoresFlag(disk bool) bool {
 	return disk && p.mayHaveMoved && p.config.RaftLogDir != "" && errors.Is(segment.CheckDisk(p.config.RaftLogDir), segment.ErrInMemory)
 }
 
-// check returns why a directory cannot take a new log.
+// check returns an error if the directory for a Raft log on disk, or in memory, cannot take a new log.
 func (p logPlaces) check(disk bool) error {
 	if disk {
 		if err := segment.CheckDisk(p.dir(disk)); err != nil {
@@ -52,16 +52,17 @@ func (p logPlaces) check(disk bool) error {
 type logPlace struct {
 	dir  string
 	disk bool
-	// formerDir is set if the previous boot had the other kind of log.
+	// formerDir is the previous boot's log directory, if the log is moving between memory and disk.
 	formerDir string
-	// unusedDir may hold files of the other kind, which this boot removes once it has resumed the logs.
+	// unusedDir is the directory for the kind of log, memory or disk, that is not in use. This boot removes leftover
+	// files there once it has resumed the logs.
 	unusedDir string
 	// obstacle is why the log could not move to its assigned place. ignoredDir is an outdated --raft-log-dir.
 	obstacle, ignoredDir string
 }
 
-// choose moves the log to the place that the plan assigns (R53). If that place is unfit, the log stays
-// where it was, because a store that does not start would help no client.
+// choose decides whether this boot keeps the Raft log in memory or on disk, following the plan (R53). If the assigned
+// place is unusable, the log stays where it was, so that the store can still start.
 func (p logPlaces) choose(plan *metapb.DurabilityPlan, wasOnDisk bool) logPlace {
 	place := logPlace{disk: plan.Assigned.LogOnDisk()}
 	if place.disk != wasOnDisk {

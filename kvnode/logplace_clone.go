@@ -13,16 +13,17 @@ import (
 // placeName is the name of the file, in the data directory, that holds a dirPlace.
 const placeName = "place"
 
-// dirPlace is where a data directory last ran. The default directory of a log in memory is named after cluster
-// and store, so a clone on the machine of its original would lock or consume the original's log (R69).
+// dirPlace records the path at which a data directory was last used, so that a clone can be detected. The default
+// directory of a log in memory is named after cluster and store. An undetected clone on the same machine would
+// therefore lock or consume the original's log (R69).
 type dirPlace struct {
 	Path      string `json:"path"`
 	LogSuffix string `json:"log_suffix,omitempty"`
 }
 
-// logSuffix returns what the store appends to the default directory of a log in memory. A data directory draws a
-// new suffix when it finds another directory of the same store at its former path. The suffix is valid even if
-// it could not be recorded.
+// logSuffix returns the suffix for the default directory of a log in memory. If the data directory has a new path,
+// and its former path still holds a directory of the same store, it is a clone and gets a new random suffix. The
+// returned suffix is valid even if saving it has failed.
 func (d dataDir) logSuffix() (string, error) {
 	path, err := filepath.Abs(string(d))
 	if err != nil {

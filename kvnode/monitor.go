@@ -89,7 +89,7 @@ func (m *monitor) run(ctx context.Context) {
 	}
 }
 
-// check acts on the state of the disk and logs each problem that began or ended.
+// check measures the disk, tells the store how much space is left, and logs each problem that has begun or ended.
 func (m *monitor) check() {
 	problems, err := m.disk.check()
 	m.store.SetDiskRoom(m.disk.room)
@@ -119,7 +119,8 @@ func (m *monitor) check() {
 // stats returns a new message with the result of the last check.
 func (m *monitor) stats() *pdpb.StoreStats {
 	s := proto.CloneOf(m.latest.Load())
-	if p := m.store.DiskProblem(); p != nil && !s.HasProblem(pdpb.ProblemDiskHung, p.Kind) { // a check may hang with the disk
+	// Ask the store directly, because a hung disk may also block the periodic check.
+	if p := m.store.DiskProblem(); p != nil && !s.HasProblem(pdpb.ProblemDiskHung, p.Kind) {
 		s.Problems = append(s.Problems, p)
 	}
 	if err := m.failure.Load(); err != nil {

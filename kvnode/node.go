@@ -242,7 +242,7 @@ func (n *Node) serve(ctx context.Context) error {
 }
 
 func (n *Node) listenAndServe() {
-	creds, _ := n.config.TLS.InternalServer() // the files were read by join
+	creds, _ := n.config.TLS.InternalServer() // no error is expected: join has already read the files
 	n.hops = hop.NewServer()
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.enableRelay()
@@ -305,7 +305,7 @@ func (n *Node) close() error {
 	return err
 }
 
-// stopServer lets calls end, but not beyond ctx.
+// stopServer stops the server, and lets running calls finish until ctx ends.
 func stopServer(ctx context.Context, s *grpc.Server) {
 	stopped := make(chan struct{})
 	go func() {

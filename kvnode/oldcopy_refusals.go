@@ -16,10 +16,10 @@ import (
 
 // peerRefusals decides which refusals by other stores make this store stop (R70).
 //
-// A peer refuses a store if it has seen another history of it. Either of the two may be the copy: the
-// peer may have met a clone, or run on a volume from before the cluster was restored. A store that is
-// starting gives way, because no client depends on it yet. One that serves goes on without that peer,
-// and reports the conflict.
+// A peer refuses a store if the store's history of boots contradicts what the peer remembers. Either of the two may
+// be at fault: the peer may have met a clone, or run on a volume from before the cluster was restored. A refused
+// store that is still starting stops, because no client depends on it yet. A store that already serves continues
+// without that peer, and reports the conflict.
 type peerRefusals struct {
 	mu sync.Mutex
 	// accepted is when the placement driver or enough peers first accepted this boot, zero before.
@@ -30,7 +30,7 @@ type peerRefusals struct {
 type peerRefusal struct {
 	text string
 	at   time.Time
-	// mutual says that this store takes the peer for an old copy too.
+	// mutual says that this store, in turn, believes that the peer runs on an old copy of its data directory.
 	mutual bool
 }
 
@@ -65,8 +65,8 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 	return starting && !r.Mutual || outvoted || reverted
 }
 
-// credible counts the refusals by peers that this store does not take for old copies. Otherwise old copies that
-// are started one after the other could add up to a majority. The caller holds mu.
+// credible counts the peers that refuse this store, except those that seem to run on old copies of their own
+// directories. Otherwise several such outdated peers could add up to a majority. The caller holds mu.
 func (p *peerRefusals) credible() (n int) {
 	for _, r := range p.byPeer {
 		if !r.mutual {

@@ -16,13 +16,13 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// witnessFile saves how far each other store has reported to have synced, so that this store still recognises
-// their old copies after a power failure (R1). Their boots are in the database, but these frequent updates
-// cannot go there. Each would raise this store's own sequence number, which the others would record in turn, and
-// an idle cluster would never stop writing.
+// witnessFile saves the last synced sequence number that each other store has reported. With these numbers, this
+// store can recognise old copies of their directories even after a power failure (R1). The peers' boots are in the
+// database, but these frequent updates cannot go there. Each update would raise this store's own sequence number,
+// which the peers would record in turn, so an idle cluster would never stop writing.
 //
-// The file has a label, one witnessEntry for each store, and a CRC-32 of both. The label includes the address,
-// so a clone ignores the file. The stores of a cloned cluster were copied at different moments, and would
+// The file has a label, one witnessEntry for each store, and a CRC-32 of both. The label includes the store's
+// address, so a clone ignores the file. The stores of a cloned cluster were copied at different moments, and would
 // otherwise refuse each other.
 type witnessFile struct{ path, label string }
 
@@ -32,7 +32,7 @@ func (n *Node) witnessFile() witnessFile {
 	return witnessFile{n.dir.path("witnessed"), fmt.Sprintf("format 1 of directory %s at %s\n", n.local.Identity.DirectoryId, n.Addr())}
 }
 
-// saveWitnessed keeps the file current until ctx ends.
+// saveWitnessed keeps the witnessFile, which records how far the other stores have synced, up to date until ctx ends.
 func (n *Node) saveWitnessed(ctx context.Context) {
 	file := n.witnessFile()
 	saved, failing := file.encode(nil), false
@@ -60,12 +60,14 @@ func (f witnessFile) encode(marks map[ident.StoreID]*metapb.BootMark) []byte {
 	content := []byte(f.label)
 	for _, id := range slices.Sorted(maps.Keys(marks)) {
 		m := marks[id]
-		content, _ = binary.Append(content, binary.LittleEndian, witnessEntry{uint64(id), m.Boot, m.Nonce, m.Sequence}) // its size is fixed
+		// This cannot fail, because a witnessEntry has a fixed size.
+		content, _ = binary.Append(content, binary.LittleEndian, witnessEntry{uint64(id), m.Boot, m.Nonce, m.Sequence})
 	}
 	return binary.LittleEndian.AppendUint32(content, crc32.ChecksumIEEE(content))
 }
 
-// addTo reads the file, and raises the sequence numbers of the boots in known to those that it has saved.
+// addTo reads the file, and raises the sequence number of each boot in the map to the number that is saved for that
+// boot.
 func (f witnessFile) addTo(known map[ident.StoreID]*metapb.BootMark) error {
 	content, err := os.ReadFile(f.path)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // openEngineWhenRoom waits while the disk is too full to open the store's data. A new store
 // fails instead, because its directory is probably the wrong one.
 func (n *Node) openEngineWhenRoom(ctx context.Context) error {
-	files, _ := os.ReadDir(filepath.Join(n.config.DataDir, "db")) // the open reports an error
+	files, _ := os.ReadDir(filepath.Join(n.config.DataDir, "db")) // opening the engine reports any error
 	for attempt := 0; ; attempt++ {
 		err := n.openEngine()
 		if !errors.Is(err, diskspace.ErrFull) || len(files) == 0 || n.engine != nil {
@@ -57,7 +57,7 @@ func (n *Node) warnOfUnreadLabels(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
-	config, _ := n.pd.Placement().GetConfig(ctx) // without a response, cluster health still reports them
+	config, _ := n.pd.Placement().GetConfig(ctx) // If this call fails, cluster health still reports such labels.
 	for _, s := range config.GetSettings() {
 		if s.Name != "placement.labels" {
 			continue

@@ -31,13 +31,14 @@ type readiness struct {
 
 	// Owned by the heartbeat loop, once that runs.
 	filling bool
-	readyAt time.Time // of the last verdict without an obstacle
+	readyAt time.Time // when the placement driver last judged the store ready
 }
 
 // readinessHold is why a store is not ready; immutable.
 type readinessHold struct {
 	why string
-	// until is zero if only a verdict ends the hold.
+	// until is when the store becomes ready by itself. It is zero if only the placement driver can declare the store
+	// ready.
 	until time.Time
 }
 
@@ -50,7 +51,7 @@ func (r *readiness) markFilling() error {
 	return nil
 }
 
-// start begins the wait for the first verdict.
+// start begins the wait for the placement driver's first verdict on whether the store is ready.
 func (r *readiness) start(now time.Time) {
 	_, err := os.Stat(r.dir.path(fillingName))
 	r.filling = !errors.Is(err, os.ErrNotExist)

@@ -22,8 +22,8 @@ const (
 // driverRecords is the store's part in rebuilding the placement drivers (R51).
 type driverRecords struct {
 	*pdcopy.Copy
-	// seenTerm is the highest term of this boot. answered says that a driver has responded since the
-	// last turn of offer.
+	// seenTerm is the highest term of a placement driver that this boot has seen. answered says that a driver has
+	// responded since the last iteration of the offer loop.
 	seenTerm atomic.Uint64
 	answered atomic.Bool
 }
@@ -36,9 +36,9 @@ func (n *Node) keepDriverRecords(ctx context.Context) *driverRecords {
 	return d
 }
 
-// admit saves the records in a heartbeat response, and returns the instructions that the store may follow. If
-// the records are not saved in time, these are only the leader transfers, which depend on no record and relieve
-// a slow disk. The driver repeats the other instructions.
+// admit saves the records in a heartbeat response, and returns the instructions that the store may follow. If the
+// records are not saved in time, it returns only the leader transfers, which depend on no record and relieve a slow
+// disk. The driver repeats the other instructions.
 func (d *driverRecords) admit(o *pdpb.Orders) (instructions []*pdpb.Order, saved bool) {
 	d.seenTerm.Store(o.Term)
 	d.answered.Store(true)
@@ -52,7 +52,8 @@ func (d *driverRecords) admit(o *pdpb.Orders) (instructions []*pdpb.Order, saved
 	return slices.DeleteFunc(o.Orders, func(instr *pdpb.Order) bool { return instr.GetTransfer() == nil }), false
 }
 
-// offer offers the copy to the store's placement drivers for as long as none of them leads its cluster.
+// offer periodically offers the store's copy of the records to the placement drivers, for as long as no driver leads
+// the store's cluster.
 func (d *driverRecords) offer(ctx context.Context, n *Node) {
 	for tick := time.Tick(offerInterval); ; {
 		select {

@@ -22,14 +22,15 @@ import (
 
 // A store whose data directory is unusable is replaced by a new store at its address (R48):
 //
-//  1. The start that fails asks the placement driver to remove the store. It records an agreement,
-//     and exits in any case. So each attempt tries the files again, and a passing error needs no one.
-//  2. The next start sets the files aside and joins as a new store, which repair then fills.
-//  3. The new store deletes the files if the others are proven to hold their writes, and otherwise
-//     keeps them for an administrator (replace_aside.go).
+//  1. The start that fails asks the placement driver to remove the store, and records it if the driver agrees. The
+//     process exits in any case. Each attempt therefore tries the files again, and a transient error needs no
+//     administrator.
+//  2. The next start sets the files aside and joins as a new store, which then receives replicas.
+//  3. The new store deletes the old files if other stores provably hold their writes, and otherwise keeps them for an
+//     administrator (replace_aside.go).
 //
-// If a crash loses the agreement, the next start fails too, at the latest when the placement driver
-// refuses it, and gets the same response.
+// If a crash loses the record of the driver's agreement, the next start fails too, at the latest when the driver
+// refuses the removed store. That start asks again, and gets the same response.
 
 // isUnusable reports whether a start has failed on the content of the data directory, and not on
 // its settings, permissions, free space or release.
@@ -41,7 +42,8 @@ func isUnusable(err error) bool {
 		errors.Is(err, store.ErrCopiedLog) || errors.As(err, new(*lineage.OldCopyError))
 }
 
-// requestReplacement returns the error with which a start on an unusable directory ends.
+// requestReplacement asks the placement driver to replace this store, whose directory is unusable. It returns the
+// error with which the process exits.
 func (n *Node) requestReplacement(ctx context.Context, cause error) error {
 	if err := n.dir.checkMovable(); err != nil {
 		return fmt.Errorf("%w; the store was not replaced: %w; if its shards work without it, start it on an empty data directory "+
@@ -70,7 +72,7 @@ func (n *Node) awaitRemoval(ctx context.Context, cause error) error {
 	}
 	n.pd.Bind(ident.ClusterID(owner.Cluster))
 	req := &pdpb.ReplaceStoreRequest{Store: owner.Store, DirectoryId: owner.Directory, Addr: n.Addr(), Nonce: rand.Uint64(), Cause: cause.Error()}
-	req.Cause = strings.ToValidUTF8(req.Cause, "?") // RocksDB quotes damaged bytes
+	req.Cause = strings.ToValidUTF8(req.Cause, "?") // RocksDB's errors can contain damaged bytes
 	ctx, cancel := context.WithTimeout(ctx, replaceTimeout)
 	defer cancel()
 	var obstacle error

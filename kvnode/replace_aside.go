@@ -18,8 +18,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keptName is a file in a directory that was set aside. It says why the directory is kept, and makes
-// that final: the evidence can vanish from the placement driver's records.
+// keptName is a file in the directory of a replaced store. It says why the directory must not be deleted. The file
+// makes that decision final, because the evidence for it can vanish from the placement driver's records.
 const keptName = "KEPT"
 
 // asideDirs owns the directories of replaced stores. It asks the placement driver about each, until the driver
@@ -37,8 +37,8 @@ type asideDirs struct {
 	reader asideReader
 }
 
-// openAsideDirs lists the kept directories, so that the first heartbeat has them. The monitor must have been
-// started.
+// openAsideDirs finds the directories of replaced stores that are kept for an administrator, so that the first
+// heartbeat can report them. The monitor must have been started.
 func (n *Node) openAsideDirs() {
 	n.aside = &asideDirs{dir: n.dir, cluster: n.local.Identity.Cluster, log: n.config.Log}
 	n.aside.reader.openEngine = func(dir string) (engine.Engine, error) { return n.config.OpenEngine(dir, nil) }
@@ -66,7 +66,7 @@ func (a *asideDirs) run(ctx context.Context) {
 	}
 }
 
-// runOnce reports whether directories may be left.
+// runOnce makes one pass over the directories of replaced stores, and reports whether any may remain.
 func (a *asideDirs) runOnce(ctx context.Context) bool {
 	a.closeReader(exportIdleTimeout)
 	all, err := a.dir.setAside()
@@ -78,7 +78,7 @@ func (a *asideDirs) runOnce(ctx context.Context) bool {
 			a.log.Warn("cannot change the files of a replaced store; check the disk", "files", string(dir), "cause", err)
 		}
 	}
-	a.refresh() // an administrator may also have moved one away
+	a.refresh() // an administrator may also have moved a directory away
 	return len(all) > 0 || err != nil
 }
 
@@ -128,7 +128,7 @@ func (a *asideDirs) refresh() {
 	a.kept.Store(&kept)
 }
 
-// keptCopy returns nil unless the directory is kept.
+// keptCopy describes a directory that is marked as kept for an administrator. It returns nil for any other directory.
 func (d dataDir) keptCopy() *pdpb.KeptCopy {
 	mark, err := os.Stat(d.path(keptName))
 	if err != nil {

@@ -23,13 +23,15 @@ import (
 const (
 	// ownerName is a copy of the store's identity, for a start that cannot read the database.
 	ownerName = "STORE"
-	// setAsideName, with a dot and a number, holds the files of a replaced store. It lies within the data
-	// directory, which is often a mount point. Releases up to 0.5 use the bare name, and delete only that.
+	// setAsideName, followed by a dot and a number, names a directory with the files of a replaced store. It lies
+	// within the data directory, because that is often a mount point. Releases up to 0.5 use the name without a
+	// number, and delete only that directory.
 	setAsideName = "set-aside"
 	// partialName is the directory that receives the files while they are being set aside. It is renamed once it is
 	// complete. Its existence records that the store was removed from the cluster.
 	partialName = "set-aside.partial"
-	// trashName holds files while they are deleted, so that a crash leaves no half of a directory.
+	// trashName holds files while they are being deleted, so that a crash leaves no half-deleted directory under its
+	// original name.
 	trashName = "set-aside.deleted"
 )
 
@@ -122,8 +124,8 @@ func (d dataDir) settingAside() bool {
 	return err == nil
 }
 
-// completeSetAside moves the store's files, which needs no disk space. A Raft log outside of the data
-// directory is copied to them, because the new store needs its place.
+// completeSetAside moves a replaced store's files into a subdirectory, which needs no disk space. A Raft log outside
+// the data directory is copied there too, because the new store needs the log's directory.
 func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger) error {
 	partial := dataDir(d.path(partialName))
 	for _, name := range storeFiles {
@@ -136,7 +138,8 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger
 		return err
 	}
 	if owner, err := partial.owner(); err == nil {
-		// Use a separate quarantine, because in the store's own a later copy could displace this one.
+		// Use a separate quarantine directory. In the store's own quarantine, later repairs could displace these
+		// files.
 		copies := quarantine.In(partial.path("raft"), log)
 		if err := ignoreMissing(segment.MoveFiles(logDir(owner), copies, "the store was replaced")); err != nil {
 			return err

@@ -19,7 +19,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// The file summaryName has a CRC-32 of its rest, one byte with its format, and a metapb.DirectorySummary.
+// The summary file holds a CRC-32 of the remaining bytes, one byte with the format version, and a
+// metapb.DirectorySummary.
 const (
 	summaryName   = "SUMMARY"
 	summaryFormat = 1
@@ -66,8 +67,9 @@ func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, conten
 	return w.write(contents)
 }
 
-// knowsBetter reports whether the file describes the directory's past better than the database does. The
-// database does not know that its last boot was passive, and damage can take whole boots from it (R39).
+// knowsBetter reports whether the summary file describes the directory's past boots better than the database does.
+// That can happen for two reasons: the database does not record that no replica was active in its last boot, and
+// damage can erase whole boots from it (R39).
 func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, found *metapb.BootMark) bool {
 	if len(file.GetBoots()) == 0 || len(ancestors) == 0 {
 		return false
@@ -89,7 +91,8 @@ func (w *summaryWriter) update(contents *metapb.DirectorySummary) error {
 	return w.write(contents)
 }
 
-// end removes this boot from the file if it was passive. Call it when all replicas have stopped.
+// end removes this boot from the summary file if no replica has taken part in its Raft group. Call it when all
+// replicas have stopped.
 func (w *summaryWriter) end() error {
 	if w.written == nil || w.acted.Load() {
 		return nil
@@ -124,7 +127,7 @@ func (d dataDir) summary() *metapb.DirectorySummary {
 	return s
 }
 
-// beginSummary must return before the store starts.
+// beginSummary records this boot in the directory's summary file. It must return before the store starts.
 func (n *Node) beginSummary() error {
 	return n.summary.begin(n.local.Boot, n.local.Found, n.contents())
 }
@@ -158,7 +161,9 @@ func (n *Node) contents() *metapb.DirectorySummary {
 	}
 	s := &metapb.DirectorySummary{
 		Witnessed: map[uint64]*metapb.BootMark{}, Generations: map[uint64]uint32{},
-		HasKeptCopies: len(n.store.Kept.List()) > 0, // after the report: a copy is kept before its successor runs
+		// Read this after the report of the replicas. An old copy is recorded as kept before the replica that
+		// replaces it runs, so this order cannot miss it.
+		HasKeptCopies: len(n.store.Kept.List()) > 0,
 		ReliesOnLog:   (n.log.disk || n.local.LogWasOnDisk()) && n.durabilityReport().GetRunning().GetWalSync() != metapb.WalSync_WAL_SYNC_ALWAYS,
 	}
 	for id, seen := range n.transport.Witnessed() {

@@ -142,7 +142,8 @@ func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
 		batch[i] = &requests[i]
-		if call.GetWait() != nil { // a long wait would keep the shared array in memory, with all its values
+		// A Wait request can last long. It must not keep the batch's shared array, with all its values, in memory.
+		if call.GetWait() != nil {
 			batch[i] = &store.Request{}
 		}
 		*batch[i] = store.Request{Call: call, Respond: respond, Context: b, AwaitsSent: true}

@@ -27,8 +27,8 @@ const (
 
 // Impact tells what the issues of a cluster mean for its clients.
 //
-// A store counts as missing as soon as an issue says so. Its state and the reports of its
-// replicas follow only after store.disconnected-after.
+// A store counts as missing as soon as an issue says so. The store's state and the reports of its replicas show the
+// absence only later, after the time set in store.disconnected-after.
 type Impact struct {
 	shards  []*pdpb.ShardStatus
 	missing map[uint64]bool
@@ -46,7 +46,7 @@ func ImpactOf(status *pdpb.ClusterStatusResponse, shards []*pdpb.ShardStatus) Im
 	return m
 }
 
-// Missing reports whether a store does not report.
+// Missing reports whether a store has stopped reporting to the placement driver.
 func (m Impact) Missing(store uint64) bool { return m.missing[store] }
 
 // Condition judges one shard.
@@ -129,7 +129,7 @@ type Explanation struct {
 	Issue
 	// Clients is what the issue means for clients; empty if that is not known.
 	Clients string `json:"clients,omitempty"`
-	// Cause is the error behind What, if that is too long to be a part of it.
+	// Cause is the underlying error, if the error is too long to include in the What field.
 	Cause string `json:"cause,omitempty"`
 	// Advice is further help, which follows the remedy in Todo.
 	Advice string `json:"advice,omitempty"`

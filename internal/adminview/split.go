@@ -26,7 +26,7 @@ type Split struct {
 	LeftMs     uint64   `json:"left_ms,omitempty"`
 }
 
-// splitOf returns nil for a shard that no split was begun for.
+// splitOf returns the view of a shard's latest split attempt, or nil if there has been none.
 func splitOf(s *pdpb.ShardStatus) *Split {
 	record, progress := s.GetShard().GetSplit(), s.GetSplit()
 	if record == nil {

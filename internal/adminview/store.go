@@ -69,7 +69,7 @@ func weightOf(s *metapb.Store) float64 {
 	return s.GetWeight()
 }
 
-// StateText is the word for a state in Store.
+// StateText returns a store's state as the Store view shows it.
 func StateText(s metapb.StoreState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "STORE_STATE_"))
 }

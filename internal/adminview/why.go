@@ -16,7 +16,7 @@ type Remark struct {
 	Candidates []Verdict `json:"candidates,omitempty"`
 }
 
-// Verdict says whether a store is a candidate. Filter is empty if it is.
+// Verdict says whether a scheduler may choose a store. Filter names the check that rules the store out, or is empty.
 type Verdict struct {
 	Store  uint64 `json:"store"`
 	Filter string `json:"filter,omitempty"`

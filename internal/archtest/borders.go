@@ -5,13 +5,12 @@ import (
 	"strings"
 )
 
-// border keeps an import to the packages that it belongs to. It holds for
-// tests as well: a test that crosses one shows that the code is in the wrong
-// place.
+// border restricts which packages may import a path. It applies to tests too: a test that needs a forbidden import
+// shows that the code is in the wrong place.
 type border struct {
-	imported string   // what is imported, and all below it
-	except   []string // what of it anybody may import
-	only     []string // who may import it
+	imported string   // the restricted import path, including its subpackages
+	except   []string // subpackages that any package may import
+	only     []string // the packages that may import the restricted path
 	why      string
 }
 
@@ -90,9 +89,9 @@ var borders = []border{
 	},
 }
 
-// closed lists packages that may import nothing of ours but what is named.
+// closed maps a package to the only packages of this module that it may import.
 var closed = map[string][]string{
-	// Other programs import it, so it must stay small.
+	// Other programs import the client, so it must stay small.
 	"router/client": {
 		"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/net/callstream", "internal/net/dial",
 		"internal/net/hedge", "internal/keyspace/plainkeys", "internal/session", "internal/security/tlsconfig",
@@ -101,7 +100,7 @@ var closed = map[string][]string{
 	"pd/client":    {"pd/client", "proto", "shard/partition", "internal"},
 }
 
-// Borders finds imports that belong to somebody else.
+// Borders finds imports that the importing package is not allowed to use.
 func Borders(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {
@@ -133,8 +132,8 @@ func (b border) holds(imported string) bool {
 	return within(imported, b.imported) && !withinAny(imported, b.except)
 }
 
-// admits reports whether the importer may cross. pd/client is a library for
-// others and does not share the privileges of pd.
+// admits reports whether a package may import the restricted path. pd/client is a library for other components and
+// does not share the privileges of pd.
 func (b border) admits(importer string) bool {
 	if within(importer, "pd/client") && b.imported == "go.etcd.io/etcd" {
 		return false

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// The pure core is shard and all below it: it takes input and returns work.
-// What the simulator runs is exactly what the store runs only as long as no
-// goroutine, clock, socket, file or random source decides anything there.
+// The pure core is package shard and its subpackages: it takes input and returns work. It must not depend on a
+// goroutine, clock, socket, file or random source. Otherwise it could behave differently in the simulator and in a
+// store.
 
 // impureImports lists imports that reach out of the pure core.
 var impureImports = []string{
@@ -16,12 +16,13 @@ var impureImports = []string{
 	"log", "google.golang.org/grpc", "github.com/prometheus",
 }
 
-// clockFunctions lists what package time does; its types may be used.
+// clockFunctions lists the functions of package time that the pure core must not call. The core may use the package's
+// types.
 var clockFunctions = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
 
-// PureCore finds goroutines, clocks, sockets, files and chance in shard, pd/rebuild, router/routing/parts, router/routing/cut and router/routing/transact.
-// Packages whose name ends in "test" are suites for others' tests and may use
-// what a test may.
+// PureCore finds uses of goroutines, clocks, sockets, files and randomness in shard, pd/rebuild,
+// router/routing/parts, router/routing/cut and router/routing/transact. Packages whose name ends in "test" are test
+// helpers, and are exempt as tests are.
 func PureCore(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {

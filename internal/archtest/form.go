@@ -8,11 +8,10 @@ import (
 )
 
 const (
-	// Lines of a file and of a function, tests included. Longer ones hold
-	// more than one idea.
+	// The maximum lengths of a file and of a function, in tests too. Longer code usually holds more than one idea.
 	maxFileLines     = 450
 	maxFunctionLines = 90
-	// Lines of a file that holds a main function, which only wires.
+	// The maximum length of a file with a main function, which should only connect components.
 	maxMainLines = 60
 )
 
@@ -26,7 +25,7 @@ func PackageComments(packages []Package) []Violation {
 		documented := func(f *File) bool { return f.AST.Doc != nil }
 		source := p.source()
 		if len(source) == 0 {
-			source = p.Files // tests alone
+			source = p.Files // the package has only test files
 		}
 		if !slices.ContainsFunc(source, documented) {
 			found = append(found, Violation{p.Path, "has no package comment: say what lives here, who owns what, and what it must not import"})
@@ -48,7 +47,7 @@ func Names(packages []Package) []Violation {
 	return found
 }
 
-// Sizes finds files and functions that hold more than one idea.
+// Sizes finds files and functions that exceed their line limits.
 func Sizes(packages []Package) []Violation {
 	var found []Violation
 	for _, f := range written(packages) {
@@ -65,7 +64,7 @@ func Sizes(packages []Package) []Violation {
 	return found
 }
 
-// Mains finds main files that do more than wire, and work done before main.
+// Mains finds main files that are too long, and code that runs before main.
 func Mains(packages []Package) []Violation {
 	var found []Violation
 	for _, f := range written(packages) {
@@ -84,7 +83,7 @@ func Mains(packages []Package) []Violation {
 	return found
 }
 
-// written lists the files that people write.
+// written lists the files that are not generated.
 func written(packages []Package) []*File {
 	var files []*File
 	for _, p := range packages {

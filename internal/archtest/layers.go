@@ -7,9 +7,8 @@ import (
 
 const module = "github.com/miruvor/miruvor/"
 
-// layers lists packages bottom up; a name stands for what lies below it too,
-// and the longest name counts. A package may import any lower layer, and its
-// own layer only as neighbours says.
+// layers lists the packages by layer, lowest first. An entry includes its subpackages, and the longest matching entry
+// applies. A package may import any lower layer. Imports within a layer must be listed in neighbours.
 var layers = [][]string{
 	{"proto", "internal"},
 	{
@@ -114,7 +113,7 @@ var neighbours = map[string][]string{
 	"pd/schedule":  {"pd/cluster", "pd/health", "pd/placement", "pd/operation"},
 }
 
-// Layers finds imports that do not point down.
+// Layers finds imports that break the order of the layers.
 func Layers(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {
@@ -138,7 +137,7 @@ func standsBelow(imported, importer string) bool {
 		return layerOf(imported) < layerOf(importer)
 	}
 	if suite(importer) && path.Dir(importer) == imported {
-		return true // a suite stands on what it is for
+		return true // a test helper package may import the package that it tests
 	}
 	if tool, inTool := toolOf(importer); inTool && (within(imported, tool) || within(imported, "tools/internal")) {
 		return true
@@ -151,7 +150,7 @@ func standsBelow(imported, importer string) bool {
 	return false
 }
 
-// layerOf returns the height of a package, or -1 if the plan does not name it.
+// layerOf returns the index of a package's layer, or -1 if layers does not list the package.
 func layerOf(pkg string) int {
 	height, longest := -1, 0
 	for i, names := range layers {

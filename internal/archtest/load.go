@@ -105,8 +105,7 @@ func parse(name string, source []byte) (*File, error) {
 	}, nil
 }
 
-// imports lists what the file imports; packages of the module by their path
-// from its root, and others by their whole path.
+// imports lists the file's imports. The paths of this module's packages are relative to the module's root.
 func (f *File) imports() []string {
 	var paths []string
 	for _, spec := range f.AST.Imports {
@@ -116,7 +115,7 @@ func (f *File) imports() []string {
 	return paths
 }
 
-// ours reports whether an import, as imports returns it, is of this module.
+// ours reports whether a path from File.imports belongs to this module.
 func ours(imported string) bool { return layerOf(imported) >= 0 }
 
 // forTests reports whether only tests run the file.
@@ -130,7 +129,7 @@ func (p Package) source() []*File {
 	return slices.DeleteFunc(slices.Clone(p.Files), func(f *File) bool { return f.Test })
 }
 
-// at names the line of a node.
+// at returns the position of a node as "file:line".
 func (f *File) at(n ast.Node) string {
 	return fmt.Sprintf("%s:%d", f.Name, f.fset.Position(n.Pos()).Line)
 }

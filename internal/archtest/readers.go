@@ -17,14 +17,15 @@ var privateParsers = map[string]string{
 	"yaml.Unmarshal":         "input.YAML",
 }
 
-// applyReaders are the calls that give flags the shared readers. cmdline.Run calls input.Command,
-// which this rule checks in its package.
+// applyReaders are the calls that make flags use the parsers of internal/text/input. cmdline.Run counts because it
+// calls input.Command, which the Readers rule verifies in package cmdline.
 var applyReaders = []string{"input.Command", "input.Flags", "cmdline.Run"}
 
-// ownOutput parses only the JSON that it has just written, to print it as YAML.
+// ownOutput is a file that is exempt from the Readers rule. It parses only the JSON that it has just written, to
+// print it as YAML.
 const ownOutput = "tools/miructl/cli/output.go"
 
-// editor writes YAML files back with their comments, for which it needs their syntax trees.
+// editor is a package that may parse YAML itself. It needs the syntax trees to write files back with their comments.
 const editor = "tools/miructl/yamledit"
 
 // Readers finds code that reads users' input without internal/text/input.

@@ -2,9 +2,8 @@ package archtest
 
 import "go/ast"
 
-// Sleeps finds time.Sleep where it stands in place of a condition. A test may
-// sleep in a loop that looks at one. Every other sleep says on its line why
-// nothing better will do.
+// Sleeps finds calls of time.Sleep that should wait for a condition instead. A test may sleep in a polling loop.
+// Every other sleep needs a comment on its line that gives the reason.
 func Sleeps(packages []Package) []Violation {
 	var found []Violation
 	for _, f := range written(packages) {

@@ -61,7 +61,7 @@ var (
 	textFiles  = []string{".go", ".proto", ".md", ".yml", ".yaml", ".service", ".env"}
 )
 
-// Words finds the words of replacements in code, messages and documents.
+// Words finds banned words, the keys of the replacements map, in code, messages and documents.
 func Words(root fs.FS) ([]Violation, error) {
 	var found []Violation
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {

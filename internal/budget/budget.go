@@ -22,7 +22,7 @@ package budget
 
 import "sync/atomic"
 
-// Cost is what a message of size bytes is charged.
+// Cost returns how many bytes a budget charges for a message of the given size.
 func Cost(size int) int { return max(0, size-FreeBytes) }
 
 // Budget counts bytes, or other units, against a limit. It is safe for concurrent use. Only AwaitRoom waits.
@@ -34,7 +34,8 @@ type Budget struct {
 	queue   queue
 }
 
-// Join puts the budget under a ceiling, once Max is set and before the first use. The account may be nil.
+// Join puts the budget under the Ceiling that the account belongs to. Call it after setting Max and before using the
+// budget. The account may be nil.
 func (b *Budget) Join(a *Account) *Budget {
 	a.Track(&b.used, b.Max)
 	b.account = a
@@ -49,7 +50,7 @@ func (b *Budget) TryAcquire(n int) bool { return b.tryAcquire(n, false) }
 // charges that are large or are held for long.
 func (b *Budget) TryAcquireSparing(n int) bool { return b.tryAcquire(n, true) }
 
-// TryAcquireAlone counts n bytes, even above the limit, if no others are counted.
+// TryAcquireAlone acquires n bytes only if the budget is entirely unused. n may exceed the limit.
 func (b *Budget) TryAcquireAlone(n int) bool { return b.used.CompareAndSwap(0, int64(n)) }
 
 func (b *Budget) tryAcquire(n int, sparing bool) bool {
@@ -91,7 +92,8 @@ func (b *Budget) Release(n int) {
 // Used returns the bytes that are acquired and not yet released.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// Limit returns Max, or less while the other budgets under its ceiling leave less.
+// Limit returns how much the budget could hold now. That is less than Max while other budgets use up the Ceiling that
+// they share with it.
 func (b *Budget) Limit() int64 { return b.account.Limit(b.Max) }
 
 // Explain returns a remark for the text of a refusal if the ceiling has lowered the limit. See Account.Explain.

@@ -31,7 +31,8 @@ type Ceiling struct {
 // NewCeiling returns a ceiling without accounts.
 func NewCeiling(maxBytes int64) *Ceiling { return &Ceiling{maxBytes: maxBytes} }
 
-// Open adds the account of a budget that counts in units of unitBytes. It takes no room until that budget joins it.
+// Open adds an account for a budget in which one unit stands for unitBytes bytes. The account uses none of the
+// ceiling's memory until the budget joins it.
 func (c *Ceiling) Open(name string, reserveBytes, unitBytes int64) *Account {
 	a := &Account{ceiling: c, name: name, unitBytes: unitBytes, reserve: max(1, reserveBytes/unitBytes)}
 	c.accounts = append(c.accounts, a)
@@ -51,8 +52,9 @@ func (c *Ceiling) Accounts() (joined []*Account) {
 	return joined
 }
 
-// SetFrozen stops or resumes the raising of grants. Freezing also takes back what is not in use. It is for a
-// process that holds more memory than its budgets have counted.
+// SetFrozen(true) stops the ceiling from granting more memory to its budgets, and takes back the granted memory that
+// they do not use. Call it when the process holds more memory than its budgets have counted. SetFrozen(false) lets
+// the grants grow again.
 func (c *Ceiling) SetFrozen(frozen bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,8 +75,8 @@ func (c *Ceiling) FreeBytes() int64 {
 	return max(0, c.maxBytes-c.sum((*Account).needed))
 }
 
-// raise tries to raise an account's grant to units. If the ceiling has no room, it first takes back what the
-// budgets do not use.
+// raise tries to raise an account's grant to the given number of units. If the ceiling is exhausted, raise first
+// takes back the granted memory that the budgets do not use.
 func (c *Ceiling) raise(a *Account, units int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,15 +2,15 @@ package budget
 
 import "sync/atomic"
 
-// Account is the place of one budget under a Ceiling. It counts in the units of that budget. For Track, Allows,
-// Limit and Explain it may be nil, which stands for a process without a ceiling.
+// Account records how much of a Ceiling one budget may use, in the units of that budget. Track, Allows, Limit and
+// Explain accept a nil Account, which stands for a process without a ceiling.
 type Account struct {
 	// These are constant after Track.
 	ceiling      *Ceiling
 	name         string
 	unitBytes    int64
 	reserve, max int64
-	used         *atomic.Int64 // the budget owns it
+	used         *atomic.Int64 // the budget's own usage counter
 
 	grant   atomic.Int64 // changes under Ceiling.mu
 	denials atomic.Int64
@@ -27,8 +27,8 @@ func (a *Account) Track(used *atomic.Int64, limit int64) {
 	a.grant.Store(a.reserve)
 }
 
-// Allows reports whether the ceiling lets the budget hold a total of units, and raises the grant if necessary.
-// The budget must check its own limit itself.
+// Allows reports whether the ceiling lets the budget hold the given number of units in total. It raises the account's
+// grant if necessary. The budget must still check its own limit.
 func (a *Account) Allows(units int64) bool {
 	return a == nil || units <= a.grant.Load() || a.raise(units)
 }

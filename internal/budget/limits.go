@@ -11,13 +11,15 @@ const (
 
 // For queue.go.
 const (
-	// maxWait leaves half of the usual 10 s for the request itself.
+	// maxWait limits the wait in AwaitRoom. It leaves half of the usual 10 s timeout for the request itself.
 	maxWait = 5 * time.Second
-	// halfLife is how fast the sizes that callers of AwaitRoom have announced stop counting. The real bytes are
-	// charged as they arrive, so a client that announces bytes and sends none delays the others only briefly.
+	// halfLife is the decay time of announced bytes: the sizes that callers have passed to AwaitRoom. They count as
+	// used at first, and halve in each halfLife. The real bytes are charged as they arrive. A client that announces
+	// bytes and sends none therefore delays other clients only briefly.
 	halfLife = 20 * time.Millisecond
-	// After stallTime without room, the bytes in use are ignored for stallMemory: they belong to
-	// clients that neither finish their requests nor read their responses.
+	// If AwaitRoom finds no room for the duration of stallTime, it assumes that the bytes in use belong to stalled
+	// clients, which neither finish their requests nor read their responses. It ignores those bytes for the duration
+	// of stallMemory.
 	stallTime   = 2 * time.Second
 	stallMemory = 10 * time.Second
 )
@@ -30,7 +32,7 @@ const (
 
 // For window.go.
 const (
-	// maxHold frees the room of a transfer that gets no response: its shard may be unavailable, and
-	// its deadline minutes away.
+	// maxHold is how long a transfer without a response may occupy the window. The limit is needed because the
+	// transfer's shard may be unavailable, and its deadline minutes away.
 	maxHold = 2 * time.Second
 )

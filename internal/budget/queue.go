@@ -9,16 +9,17 @@ import (
 // queue orders the callers of AwaitRoom.
 type queue struct {
 	once sync.Once
-	head chan struct{} // its holder owns the fields below
+	head chan struct{} // head is a lock, held by the first caller in the queue. It guards the fields below.
 
 	announced, stalled   int64
 	decayedAt, stalledAt time.Time
 }
 
-// AwaitRoom waits in FIFO order until half of the budget is free, and reports whether that
-// happened in time. Call it before receiving a request or value of size bytes: they stay with
-// the sender meanwhile, whereas a refused one is received, discarded and sent again. It
+// AwaitRoom waits in FIFO order until half of the budget is free, and reports whether that happened in time. It
 // acquires nothing.
+//
+// Call it before receiving a request or value of the given size. The data stays with the sender during the wait,
+// whereas a refused request is received, discarded and sent again.
 func (b *Budget) AwaitRoom(ctx context.Context, size int) bool {
 	if Cost(size) == 0 {
 		return true

@@ -6,14 +6,14 @@ import (
 	"sync/atomic"
 )
 
-// Shared is a budget for resources that clients can hold for a long time. It keeps any one user, called an
-// owner, from taking all of it. It is safe for concurrent use.
+// Shared is a budget for resources that clients can hold for a long time. It keeps any one user, called an owner,
+// from taking the whole budget. It is safe for concurrent use.
 //
-// An owner's share is seven eighths of what the others leave. So it needs no list of owners, and one
-// that is alone gets most of the budget. The owner "" stands for a cluster without users, and has no
-// limit but Max.
+// An owner's share is seven eighths of what the other owners leave. This rule needs no list of owners, and gives a
+// sole owner most of the budget. The owner "" stands for a cluster without users, and has no limit but Max.
 //
-// A cache evicts instead of refusing: it calls ForceAcquire, and then takes from the Largest owner.
+// A cache evicts instead of refusing: it calls ForceAcquire, and then evicts entries of the owner that Largest
+// returns.
 type Shared struct {
 	Max int64 // constant after the first use
 

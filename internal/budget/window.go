@@ -8,11 +8,11 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// Window bounds the bytes of large transfers in flight. The others wait for room in FIFO order,
-// while small calls pass them.
+// Window bounds the bytes of large transfers in flight. Transfers that do not fit wait in FIFO order. Small calls
+// bypass the window.
 //
-// All servers share one window, so the slowest sets the pace. With a window each, the faster
-// stores would commit more than the slowest can follow, and it would need snapshots.
+// All servers share one window, so the slowest sets the pace. With a window each, the faster stores would commit more
+// than the slowest store can follow, and that store would need snapshots.
 type Window struct {
 	room           *semaphore.Weighted
 	bytesPerServer int64
@@ -23,8 +23,8 @@ func NewWindow(bytesPerServer int64) *Window {
 	return &Window{room: semaphore.NewWeighted(bytesPerServer), bytesPerServer: bytesPerServer}
 }
 
-// TryEnter takes room for a transfer and returns the function that frees it, or nil if it
-// has to wait. That function may be called more than once.
+// TryEnter reserves a part of the window for a transfer, and returns a function that frees it. That function may be
+// called more than once. TryEnter returns nil if the transfer would have to wait.
 func (w *Window) TryEnter(bytes int64, servers int) (leave func()) {
 	if share := w.share(bytes, servers); w.room.TryAcquire(share) {
 		return w.hold(share)
@@ -32,9 +32,9 @@ func (w *Window) TryEnter(bytes int64, servers int) (leave func()) {
 	return nil
 }
 
-// Enter is TryEnter that waits, for up to three quarters of the time until the deadline. Under
-// overload every transfer waits that long. If it were sent at the last moment, its outcome would be
-// unknown and the work wasted.
+// Enter is like TryEnter, but waits for up to three quarters of the time until the deadline. Under overload every
+// transfer waits that long. The last quarter is for the transfer itself: if it were sent at the last moment, it would
+// time out with an unknown outcome.
 func (w *Window) Enter(ctx context.Context, bytes int64, servers int, deadline time.Time) (leave func()) {
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/4*3)
 	defer cancel()

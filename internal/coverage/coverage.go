@@ -13,7 +13,7 @@ import (
 
 // Others describes the copies that go on serving a shard.
 type Others struct {
-	// Shard is the shard's current record. Its formation says where the earlier generations ended.
+	// Shard is the shard's current record. Its Formation field says where the earlier generations ended.
 	Shard *metapb.Shard
 	// Index is the log index up to which the other copies are known to hold the current generation durably.
 	Index uint64
@@ -23,9 +23,9 @@ type Others struct {
 	Continuous bool
 }
 
-// Verdict is the decision on one copy. The zero value keeps it.
+// Verdict is the decision on one copy of a shard's data. The zero value means that the copy must be kept.
 type Verdict struct {
-	// Covered says that the others hold every acknowledged write of the copy, so it may be deleted.
+	// Covered says that the other copies hold every acknowledged write of this copy, so this copy may be deleted.
 	Covered bool
 	// Reason says why the copy must be kept, in a sentence whose subject is "it".
 	Reason string
@@ -33,10 +33,12 @@ type Verdict struct {
 
 func keep(format string, args ...any) Verdict { return Verdict{Reason: fmt.Sprintf(format, args...)} }
 
-// Judge decides whether a copy may be deleted. It keeps whatever it cannot prove to be covered.
+// Judge decides whether a copy may be deleted. It allows that only if the copy is provably covered: the other copies
+// hold all its acknowledged writes.
 //
-// The applied states of one generation are prefixes of one log (R3), and each generation continues
-// an earlier one from its base (R20). A copy is covered if its last entry lies on that path.
+// The applied states of one generation are prefixes of one log (R3), and each generation continues an earlier
+// generation from its base (R20). Together these logs form the shard's history. A copy is covered if its last entry
+// is part of that history.
 func Judge(c *metapb.CopyState, others Others) Verdict {
 	current := others.Shard.GetGeneration()
 	switch {
@@ -53,7 +55,7 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 	case c.Unreadable:
 		return keep("it has an unreadable state, and the shard was recovered without it")
 	case current == 0 && others.Shard.Parent != 0 && ident.GenerationOf(c.Term) < c.Generation:
-		return Verdict{Covered: true} // the child of a void split, with nothing but its parent's entries (S18)
+		return Verdict{Covered: true} // The copy is a child of an abandoned split, and holds only its parent's entries (S18).
 	case c.Generation > current:
 		return keep("it is of generation %d, and the shard has reached only generation %d", c.Generation, current)
 	case c.Generation < current:
@@ -93,8 +95,9 @@ func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	case c.Index <= base.Index:
 		return keep("it belongs to another branch of the shard's history")
 	case !base.Lossy && c.Term == base.Term && c.Acknowledged <= base.Index:
-		// A follower can apply entries before its leader does. That leader took part in the recovery
-		// (R22), so it has acknowledged none of them, unless its disk went back in time (R64).
+		// The copy is ahead of the base, because a follower can apply entries before its leader does. That leader
+		// took part in the recovery (R22), so the base includes all that it had applied. It has therefore
+		// acknowledged none of the extra entries, unless its disk went back in time (R64).
 		return Verdict{Covered: true}
 	}
 	return keep("it has applied up to %d, and generation %d began with only %d", c.Index, base.Generation, base.Index)

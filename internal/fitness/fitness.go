@@ -10,7 +10,7 @@ import "github.com/miruvor/miruvor/proto/pdpb"
 // Conditions is a set of things that are wrong with a replica or its store. The values are neither stored nor sent.
 type Conditions uint32
 
-// The table describes each condition.
+// The table in table.go describes each condition.
 const (
 	Unresponsive Conditions = 1 << iota
 	Unsteady
@@ -65,7 +65,7 @@ const (
 
 // Reason explains one condition.
 type Reason struct {
-	// Filter is the name under which placement lists a store that it has passed over.
+	// Filter is the short label that the placement driver shows when it rules a store out for this condition.
 	Filter string
 	// Text describes the condition as the rest of a sentence that begins with a store's name, such as "store 3".
 	Text string
@@ -80,7 +80,7 @@ func FromStats(stats *pdpb.StoreStats) Conditions {
 	return c
 }
 
-// If returns c if holds is true, and otherwise the empty set.
+// If returns c if its argument is true, and otherwise the empty set.
 func (c Conditions) If(holds bool) Conditions {
 	if holds {
 		return c
@@ -88,13 +88,13 @@ func (c Conditions) If(holds bool) Conditions {
 	return 0
 }
 
-// Has reports whether c has any of the others.
+// Has reports whether the two sets have a condition in common.
 func (c Conditions) Has(others Conditions) bool { return c&others != 0 }
 
-// Blocks reports whether any of the conditions stands against a purpose.
+// Blocks reports whether any condition in c makes a replica or store unfit for purpose p.
 func (c Conditions) Blocks(p Purpose) bool { return c != 0 && c.Obstacle(p) != 0 }
 
-// Obstacle returns the first of the conditions that stands against a purpose, or none.
+// Obstacle returns the first condition in c, in table order, that blocks purpose p. It returns zero if there is none.
 func (c Conditions) Obstacle(p Purpose) Conditions {
 	for i := range table {
 		if r := &table[i]; c.Has(r.condition) && r.blocks&p != 0 {
@@ -104,7 +104,7 @@ func (c Conditions) Obstacle(p Purpose) Conditions {
 	return 0
 }
 
-// Reason explains the first of the conditions.
+// Reason explains the condition in c that comes first in the table.
 func (c Conditions) Reason() Reason {
 	for i := range table {
 		if c.Has(table[i].condition) {

@@ -8,7 +8,7 @@ const (
 	copying  = Host | Split
 )
 
-// table lists what each condition blocks. Of several conditions, messages name the first.
+// table lists what each condition blocks. If several conditions hold, messages name the one that is listed first.
 var table = [...]struct {
 	condition Conditions
 	blocks    Purpose
@@ -25,7 +25,8 @@ var table = [...]struct {
 	// The store keeps its leaders, because their refusals slow the writers that cause the stall.
 	{WritesStalled, takeOver | copying | Count | Commit | Upkeep, Reason{"writes", "cannot write"}},
 	{NotVoting, takeOver | Count | Commit, Reason{"voter", "has no running voter"}},
-	// Upkeep could meet the damage again, and stop an only copy that still serves.
+	// Upkeep, the background work that reads the data, could meet the damage again. That could stop the only copy
+	// that still serves.
 	{Suspended, leading | Count | Upkeep, Reason{"voter", "has suspended its replica"}},
 	{Frozen, leading | Count | Sync | Upkeep, Reason{"voter", "applies nothing while it rebuilds its replica"}},
 	{Lagging, takeOver | Count | Sync, Reason{"voter", "has not caught up"}},
@@ -44,8 +45,8 @@ var table = [...]struct {
 	{ClockSkew, leading, Reason{"clock", "has a clock that differs from those of the other stores"}},
 	// Each request to such a leader would wait for the whole backlog, which can take seconds.
 	{Backlog, Lead, Reason{"backlog", "is still receiving or applying writes that it has missed"}},
-	// A stopping replica may still be elected, because it can have the only complete log. It then transfers at once
-	// (R9).
+	// A stopping replica may still be elected, because it can have the only complete log. Once elected, it transfers
+	// the leadership immediately (R9).
 	{Stopping, takeOver | Upkeep, Reason{"state", "is stopping"}},
 	// A follower tells its leader that it should not lead, but not which condition is the cause.
 	{Declines, takeOver, Reason{"voter", "avoids leading"}},

@@ -39,9 +39,9 @@ const (
 	MaxSequence = 1<<seqBits - 1
 )
 
-// PeerID is the Raft ID of a replica: store:20 | boot:22 | sequence:20. The hosting store
-// allocates it and never reuses it (R2). So the ID names the host, and a higher ID of the same
-// store proves that a lower one is dead.
+// PeerID is the Raft ID of a replica. Its bits are store:20 | boot:22 | sequence:20. The hosting store allocates IDs
+// in increasing order and never reuses them (R2). If two replicas of a shard have IDs of the same store, the replica
+// with the lower ID is therefore dead.
 type PeerID uint64
 
 // NewPeerID composes a replica ID. It panics if a part does not fit: a store must stop before

@@ -45,8 +45,8 @@ func Parse(full []byte) (k Keyspace, key []byte, ok bool) {
 	return k, key, true
 }
 
-// InDatabase0 returns the full key that has the same name in database 0 of its namespace. A key of no
-// keyspace stays as it is.
+// InDatabase0 converts a full key to the full key of the same name in database 0 of the same namespace. A key that
+// belongs to no keyspace is returned unchanged.
 func InDatabase0(full []byte) []byte {
 	if !Reserved(full) {
 		return full
@@ -69,11 +69,11 @@ func (k Keyspace) Prefix() []byte {
 	return append(strconv.AppendInt([]byte(databaseStart), int64(k.DB), 10), databaseEnd...)
 }
 
-// Key returns the full key.
+// Key returns key with the keyspace's prefix, which is the form that stores see.
 func (k Keyspace) Key(key []byte) []byte { return append(k.Prefix(), key...) }
 
-// Ranges returns the ranges that hold the keys, in key order. The root's database 0 has those
-// between the reserved prefixes, and every other keyspace has one.
+// Ranges returns the key ranges of the keyspace, in key order. Database 0 of the root namespace consists of the gaps
+// between the reserved prefixes. Every other keyspace is a single range.
 func (k Keyspace) Ranges() []Range {
 	if k == (Keyspace{}) {
 		return without(reservedPrefixes[:]...)

@@ -9,14 +9,15 @@ import (
 // MaxNameBytes is the length of the longest name of a namespace.
 const MaxNameBytes = 64
 
-// Namespace is what decides the prefixes of a namespace. The zero value is the root.
+// Namespace holds the properties of a namespace that determine its key prefixes. The zero value is the root
+// namespace.
 type Namespace struct {
 	Name string
 	// Spread lets the keys' own tags decide their shards. Otherwise all keys have one hash.
 	Spread bool
 }
 
-// CheckName returns why a namespace cannot have a name, or nil.
+// CheckName returns an error if name is not a valid namespace name.
 func CheckName(name string) error {
 	if validName([]byte(name)) {
 		return nil
@@ -35,8 +36,8 @@ func validName(name []byte) bool {
 	return len(name) > 0 && len(name) <= MaxNameBytes
 }
 
-// NamespaceOf returns the namespace of a full key or channel, and what follows its prefix. It fails
-// if the prefix is reserved for namespaces but names none.
+// NamespaceOf returns the namespace of a full key or channel, and the bytes after the namespace's prefix. It fails if
+// the key starts like a namespace prefix, but that prefix is malformed.
 func NamespaceOf(full []byte) (n Namespace, rest []byte, ok bool) {
 	prefix, rest, ok := CutNamespace(full)
 	if len(prefix) > 0 {
@@ -47,7 +48,7 @@ func NamespaceOf(full []byte) (n Namespace, rest []byte, ok bool) {
 	return n, rest, ok
 }
 
-// CutNamespace is NamespaceOf with the namespace's prefix as the result. It does not allocate.
+// CutNamespace is like NamespaceOf, but returns the namespace's prefix instead of a Namespace. It does not allocate.
 func CutNamespace(full []byte) (prefix, rest []byte, ok bool) {
 	if !InNamespace(full) {
 		return nil, full, true
@@ -60,7 +61,7 @@ func CutNamespace(full []byte) (prefix, rest []byte, ok bool) {
 	return full[:len(full)-len(rest)], rest, true
 }
 
-// IsRoot reports whether n is the namespace of connections that have no other.
+// IsRoot reports whether n is the root namespace, which connections use by default.
 func (n Namespace) IsRoot() bool { return n.Name == "" }
 
 // OneShard reports whether all keys have one hash, which is that of Prefix.
@@ -78,8 +79,8 @@ func (n Namespace) Prefix() []byte {
 	return slices.Concat([]byte(start), []byte(n.Name), []byte(end))
 }
 
-// Ranges returns the ranges that hold the keys of all databases, in key order. The root has those
-// between the prefixes of namespaces, and every other namespace has one.
+// Ranges returns the key ranges of all the namespace's databases, in key order. The root namespace consists of the
+// gaps between the prefixes of the other namespaces. Every other namespace is a single range.
 func (n Namespace) Ranges() []Range {
 	if n.IsRoot() {
 		return without(spreadStart, oneShardStart)
@@ -87,8 +88,8 @@ func (n Namespace) Ranges() []Range {
 	return []Range{withPrefix(n.Prefix())}
 }
 
-// Cut removes the namespace's prefix from a full key or channel. It fails for one of another
-// namespace, and does not allocate.
+// Cut removes the namespace's prefix from a full key or channel. It fails if the key or channel belongs to another
+// namespace. It does not allocate.
 func (n Namespace) Cut(full []byte) (rest []byte, ok bool) {
 	if n.IsRoot() {
 		return full, !InNamespace(full)
@@ -97,8 +98,8 @@ func (n Namespace) Cut(full []byte) (rest []byte, ok bool) {
 	return cutPrefixes(full, start, n.Name, end)
 }
 
-// Split returns the database of a full key, and the key that a Redis client sees. It fails for a key
-// of no database of this namespace, and does not allocate.
+// Split returns the database of a full key, and the key that a Redis client sees. It fails unless the key belongs to
+// a database of this namespace. It does not allocate.
 func (n Namespace) Split(full []byte) (db int, key []byte, ok bool) {
 	rest, ok := n.Cut(full)
 	switch {
@@ -116,8 +117,8 @@ func (n Namespace) Split(full []byte) (db int, key []byte, ok bool) {
 	return db, key, ok
 }
 
-// CutDatabase splits what follows the prefix of a namespace into the database and the key that a Redis
-// client sees. It fails for a key of no database.
+// CutDatabase takes a key without its namespace prefix, and splits it into the database number and the key that a
+// Redis client sees. It fails if the key does not start with a valid database number.
 func CutDatabase(rest []byte) (db int, key []byte, ok bool) { return cutNumber(rest, numberEnd) }
 
 func (n Namespace) marks() (start, end string) {
@@ -127,7 +128,8 @@ func (n Namespace) marks() (start, end string) {
 	return oneShardStart, oneShardEnd
 }
 
-// cutNumber removes the number of a database, which has no leading zero, and what ends it.
+// cutNumber parses a database number and the terminator end at the start of b, and returns the remaining bytes. The
+// number must have no leading zero.
 func cutNumber(b []byte, end string) (db int, rest []byte, ok bool) {
 	digits := 0
 	for digits < min(len(b), 2) && '0' <= b[digits] && b[digits] <= '9' {

@@ -1,18 +1,19 @@
 package keyspace
 
-// The parts of the prefixes. A name has neither a colon nor a brace, so no namespace's prefix
-// begins with that of another.
+// The strings from which key prefixes are built. A namespace's name has neither a colon nor a brace, so no
+// namespace's prefix begins with the prefix of another.
 const (
 	databaseStart, databaseEnd = "__db:", "__:"
 	spreadStart, spreadEnd     = "__ns:", "__:"
 	oneShardStart, oneShardEnd = "{__ns:", "__}"
-	numberEnd                  = ":" // of a database of a namespace
+	numberEnd                  = ":" // numberEnd follows the database number in the keys of a namespace.
 )
 
 // reservedPrefixes is sorted.
 var reservedPrefixes = [...]string{databaseStart, spreadStart, oneShardStart}
 
-// ReservedRanges returns the keys that the root's database 0 does not have, in key order.
+// ReservedRanges returns the key ranges that are reserved for namespaces and for databases other than 0, in key
+// order.
 func ReservedRanges() []Range {
 	ranges := make([]Range, len(reservedPrefixes))
 	for i, prefix := range reservedPrefixes {

@@ -13,7 +13,7 @@ import (
 type Level uint16
 
 const (
-	// First is what releases without feature levels read and write.
+	// First is the level of the formats that releases without feature levels use.
 	First Level = 1
 	// Replicated makes the level part of a shard's state. A shard that is
 	// created at this level derives its versions from the time of its creation.
@@ -30,17 +30,18 @@ const (
 	Collections Level = 7
 	// Namespaces adds Redis's databases and namespaces.
 	Namespaces Level = 8
-	// Deltas adds the hold on the history, and the edits of large collections in it, for continuous backups.
+	// Deltas adds two things for continuous backups: a hold that keeps the history of changes from being trimmed, and
+	// the recording of edits of large collections in that history.
 	Deltas Level = 8
 	// Modes adds shards that are read-only, or part of a standby.
 	Modes Level = 8
-	// Renames adds the op that moves a collection to another key of its hash, and the op Footprint.
+	// Renames adds the op that moves a collection to another key with the same hash value, and the op Footprint.
 	Renames Level = 8
 	// FieldExpiry adds the expiry of the fields of a hash.
 	FieldExpiry Level = 8
 	// WideTxns adds the comparison of a range, and room for more operations in a transaction of one shard.
 	WideTxns Level = 8
-	// Verify adds the command at which the replicas of a shard are compared.
+	// Verify adds the log command that marks the position at which the replicas of a shard compare their data.
 	Verify Level = 9
 	// Durability adds the records with which wal.sync and raft.log change in a running cluster.
 	Durability Level = 9
@@ -50,7 +51,7 @@ const (
 	Eviction Level = 9
 	// Settings adds notify-keyspace-events to the records of the namespaces and of the root.
 	Settings Level = 9
-	// Repair adds the records with which recoveries and replacements keep the data that they cannot judge.
+	// Repair adds the records that let recoveries and replacements keep data that they cannot prove safe to delete.
 	Repair Level = 10
 	// Leases adds the records with which reads.lease changes in a running cluster.
 	Leases Level = 10
@@ -59,14 +60,14 @@ const (
 	Newest = Repair
 )
 
-// Of reads a level from a message or a record. A process that reports none
-// supports the first (L7).
+// Of converts a number from a message or a record to a Level. Zero becomes First, because a process that reports no
+// level supports only that one (L7).
 func Of[N ~uint16 | ~uint32 | ~uint64](n N) Level {
 	return Level(min(max(uint64(n), uint64(First)), math.MaxUint16))
 }
 
-// Check returns an error with the remedy if a process, which supports levels up
-// to newest, is too old for a cluster at the level required (L10).
+// Check returns an error with the remedy if a process is too old for its cluster (L10). newest is the highest level
+// that the process supports, and required is the cluster's level.
 func Check(process string, newest, required Level) error {
 	if newest >= required {
 		return nil

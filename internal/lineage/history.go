@@ -31,8 +31,8 @@ func Holds(registered *metapb.Store, state *metapb.BootMark) bool {
 	})
 }
 
-// SameBranch reports whether a directory with these boots is proven to be the one that the store has
-// registered, or an earlier state of it.
+// SameBranch reports whether a data directory, given by the list of its boots, is provably the store's registered
+// directory or an earlier state of that directory.
 func SameBranch(registered *metapb.Store, boots []*metapb.BootMark) bool {
 	return HasRegistered(registered, boots) || len(boots) > 0 && Holds(registered, boots[len(boots)-1])
 }
@@ -42,7 +42,7 @@ func HasRegistered(registered *metapb.Store, boots []*metapb.BootMark) bool {
 	return slices.ContainsFunc(boots, func(b *metapb.BootMark) bool { return isRegistered(registered, b) })
 }
 
-// SameBoot reports whether two marks are of one run of a process.
+// SameBoot reports whether two marks identify the same run of a store's process.
 func SameBoot(a, b *metapb.BootMark) bool {
 	return a.GetBoot() == b.GetBoot() && a.GetNonce() == b.GetNonce()
 }

@@ -16,34 +16,35 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// MaxAncestors bounds the boots that a directory remembers. A witness that has missed more
-// restarts than these can only compare the numbers of the boots.
+// MaxAncestors bounds the earlier boots that a data directory remembers. A witness (the placement driver or another
+// store) that has missed more restarts than this can compare only the boot numbers.
 const MaxAncestors = 256
 
-// Remedy says what an operator does about an old copy.
+// Remedy tells an administrator what to do about a store that was started on an old copy of its data directory.
 const Remedy = "start the store on its current data directory; on this copy it is replaced once its shards are safe without it, " +
 	"or rejoins with --copied-raft-log=discard (docs/operations/disasters.md)"
 
 // Claim is what a running store says about itself.
 type Claim struct {
 	Boot, Nonce uint64
-	// Synced is the last sequence number that this boot has synced. It is zero in a message that a
-	// later report of the same process could overtake.
+	// Synced is the last database sequence number that this boot has synced. It is left zero in any message that
+	// could arrive after a later report of the same process.
 	Synced uint64
 	// Ancestors are the earlier boots of the directory, oldest first. Each has the sequence number at
 	// which the next start found the database. Releases up to 0.4 list none.
 	Ancestors []*metapb.BootMark
 }
 
-// OldCopyError refuses a process whose data directory lacks what a witness has seen.
+// OldCopyError says that a store runs on an old copy of its data directory: the directory lacks a state that the
+// placement driver or another store has seen.
 type OldCopyError struct{ Detail *metapb.OldCopy }
 
 func (e *OldCopyError) Error() string {
 	return "its data directory is an old copy: " + e.Detail.GetCause()
 }
 
-// Check returns an *OldCopyError unless the claim continues the boot that a witness has seen last.
-// Seen is nil if the witness has never met the store.
+// Check returns an *OldCopyError unless the store's claim is consistent with seen, the last boot of that store that
+// the caller knows. seen is nil if the caller has never met the store.
 func Check(seen *metapb.BootMark, c Claim) error {
 	cause := contradiction(seen, c)
 	if cause == "" {
@@ -70,7 +71,7 @@ func contradiction(seen *metapb.BootMark, c Claim) string {
 
 func missingAncestor(seen *metapb.BootMark, ancestors []*metapb.BootMark) string {
 	if len(ancestors) == 0 || seen.Boot < ancestors[0].Boot {
-		return "" // the list does not reach back so far
+		return "" // the seen boot is older than all listed ancestors
 	}
 	i := slices.IndexFunc(ancestors, func(a *metapb.BootMark) bool { return a.Boot == seen.Boot && a.Nonce == seen.Nonce })
 	switch {
@@ -82,7 +83,7 @@ func missingAncestor(seen *metapb.BootMark, ancestors []*metapb.BootMark) string
 	return ""
 }
 
-// Extend returns the ancestors with a further one, less the oldest if they exceed MaxAncestors.
+// Extend appends a boot to the ancestors, and drops the oldest ones if there are more than MaxAncestors.
 func Extend(ancestors []*metapb.BootMark, newest *metapb.BootMark) []*metapb.BootMark {
 	all := append(slices.Clip(ancestors), newest)
 	return all[max(0, len(all)-MaxAncestors):]

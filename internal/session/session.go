@@ -20,8 +20,8 @@ type Session struct {
 	ahead atomic.Int64
 
 	mu sync.Mutex
-	// ended[i] reports whether write low+i has ended; all earlier ones have. The limit on writes
-	// in flight and the oldest one's timeout bound its length.
+	// ended[i] reports whether the write with sequence number low+i has ended. All writes below low have ended. The
+	// slice's length is bounded by the limit on writes in flight and by the timeout of the oldest write.
 	low   uint64
 	ended []bool
 }
@@ -37,7 +37,7 @@ type Write struct {
 	forked   bool
 }
 
-// Begin numbers a write. End it.
+// Begin starts a write with the next sequence number. The caller must call End on the result.
 func (s *Session) Begin() *Write {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,11 +46,12 @@ func (s *Session) Begin() *Write {
 	return w
 }
 
-// Fork returns the write for one of the shards to which it goes at once. A fork has the same
-// sequence and its own stamp. Ending it does nothing: the write lasts until w ends.
+// Fork returns a copy of w for one shard, when a write goes to several shards at once. The copy has the same sequence
+// number but its own header (see Stamp). Calling End on the copy does nothing: the write lasts until w ends.
 func (w *Write) Fork() *Write { return &Write{session: w.session, sequence: w.sequence, forked: true} }
 
-// Stamp returns the session header of all attempts. The first call fixes it.
+// Stamp returns the session header to send with every attempt of the write. The first call builds the header, and
+// later calls reuse it.
 func (w *Write) Stamp() *kvpb.Session {
 	if w.stamped == nil {
 		s := w.session

@@ -21,7 +21,7 @@ var versionFile string
 
 // Only the linker sets these variables.
 var (
-	release = "" // the version of the package that scripts/dist builds, which has a suffix between tags
+	release = "" // release is the version that scripts/dist gives its package. It has a suffix if the commit has no tag.
 	commit  = ""
 )
 

@@ -14,14 +14,14 @@ import (
 	"github.com/miruvor/miruvor/internal/process/sched"
 )
 
-// Detector samples one kind of engine call, and adds processors while many of the calls wait. It is safe for
-// concurrent use. A nil Detector, which a store has in the simulator, only runs the calls.
+// Detector samples one kind of engine call, and raises GOMAXPROCS while many of the calls wait for the disk. It is
+// safe for concurrent use. A nil Detector, which a store has in the simulator, only runs the calls.
 type Detector struct {
 	callKind
 	boost bool // false: only measure
 	calls atomic.Uint32
 	waits atomic.Int64 // per mille of recent calls that waited
-	slow  atomic.Bool  // calls wait; changed under mu
+	slow  atomic.Bool  // true while many calls wait for the disk; changed under mu
 
 	mu      sync.Mutex
 	changed time.Time // last change of slow, under mu
@@ -29,16 +29,17 @@ type Detector struct {
 
 // callKind describes one kind of call.
 type callKind struct {
-	// procs are added while many calls wait for longWait or more.
+	// procs is added to GOMAXPROCS while many calls wait at least as long as longWait.
 	procs    int
 	longWait time.Duration
-	// sumsWaits counts all waits of a call as one. A sync waits for the data, and then for the journal.
+	// sumsWaits adds up all waits within a call. A sync needs this, because it waits first for the data and then for
+	// the file system's journal.
 	sumsWaits bool
 	// sampleEvery is the number of calls per sample, which costs about 20 us.
 	sampleEvery uint32
 }
 
-// ForSyncs returns a detector for synced commits. Unless boost is set, it adds no processor.
+// ForSyncs returns a detector for synced commits. Unless boost is set, it never raises GOMAXPROCS.
 func ForSyncs(boost bool) *Detector {
 	return &Detector{callKind: callKind{procs: 1, longWait: longSyncWait, sumsWaits: true, sampleEvery: sampleSyncEvery}, boost: boost}
 }
@@ -53,14 +54,14 @@ func ForReads(r prometheus.Registerer, boost bool) *Detector {
 	return d
 }
 
-// Close gives the processors back. It must come after the last call.
+// Close undoes any increase of GOMAXPROCS. Call it after the last call of Measure.
 func (d *Detector) Close() {
 	if d != nil {
 		d.setSlow(false, 0)
 	}
 }
 
-// BatchSize returns how many of n queued reads one reader should take, at most limit.
+// BatchSize returns how many of n queued reads one reader should take. The result does not exceed the limit.
 func (d *Detector) BatchSize(n, limit int) int {
 	if d == nil || !d.slow.Load() {
 		return limit
@@ -88,7 +89,8 @@ func (d *Detector) Measure(call func()) {
 	d.observe(waits > 0 && waited >= d.longWait)
 }
 
-// observe averages about sixteen samples. Concurrent calls may lose one, harmlessly.
+// observe adds a sample to a moving average over about sixteen samples. Concurrent calls may lose a sample, which is
+// harmless.
 func (d *Detector) observe(waited bool) {
 	mean := d.waits.Load() * 15 / 16
 	if waited {

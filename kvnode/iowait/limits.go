@@ -7,7 +7,8 @@ const (
 	DiskReads = 16
 	// One in sampleReadEvery reads and one in sampleSyncEvery syncs is sampled.
 	sampleReadEvery, sampleSyncEvery = 128, 16
-	// slow is set above manyWaits per mille and cleared below fewWaits.
+	// Detector.slow is set when more than manyWaits of 1,000 calls wait for the disk, and cleared when fewer than
+	// fewWaits do.
 	manyWaits, fewWaits = 200, 20
 	// These are the shortest waits that count. A fast disk needs less for a read and for a sync.
 	longReadWait, longSyncWait = 200 * time.Microsecond, time.Millisecond

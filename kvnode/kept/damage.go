@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// probeExtraBytes is how much longer than the last readable key a probe is. Keys that differ from an
-// unreadable one only beyond that length are skipped with it.
+// probeExtraBytes sets the length of the keys that behindDamage seeks to: that of the last readable key plus this
+// many bytes. A key that differs from an unreadable key only beyond that length is skipped too.
 const probeExtraBytes = 64
 
-// seek returns an iterator at the first user key from key on.
+// seek returns an iterator at the first user key that is not less than the given key.
 func seek(view engine.View, key []byte) (engine.Iterator, error) {
 	rows, err := view.Iterate(keys.DataBounds(key, nil))
 	if err == nil {
@@ -21,11 +21,11 @@ func seek(view engine.View, key []byte) (engine.Iterator, error) {
 	return rows, err
 }
 
-// behindDamage returns the key at which reading can resume, if the data just after key is damaged. It returns
-// nil if nothing more is readable.
+// behindDamage returns the key at which reading can resume, if the data just after the given key is damaged. It
+// returns nil if nothing more is readable.
 //
-// An iterator never passes a damaged block, and does not say where that ends. But a seek fails only if it
-// lands in the block. So this takes keys as numbers, doubles its step until a seek succeeds, and then bisects.
+// An iterator never passes a damaged block, and does not say where the block ends. But a seek fails only if it lands
+// in the block. So behindDamage treats keys as numbers, doubles its step until a seek succeeds, and then bisects.
 func behindDamage(view engine.View, key []byte) []byte {
 	width := len(key) + probeExtraBytes
 	asKey := func(n *big.Int) []byte { return n.FillBytes(make([]byte, width)) }

@@ -19,7 +19,8 @@ import (
 type Source interface {
 	// List describes the copies. Each heartbeat calls it, so it must not wait for the disk.
 	List() []*pdpb.KeptCopy
-	// Read calls read with the spaces of a copy, once for each page. If several have a key, the first wins.
+	// Read passes views of the named copy's spaces to the callback. It is called once for each page. If several views
+	// have the same key, the first view wins.
 	Read(name string, read func([]engine.View) error) error
 	// Discard deletes a copy for good.
 	Discard(name string) error
@@ -44,7 +45,7 @@ func (all Sources) Answer(call *pdpb.KeptCall) *pdpb.AnswerKeptCallRequest {
 	case *pdpb.KeptCall_Read:
 		answer.Page, err = all.read(request.Read)
 	case *pdpb.KeptCall_Discard:
-		if s := all.holderOf(request.Discard.Name); s != nil { // or else the call is a retry
+		if s := all.holderOf(request.Discard.Name); s != nil { // if no source has the copy, the call is a retry
 			err = s.Discard(request.Discard.Name)
 		}
 	default:

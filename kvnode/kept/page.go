@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// pageBytes ends a page. Its last record can add the size of the largest value.
+	// pageBytes is the size at which a page is full. The last record can exceed it by up to the size of the largest
+	// value.
 	pageBytes = 1 << 20
 	// recordOverheadBytes is the memory of a record beside its key and value.
 	recordOverheadBytes = 128
@@ -23,7 +24,7 @@ const (
 type space struct {
 	view engine.View
 	rows engine.Iterator
-	// lost says that damage hides all its further keys.
+	// lost says that damage has made all remaining keys of this space unreadable.
 	lost bool
 }
 
@@ -34,9 +35,9 @@ type pageBuilder struct {
 	bytes  int
 }
 
-// readPage reads the keys of all views in ascending order, from a cursor on. Nothing writes to a kept copy,
-// so its pages fit together without a snapshot. They include expired keys, which a restore skips.
-// The copy may be the last one, so damage costs only the keys that it hides.
+// readPage reads the keys of all views in ascending order, starting at a cursor. Nothing writes to a kept copy, so
+// its pages are consistent without a snapshot. They include expired keys, which a restore skips. readPage skips
+// damaged blocks instead of failing, because this may be the last copy of the data.
 func readPage(views []engine.View, from *pdpb.KeptCursor) (*pdpb.ReadKeptCopyResponse, error) {
 	b := &pageBuilder{page: &pdpb.ReadKeptCopyResponse{}}
 	defer b.close()
@@ -75,7 +76,7 @@ func (b *pageBuilder) close() {
 	}
 }
 
-// lowest returns the first space that has the next key, or nil at the end.
+// lowest returns the space whose iterator is at the lowest key, or nil at the end. In a tie the first space wins.
 func (b *pageBuilder) lowest(reached []byte) (lowest *space, err error) {
 	for i := range b.spaces {
 		s := &b.spaces[i]
@@ -141,7 +142,7 @@ func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err
 	return next, nil
 }
 
-// pass moves all spaces beyond a key.
+// pass advances each iterator that is at the given key.
 func (b *pageBuilder) pass(key []byte) {
 	for _, s := range b.spaces {
 		if s.rows.Valid() && bytes.Equal(keys.UserKey(s.rows.Key()), key) {
@@ -152,7 +153,7 @@ func (b *pageBuilder) pass(key []byte) {
 
 var errLoading = errors.New("the collection was still being loaded")
 
-// dumpPiece returns an encoded piece.
+// dumpPiece returns the encoded part of a collection that starts at an offset.
 func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) ([]byte, error) {
 	op := collection.DumpOp(offset)
 	result, err := collection.Run(&op, collection.Stored{

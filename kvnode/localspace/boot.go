@@ -14,8 +14,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A supervisor restarts a store at once, so whatever one start finds out about its directory must
-// reach the next one. The boot record carries it: the ancestors, a refusal, and a loss of synced data.
+// A supervisor restarts a store at once, so anything that one start learns about the data directory must be saved for
+// the next start. The boot record saves the directory's earlier boots, any refusal of it as an old copy, and any loss
+// of synced data.
 
 // Start is what a process knows when it opens the local space.
 type Start struct {
@@ -31,8 +32,9 @@ type Start struct {
 	RestoreAs ident.ClusterID
 }
 
-// skippedBoots is how far an old copy that rejoins jumps beyond the boot that its witness had seen.
-// That witness may have missed some restarts, whose replica IDs must not be used again (R2).
+// skippedBoots applies when a store rejoins on an old copy of its directory. The store's boot number jumps this far
+// beyond the last boot known to the process that refused it. That process may have missed some restarts, whose
+// replica IDs must not be used again (R2).
 const skippedBoots = 1000
 
 // begin syncs the record of this boot.
@@ -78,7 +80,8 @@ func (l *Records) begin(start Start) error {
 	return nil
 }
 
-// readFormer finds the last boot that resumed the logs, by default the previous one.
+// readFormer sets l.Former to the last boot that got as far as resuming the Raft logs. By default that is the
+// previous boot.
 func (l *Records) readFormer(b engine.Batch, previous *localpb.Boot) error {
 	l.Former = &localpb.Boot{}
 	known, err := l.read(formerKey, l.Former)
@@ -89,11 +92,11 @@ func (l *Records) readFormer(b engine.Batch, previous *localpb.Boot) error {
 	return err
 }
 
-// restoreAs moves the store to another cluster, and returns the record from which its boots go on there.
+// restoreAs moves the store to another cluster, and returns the record to use as its previous boot there.
 //
-// The other stores may have been copied later, and know of votes, entries and boots that this directory
-// lacks. So no replica keeps its ID: the tails are dropped, and the log files name the former cluster. A
-// witness then has nothing to protect, and accepts the store because it lists no ancestors.
+// The other stores may have been copied later, and know of votes, entries and boots that this directory lacks. So no
+// replica keeps its ID: the saved log tails are dropped, and the log files belong to the former cluster. With new
+// IDs, the check for old copies is unnecessary. The store passes that check because it lists no earlier boots.
 func (l *Records) restoreAs(b engine.Batch, cluster ident.ClusterID, previous *localpb.Boot) (*localpb.Boot, error) {
 	l.Identity.Cluster = uint64(cluster)
 	put(b, identityKey, l.Identity)
@@ -144,8 +147,8 @@ func (l *Records) Suspect() error {
 	return errors.New(l.Boot.Suspect)
 }
 
-// PutResumed records that this boot has resumed the logs and noted their damage. The store may
-// announce itself once the batch is synced.
+// PutResumed records that this boot has resumed the Raft logs and recorded any damage to them. Once the batch is
+// synced, the store may announce this boot to other processes.
 func (l *Records) PutResumed(b engine.Batch, log metapb.RaftLog) {
 	resumed := proto.CloneOf(l.Boot)
 	resumed.RaftLog = log
@@ -168,14 +171,15 @@ func (l *Records) RecordSuspect(why error) error {
 	return l.save(bootKey, boot, true)
 }
 
-// RecordRefusal persists that a witness has recognised this directory as an old copy. Later starts
-// then fail even if that witness is down (R1).
+// RecordRefusal persists that a peer or the placement driver has recognised this directory as an old copy. Later
+// starts then fail even if that process is down (R1).
 func (l *Records) RecordRefusal(refusal *metapb.OldCopy) error {
 	l.bootRecord.Lock()
 	defer l.bootRecord.Unlock()
 	refused := proto.CloneOf(l.Boot)
 	refused.Refusal = proto.CloneOf(refusal)
 	refused.Refusal.SeenBoot = max(refusal.SeenBoot, l.Boot.Boot)
-	refused.Boot = ident.MaxBoot // releases up to 0.4 ignore the refusal, but do not start after this boot
+	// Releases up to 0.4 ignore the recorded refusal, but the maximum boot number keeps them from starting.
+	refused.Boot = ident.MaxBoot
 	return l.save(bootKey, refused, true)
 }

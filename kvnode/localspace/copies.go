@@ -16,7 +16,7 @@ import (
 
 // Copy is the data of one shard in a store's database.
 type Copy struct {
-	// State is what package coverage judges.
+	// State is the input from which package coverage decides whether the copy may be deleted.
 	State *metapb.CopyState
 	Space engine.Space
 	Bytes uint64
@@ -26,8 +26,8 @@ type Copy struct {
 	Ended bool
 }
 
-// Inventory lists the copies in a database that no store runs on: those of replicas first, and then the
-// kept ones. It writes nothing.
+// Inventory lists the copies of shard data in a database that no store is running on. The replicas' copies come
+// first, followed by the copies that are kept for an administrator. It writes nothing.
 func Inventory(e engine.Engine) ([]Copy, error) {
 	view, err := e.View(engine.Local)
 	if err != nil {
@@ -76,7 +76,7 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 		return Copy{}, fmt.Errorf("shard %d: %w", row.Shard.Id, err)
 	}
 	last := state.Applied
-	if conf.End != nil { // later entries have no effect
+	if conf.End != nil { // entries after the shard's end have no effect
 		c.Ended, last = true, conf.End.At
 	}
 	acknowledged, err := l.acknowledgedIndex(row, &state)
@@ -87,8 +87,8 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 	return c, err
 }
 
-// acknowledgedIndex returns how far clients may have been answered (R64). That is all that the replica has
-// applied, unless it followed a leader that reports its syncs.
+// acknowledgedIndex returns the highest log index that may have been acknowledged to clients (R64). That is the
+// replica's applied index, unless the replica followed a leader that reports how far it has synced.
 func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
 	followed := state.LastLeader.Term == state.Applied.Term && state.LastLeader.Leader.Store() != ident.PeerID(row.Peer).Store()
 	if !followed || state.Level < level.Repair {

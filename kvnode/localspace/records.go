@@ -19,8 +19,8 @@ type Records struct {
 
 	Identity *localpb.Identity
 	Boot     *localpb.Boot
-	// Former is the last boot that resumed the logs, nil if none did. A boot that ended before that step has not
-	// recorded the damage of a power loss.
+	// Former is the last boot that got as far as resuming the Raft logs, or nil. Boots that ended earlier do not
+	// count, because they have not recorded the damage of a power loss.
 	Former *localpb.Boot
 	// Found is the boot record and the sequence number with which this start found the database.
 	Found *metapb.BootMark
@@ -73,8 +73,8 @@ func (l *Records) SetDurability(created *metapb.Durability, plan *metapb.Durabil
 	l.plan = plan
 }
 
-// SetReads sets the read mode that the cluster was created with; Admit persists it. Only a plan can
-// override it after admission, because leases depend on all stores.
+// SetReads sets the read mode that the cluster was created with; Admit persists it. After admission only a
+// cluster-wide DurabilityPlan can change the mode, because leases depend on all stores.
 func (l *Records) SetReads(r *metapb.Reads) error {
 	switch {
 	case l.Identity.Store == 0:

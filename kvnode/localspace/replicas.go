@@ -107,7 +107,8 @@ func (l *Records) Suspensions() (map[ident.ShardID]*localpb.Suspension, error) {
 	return byShard[localpb.Suspension](l, suspensionPrefix)
 }
 
-// PutAcknowledged records how far a shard's leader has synced, and so may have answered clients (R64).
+// PutAcknowledged records the index up to which a shard's leader has synced. The leader may have acknowledged writes
+// up to that index (R64).
 func PutAcknowledged(b engine.Batch, shard ident.ShardID, a *localpb.Acknowledged) {
 	a.Format = Format
 	put(b, numberedKey(acknowledgedPrefix, uint64(shard)), a)

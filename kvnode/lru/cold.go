@@ -1,7 +1,7 @@
 package lru
 
-// ColdKeys describes the keys that a sweep would evict next, as its last step has found them. It does not see
-// later uses of these keys. They therefore seem older and older, until a router asks the shard for another step.
+// ColdKeys describes the keys that a Sweep would evict next, as of the last call of Choose. Later uses of these keys
+// do not update it. The keys therefore seem ever older, until a router asks the shard for another eviction step.
 type ColdKeys struct {
 	// Scanned is false until the sweep has read enough keys to tell.
 	Scanned bool
@@ -26,15 +26,16 @@ func (st *step) coldKeys(victims int) ColdKeys {
 	return cold
 }
 
-// nextVictimsUse estimates when the next victims were last used, in the unit of Table.lastUse. Other shards stop
-// evicting while this one reports much older keys. So if the steps do not find the old keys that the sample
-// promises, the estimate stops relying on the sample after maxEffort.
+// nextVictimsUse estimates when the next keys to evict were last used, in the unit of Table.lastUse. The estimate
+// must not stay too old, because other shards stop evicting while this shard reports much older keys. So it ignores
+// the sweep's sample once the sweep has spent maxEffort and has not found the old keys that the sample predicts.
 func (st *step) nextVictimsUse(victims int) uint64 {
 	rest := st.candidates[victims:]
 	switch {
 	case st.stopped && st.cold.Keys > 0: // more such keys will follow, even if they are too rare for the sample
 		return min(st.threshold.lastUse, st.goal.latestUse())
-	case st.stopped && victims == 0 && st.sweep.effort < maxEffort && st.threshold != rank{}: // the rows may be hot neighbours
+	// The rows of this step may be a run of recently used keys, which is not typical of the cache.
+	case st.stopped && victims == 0 && st.sweep.effort < maxEffort && st.threshold != rank{}:
 		return st.threshold.lastUse
 	case len(rest) > 0:
 		return rest[0].rank.lastUse

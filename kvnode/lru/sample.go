@@ -4,9 +4,9 @@ import "slices"
 
 const sampleSlots = 256
 
-// sample is a uniform sample of the keys that a sweep has passed. The hash of a key selects a slot, and each
-// slot keeps the key with the lowest hash, so no position in the cache is preferred. A key that was deleted
-// leaves it after two laps.
+// sample is a uniform sample of the keys that a sweep has passed. The hash of a key selects a slot, and each slot
+// keeps the key with the lowest hash, so no position in the cache is preferred. A deleted key leaves the sample after
+// two full passes over the cache (laps).
 type sample [sampleSlots]sampled
 
 // sampled is one slot of a sample. It is empty while its version is zero.

@@ -12,15 +12,16 @@ import (
 const (
 	// MaxVictims bounds the result of one step.
 	MaxVictims = 1024
-	// A step reads at least minRows, so that a small cache is ranked whole. It ends at maxRows or
-	// maxReadBytes, because other shards wait for it.
+	// One call of Choose reads at least minRows, so that it ranks all keys of a small cache. It stops at maxRows or
+	// maxReadBytes, because other shards are waiting.
 	minRows      = 256
 	maxRows      = 4096
 	maxReadBytes = 4 << 20
 	// A key is cold if it is in the oldest 1/coldPart of its cache.
 	coldPart = 4
-	// The effort of a sweep is the number of rows that it has read, plus one for each effortBytes of their size.
-	// After maxEffort without a victim, a step takes the oldest 1/fallbackPart of its rows, cold or not.
+	// The effort of a sweep is the number of rows that it has read, plus one for each effortBytes of their size. If
+	// the effort reaches maxEffort without a key to evict, Choose evicts the oldest 1/fallbackPart of the rows that
+	// it has just read, even if they are not cold.
 	effortBytes  = 4 << 10
 	maxEffort    = 4 * maxRows
 	fallbackPart = 16
@@ -53,10 +54,11 @@ func (a Amount) covers(need Amount) bool {
 	return a.Keys >= MaxVictims || a.Keys >= need.Keys && a.Bytes >= need.Bytes
 }
 
-// Goal is what one step should evict. A step that needs nothing only renews the sweep's ColdKeys.
+// Goal is what one call of Choose should evict. If Need is zero, the call only refreshes the sweep's ColdKeys.
 type Goal struct {
 	Need Amount
-	// Keys that were used in the MinIdleMs before NowMs stay, because other shards have older ones.
+	// A key that has been idle for less than MinIdleMs at the time NowMs is not evicted, because other shards have
+	// older keys.
 	NowMs, MinIdleMs uint64
 }
 
@@ -78,7 +80,7 @@ type Sweep struct {
 	next   []byte // where the next step begins; nil at the first key
 	lap    uint64
 	sample *sample // nil before the first step, because a cache may never fill
-	// warm is set once the sample has seen a lap, or has reached maxEffort.
+	// warm says that the sample is usable: the sweep has passed all keys once, or has reached maxEffort.
 	warm bool
 	// effort is the work of reading since the last victim; see effortBytes.
 	effort int
@@ -104,7 +106,7 @@ type step struct {
 	sweep *Sweep
 	table *Table
 	goal  Goal
-	// threshold is the rank of the newest cold key. It counts only while the sweep is warm.
+	// threshold is the rank of the newest key that counts as cold. It is valid only once Sweep.warm is set.
 	threshold rank
 
 	candidates      []candidate

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// bucketSlots fill one cache line.
+	// bucketSlots is chosen so that a bucket fills one CPU cache line.
 	bucketSlots = 8
 	slotBytes   = 8
 	// A slot has the high bits of a key's hash, and below them a time. 2^40 ms are 34 years.

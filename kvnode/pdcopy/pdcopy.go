@@ -18,7 +18,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Copy is safe for concurrent use. The messages that it holds are replaced, never modified.
+// Copy is a store's copy of the placement driver's records. It is safe for concurrent use. The messages that it holds
+// are replaced, never modified.
 type Copy struct {
 	file file
 	log  *slog.Logger
@@ -27,14 +28,14 @@ type Copy struct {
 
 	mu            sync.Mutex
 	latest, saved *pdpb.RecordsCopy
-	// settled is closed once the disk holds nothing older than latest.
+	// settled is closed once the file on disk either matches the latest field or has been removed.
 	settled chan struct{}
-	// overdue: Apply has waited in vain, and the file has not changed since.
+	// overdue says that Apply has timed out waiting for a write, and that the file has not changed since.
 	overdue bool
 }
 
-// Open reads the copy in a data directory. One that is damaged, or belongs to another directory ID,
-// counts as none: the placement driver sends it again.
+// Open reads the copy of the records in a data directory. A file that is damaged or has another directory ID is
+// ignored, and the placement driver sends the records again.
 func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 	c := &Copy{file: file{dataDir, directoryID}, log: log, changed: make(chan struct{}, 1), settled: make(chan struct{})}
 	stored, err := c.file.read()
@@ -49,10 +50,12 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 	return c
 }
 
-// Apply applies the update in a heartbeat response, which is nil from a driver of an older release. The store
-// may follow the response's instructions only once the disk has no older copy. Apply waits up to timeout for
-// that, and reports whether it has happened. It waits only once for a write that hangs, because later responses,
-// which may hold leader transfers, would queue up.
+// Apply applies the update in a heartbeat response. A driver of an older release sends nil. The store may follow the
+// response's instructions only once the disk has no outdated copy. Apply waits for that, within the timeout, and
+// reports whether it has happened.
+//
+// After one timeout, Apply does not wait for the same write again. Waiting would delay later responses, which may
+// hold leader transfers.
 func (c *Copy) Apply(update *pdpb.RecordsCopy, timeout time.Duration) bool {
 	settled, overdue := c.apply(update)
 	if timeout == 0 || overdue {
@@ -91,8 +94,8 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 	return c.settled, c.overdue
 }
 
-// updated returns the copy that results from an update, or the argument was if nothing changes. A stream begins
-// with a whole copy, and its updates arrive in order.
+// updated returns the result of applying an update to a copy, or the same copy if nothing changes. A heartbeat stream
+// begins with a whole copy, and its updates arrive in order.
 func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	switch {
 	case update == nil && was.Version != 0 && !was.Abandoned:
@@ -144,8 +147,9 @@ func (c *Copy) Run(ctx context.Context, saved func()) {
 	}
 }
 
-// save writes the latest copy. If that fails, it removes the file: a store with a full disk must still follow
-// the instructions that empty it, and a missing file, unlike an outdated one, cannot mislead a rebuild.
+// save writes the latest copy, and removes the file if the write fails. A missing file, unlike an outdated one,
+// cannot mislead a rebuild of the placement drivers. A store with a full disk can therefore go on to follow the
+// instructions that free its space.
 func (c *Copy) save() error {
 	c.mu.Lock()
 	latest, settled := c.latest, c.settled

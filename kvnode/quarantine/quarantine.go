@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// maxSets is per kind, so that frequent repairs do not displace rare ones.
+	// maxSets is how many sets of files are kept for each kind of repair. The limit is per kind, so that frequent
+	// repairs do not displace the files of rare ones.
 	maxSets = 3
 	// reserveBytes of the disk stay free, so that the store can still start.
 	reserveBytes = 64 << 20
@@ -37,7 +38,7 @@ type Dir struct {
 	measure func(path string) (diskspace.Space, error)
 }
 
-// In returns the quarantine of a data directory. It is created with its first set.
+// In returns the quarantine of a data directory. The subdirectory is created when files are first kept.
 func In(dataDir string, log *slog.Logger) *Dir {
 	return &Dir{path: filepath.Join(dataDir, "quarantine"), log: log, measure: diskspace.Of}
 }
@@ -69,7 +70,8 @@ func (d *Dir) keep(kind, cause string, files []string) (name string, err error) 
 	if err != nil {
 		return "", err
 	}
-	// A crash loop repeats its repair, which must not displace the other sets.
+	// Do not save the same files twice in a row. A crash loop repeats its repair, and the duplicates would displace
+	// older sets.
 	if len(sets) == 0 || !strings.HasSuffix(sets[len(sets)-1], sum) {
 		added := fmt.Sprintf("%s-%06d-%s", kind, serial+1, sum)
 		if err := d.add(added, cause, files, bytes); err != nil {

@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ballast is a file that holds disk space for the case that another program takes the reserve.
-// It grows with the data, so a small store has none. Its content is never read.
+// ballast is a file that occupies disk space, which the engine can free if another program fills the disk. It grows
+// with the data, so a small store has none. Its content is never read.
 type ballast struct {
 	config    *Config
 	fallocate func(fd int, mode uint32, offset, length int64) error
-	// breachedChecks counts the checks in a row that found the reserve breached.
+	// breachedChecks counts the consecutive checks that found less free space than Reserve.Breached.
 	breachedChecks int
 	// mustWrite is set if the file system cannot allocate space in advance. ZFS reports success, and
 	// makes a sparse file.
@@ -25,8 +25,8 @@ type ballast struct {
 
 func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") }
 
-// adjust fits the file to the size of the table files, or releases it. It waits before a release,
-// because a program that is still filling the disk would take that space too.
+// adjust sizes the ballast file according to the size of the table files, or releases its space if the disk is nearly
+// full. It waits before a release, because a program that is still filling the disk would take that space too.
 func (b *ballast) adjust(tableBytes uint64) {
 	c := b.config
 	space, err := c.measure(c.Dir)
@@ -71,7 +71,7 @@ func (b *ballast) targetBytes(tableBytes uint64) uint64 {
 	return min(max(tableBytes/tablesPerBallastByte, minBallastBytes), uint64(b.config.reserve))
 }
 
-// grow extends the file toward the target. The next check goes on if it ends earlier.
+// grow extends the file toward the target size. If it stops short, the next check continues.
 func (b *ballast) grow(size, target uint64) error {
 	f, err := os.OpenFile(b.path(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
@@ -90,7 +90,7 @@ func (b *ballast) grow(size, target uint64) error {
 		}
 		b.mustWrite = true
 	}
-	// The file system may compress any other content.
+	// Write random bytes, which the file system cannot compress.
 	if _, err := io.CopyN(f, rand.Reader, int64(min(target-size, ballastWriteBytes))); err != nil {
 		return err
 	}

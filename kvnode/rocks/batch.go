@@ -16,7 +16,7 @@ type batch struct {
 	image    *grocksdb.WriteBatch
 	families map[engine.Space]*family
 	counted  []counted // the cache counters of the written keys
-	last     *family   // of the latest write; most writes go where the one before went
+	last     *family   // last is the column family of the latest write. Consecutive writes usually go to the same family.
 	err      error     // set by a write to an unknown space
 	writes   int
 	bytes    int
@@ -77,7 +77,7 @@ func (b *batch) sample(among *tombstones, key []byte) {
 	}
 }
 
-// committed passes the writes that note has remembered to their families.
+// committed passes the writes that batch.note has recorded to their column families.
 func (b *batch) committed() {
 	for _, f := range b.families {
 		f.reclaimed.Store(false)

@@ -55,7 +55,7 @@ type collector struct {
 type metric struct {
 	desc *prometheus.Desc
 	kind prometheus.ValueType
-	read func() uint64 // called while the gate is held
+	read func() uint64 // called while Engine.gate is held
 }
 
 // Describe implements prometheus.Collector.
@@ -73,8 +73,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// read returns a value for each metric, or none if the engine is closed. The
-// gate keeps families in place meanwhile.
+// read returns a value for each metric, or none if the engine is closed. It holds Engine.gate, so no column family is
+// removed meanwhile.
 func (c *collector) read() []uint64 {
 	c.engine.gate.RLock()
 	defer c.engine.gate.RUnlock()
@@ -88,7 +88,7 @@ func (c *collector) read() []uint64 {
 	return values
 }
 
-// sum adds up one statistic over all spaces. The caller holds the gate.
+// sum adds up one statistic over all spaces. The caller holds e.gate.
 func (e *Engine) sum(of func(*family) uint64) uint64 {
 	e.mu.RLock()
 	families := slices.Collect(maps.Values(e.spaces))

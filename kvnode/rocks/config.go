@@ -20,15 +20,16 @@ type Config struct {
 	Dir string
 	// Log receives what the engine does on its own; by default it is discarded.
 	Log *slog.Logger
-	// Quarantine receives the write-ahead logs that Open cuts; by default none are kept.
+	// Quarantine receives copies of the write-ahead logs that Open truncates. By default no copies are kept.
 	Quarantine *quarantine.Dir
 	// NoCompactions lets a store with a damaged table file run while its data is saved.
 	NoCompactions bool
-	// DataLower <= key < DataUpper are the data keys of each space but Local: the
-	// engine counts them and keeps scans of them fast. By default all below 0xff.
+	// DataLower and DataUpper bound the data keys of each space except Local: DataLower <= key < DataUpper. The
+	// engine counts these keys and keeps scans of them fast. The default is all keys below 0xff.
 	DataLower, DataUpper []byte
-	// NodeLower <= key < NodeUpper are the nodes of collections. The engine frees the disk space of
-	// long runs of deleted ones without waiting for further writes. By default there are none.
+	// NodeLower and NodeUpper bound the keys that hold the nodes of collections: NodeLower <= key < NodeUpper. The
+	// engine frees the disk space of long runs of deleted nodes without waiting for further writes. By default the
+	// range is empty.
 	NodeLower, NodeUpper []byte
 
 	// BlockCacheBytes is the one cache that all families share, index and
@@ -47,17 +48,18 @@ type Config struct {
 	// replays it.
 	MaxTotalWALBytes uint64
 
-	// MaxFamilies is how many spaces there may be beside Local; 256. Each costs
-	// about 80 KiB, and making more blocks writes the longer, the more there are.
+	// MaxFamilies bounds the number of spaces besides Local. Default 256. Each is a column family and costs about 80
+	// KiB. The more families exist, the longer the creation of another blocks writes.
 	MaxFamilies int
-	// SpareFamilies is how many spaces are kept ready; 64. All that are missing are
-	// made together.
+	// SpareFamilies is how many empty column families are kept ready for new spaces. Default 64. Missing spares are
+	// created together.
 	SpareFamilies int
 
-	// MaxOpenFiles bounds the table files held open; half of the process's limit. -1 holds all.
+	// MaxOpenFiles bounds the table files held open. The default is half of the process's limit, and -1 means no
+	// bound.
 	MaxOpenFiles int
-	// BackgroundJobs is how many jobs run at once, one flush and the rest
-	// compactions; the number of usable cores, but 2 to 7.
+	// BackgroundJobs is how many RocksDB jobs run at once: one flush, and otherwise compactions. The default is the
+	// number of usable cores, clamped to between 2 and 7.
 	BackgroundJobs int
 
 	// Only tests set the rest.
@@ -66,8 +68,8 @@ type Config struct {
 	measure    func(dir string) (diskspace.Space, error)
 }
 
-// maxBackgroundJobs keeps RocksDB, which gives a quarter of the jobs to flushes,
-// at one flush. Before version 8.7 a failed flush can delete the output of another.
+// maxBackgroundJobs ensures that only one flush runs at a time, because RocksDB gives a quarter of its jobs to
+// flushes. Before RocksDB 8.7, a failed flush can delete the output of a concurrent flush.
 const maxBackgroundJobs = 7
 
 func (c Config) withDefaults() Config {

@@ -23,7 +23,7 @@ import (
 // After each call that creates families, RocksDB writes the options of all families to a file
 // and parses it again, while writes wait. One call for many pays that once.
 func (e *Engine) createFamilies(names []string) ([]*grocksdb.ColumnFamilyHandle, error) {
-	if !memtable.Fits() { // create.cpp was compiled for the classes of another version, too
+	if !memtable.Fits() { // If the memtable was compiled for another version of RocksDB, so was create.cpp.
 		return e.createFamiliesSingly(names)
 	}
 	cNames := make([]*C.char, len(names))
@@ -60,8 +60,8 @@ func (e *Engine) createFamiliesSingly(names []string) ([]*grocksdb.ColumnFamilyH
 	return handles, nil
 }
 
-// wrapped returns the field in which an object of grocksdb holds its object of the C API.
-// grocksdb does not export it. If an upgrade renames it, every test of this package panics.
+// wrapped returns the address of the unexported field in which a grocksdb object holds its C pointer. If an upgrade
+// of grocksdb renames the field, every test of this package panics.
 func wrapped[T grocksdb.DB | grocksdb.Options | grocksdb.ColumnFamilyHandle | grocksdb.Iterator](object *T) *unsafe.Pointer {
 	return (*unsafe.Pointer)(reflect.ValueOf(object).Elem().FieldByName("c").Addr().UnsafePointer())
 }

@@ -26,7 +26,8 @@ var (
 // of the store and of the engine.
 const ownFamilies = 0
 
-// readFault classifies the error of a read, and lists the family if it is damaged.
+// readFault classifies the error of a read. If the error means damage, it adds the column family to the list of
+// damaged families.
 func (f *family) readFault(doing string, cause error) error {
 	if !unreadable.MatchString(cause.Error()) {
 		return faultOf(doing, cause)
@@ -41,7 +42,8 @@ func (f *family) readFault(doing string, cause error) error {
 // writeFault classifies the error of a write. RocksDB also reports a failed compaction in this way, at the next
 // write.
 func (e *Engine) writeFault(doing string, cause error) error {
-	// The tables of an import are numbered from 1, so one can have the name of a live table.
+	// Do not treat an error in an import's staged tables as damage. They are numbered from 1, so a staged table can
+	// have the same name as a live table.
 	if !unreadable.MatchString(cause.Error()) || contains(cause, e.staged()) {
 		return faultOf(doing, cause)
 	}
@@ -63,7 +65,8 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	found := damage{Table: tableName.FindString(cause.Error()), Cause: cause.Error()}
 	var readErr error
 	found.Checksum, readErr = e.damaged.checksum(found.Table)
-	// Damage to the store's own records ends the whole store, so an I/O error counts only if it lasts.
+	// Damage to the store's own records makes the whole store unusable, so an I/O error counts as damage only if it
+	// persists.
 	lasts := found.Table != "" && (readErr != nil || contains(cause, "Corruption"))
 	if number == ownFamilies && !lasts {
 		return
@@ -76,8 +79,8 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	}
 }
 
-// checkOwnFamilies fails if the records of the store or the engine are damaged, unless the store runs only to
-// have its data saved.
+// checkOwnFamilies fails if the records of the store or the engine are damaged. It passes with NoCompactions, which
+// lets a damaged store run while its data is saved.
 func (e *Engine) checkOwnFamilies() error {
 	found, known := e.damaged.of(ownFamilies)
 	if !known || e.config.NoCompactions {

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// damagedName is the file that lists the damaged families. They cannot be a record in the
-// database, which takes no writes after a failed compaction.
+// damagedName is the file that lists the damaged column families. The list cannot be kept in the database, which
+// accepts no writes after a failed compaction.
 const damagedName = "DAMAGED"
 
 // damage is the first failure in a family.
@@ -34,8 +34,9 @@ type damageList struct {
 	families atomic.Pointer[map[uint32]damage] // replaced, never modified
 }
 
-// loadDamageList leaves out the families that are gone, and those whose table was removed or
-// repaired. It starts with an empty list if it cannot read one: the next failure restores it.
+// loadDamageList reads the list of damaged column families. It omits families that no longer exist, and those whose
+// damaged table was removed or repaired. An unreadable list counts as empty, because the next failure adds the family
+// again.
 func loadDamageList(dir string, families []string) *damageList {
 	d := &damageList{dir: dir}
 	var listed map[uint32]damage
@@ -60,13 +61,14 @@ func (d *damageList) of(number uint32) (damage, bool) {
 	return found, known
 }
 
-// add lists a family. After an error it is listed only until the process ends.
+// add records a column family as damaged. If saving the list fails, the record lasts only until the process ends.
 func (d *damageList) add(number uint32, found damage) error {
 	d.adding.Lock()
 	defer d.adding.Unlock()
 	next := map[uint32]damage{number: found}
 	maps.Copy(next, d.all())
-	// Another writer that finds the family listed may end the process, so the file comes first.
+	// Save the file before publishing the new list. Another writer that sees the family in the list may end the
+	// process.
 	defer d.families.Store(&next)
 	text, err := json.Marshal(next)
 	if err != nil {

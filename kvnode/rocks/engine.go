@@ -44,7 +44,7 @@ type Engine struct {
 	mu          sync.RWMutex // never held while RocksDB is called
 	spaces      map[engine.Space]*family
 	spares      []*family // empty, ready for CreateSpace
-	pendingDrop []*family // of dropped spaces, in the order of the drops
+	pendingDrop []*family // pendingDrop holds the column families of dropped spaces, in the order of the drops.
 	closed      bool      // set under upkeep, gate and mu
 
 	emptied *family // the pending drop being emptied; under familiesMu
@@ -145,7 +145,8 @@ func (e *Engine) write(image *grocksdb.WriteBatch, sync bool) error {
 	if sync {
 		o = e.options.sync
 	}
-	if e.delayed.Load() { // RocksDB sleeps 1 ms at a time, which --timer-slack would stretch
+	// A throttled write sleeps in RocksDB for 1 ms at a time, and --timer-slack would lengthen each sleep.
+	if e.delayed.Load() {
 		defer sched.SetTimerSlack(50 * time.Microsecond)()
 	}
 	if err := e.db.Write(o, image); err != nil {
@@ -178,7 +179,7 @@ func (e *Engine) flush() error {
 	return nil
 }
 
-// Close closes the store. What was not synced is in the page cache.
+// Close closes the database. Unsynced writes stay in the operating system's page cache.
 func (e *Engine) Close() error {
 	e.shortenReplay()
 	if err := e.close(); err != nil {
@@ -224,7 +225,7 @@ func (e *Engine) close() error {
 	return nil
 }
 
-// writable says why the engine takes no more writes. The gate is held.
+// writable returns an error if the engine accepts no more writes. The caller holds e.gate.
 func (e *Engine) writable() error {
 	if e.closed {
 		return engine.ErrClosed

@@ -42,8 +42,8 @@ func openError(dir string, err error) error {
 	return fmt.Errorf("rocks: open %s: %w", dir, err)
 }
 
-// unusable returns the error for a database that is too damaged to use. It names no remedy, because the node
-// then asks to be replaced, and adds the result of that.
+// unusable returns the error for a database that is too damaged to use. The error names no remedy, because the node
+// then asks to be replaced, and appends the outcome of that request.
 func unusable(dir string, cause error) error {
 	return fmt.Errorf("%w: %s: %w", engine.ErrUnusable, dir, cause)
 }

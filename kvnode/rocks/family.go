@@ -15,7 +15,7 @@ import (
 type family struct {
 	engine  *Engine
 	number  uint32       // the number in the family's name
-	space   engine.Space // the space that it holds; Local for a spare, too
+	space   engine.Space // space is the space that the family holds. A spare family has the value Local too.
 	handle  *grocksdb.ColumnFamilyHandle
 	refs    atomic.Int64 // includes the engine's own reference
 	dropped atomic.Bool  // its space was dropped; a batch may still hold the family

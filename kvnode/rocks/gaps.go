@@ -23,8 +23,8 @@ func trimLogs(dir string, copies *quarantine.Dir) (gap string, err error) {
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
 		return "", nil
 	}
-	// If the logs are intact, no lock is needed. Any other result may come from a process that is writing them, so
-	// it counts only when it is repeated under the lock.
+	// Scan without the database's lock first, which is enough if the logs are intact. An apparent gap may be caused
+	// by another process that is writing the logs, so it counts only if a second scan under the lock finds it too.
 	if prefix, err := wal.Scan(dir); err == nil && prefix.Whole() {
 		return "", nil
 	}

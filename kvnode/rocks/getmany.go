@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// scratches pools the buffers for reads. An allocation would weigh on calls with few keys, such as those of a
-// read over many shards.
+// scratches pools the buffers for reads. Allocating one would be a large part of the cost of a call with few keys,
+// which is typical of a read over many shards.
 var scratches = sync.Pool{New: func() any { return new([2 * usualBytes]byte) }}
 
 // GetMany reads hot keys from memory and the others from RocksDB, one by one.

@@ -17,7 +17,8 @@ import (
 // since. So once a write is visible, no reader gets the older value. Keys share write counters
 // by hash: a write costs two additions and also invalidates some unrelated entries.
 type hot struct {
-	values *fastcache.Cache // each value follows its key's write counter at the time of the read
+	// values holds the entries. Each is the key's write counter at the time of the read, followed by the value.
+	values *fastcache.Cache
 	seed   maphash.Seed
 	writes [1 << 16]atomic.Uint64
 }
@@ -62,8 +63,8 @@ func (h *hot) endWrite(keys []counted) {
 	}
 }
 
-// lookup appends the cached entry of a key, count prefix included. After a miss, read the
-// value and pass count to insert.
+// lookup appends a key's cached entry to a buffer. The entry is the value, prefixed with a write counter. After a
+// miss, the caller should read the value from RocksDB and call insert with the returned count.
 func (h *hot) lookup(to, name []byte, c counted) (value []byte, ok bool, count uint64) {
 	from := len(to)
 	to, ok = h.values.HasGet(to, name)
@@ -74,14 +75,15 @@ func (h *hot) lookup(to, name []byte, c counted) (value []byte, ok bool, count u
 	return to[:from], false, count
 }
 
-// insert caches a prefixed value that was read after lookup returned count.
+// insert caches a value, which is already prefixed with its write counter. count must come from a call of lookup
+// before the value was read.
 func (h *hot) insert(name, value []byte, count uint64) {
 	if count&unfinished == 0 {
 		h.values.Set(name, value)
 	}
 }
 
-// countBytes is the size of an entry's count prefix.
+// countBytes is the size of the write counter that precedes each cached value.
 const countBytes = 8
 
 func appendCounted(to []byte, count uint64, value []byte) []byte {

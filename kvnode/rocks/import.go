@@ -113,7 +113,8 @@ func (i *importer) Finish() (engine.Space, error) {
 			return 0, err
 		}
 	}
-	// The tables bypass the write-ahead log, so the mark must be durable before them.
+	// The ingested tables bypass the write-ahead log. So the record that assigns the column family to the space must
+	// be synced first.
 	s, err := i.engine.createSpace(math.MaxInt, i.engine.options.sync)
 	if err != nil || len(i.tables) == 0 {
 		return s, err
@@ -133,10 +134,11 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	o := grocksdb.NewDefaultIngestExternalFileOptions()
 	defer o.Destroy()
 	o.SetMoveFiles(true)
-	// A sequence number without a log record would look like a lost commit (R39a). Tables need
-	// none in a blank family.
+	// Do not let the ingestion use up a sequence number: without a log record, that would look like a lost commit
+	// (R39a). Tables that go into an empty column family need no sequence number.
 	o.SetAllowGlobalSeqNo(false)
-	o.SetSnapshotConsistency(false) // it would take a sequence number, and no snapshot reads a new space
+	// Snapshot consistency would use up a sequence number too, and no snapshot reads a new space.
+	o.SetSnapshotConsistency(false)
 	f.kept.beginCommit()
 	defer f.kept.endCommit()
 	if err := e.db.IngestExternalFileCF(f.handle, tables, o); err != nil {

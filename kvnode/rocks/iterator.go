@@ -16,17 +16,17 @@ type iterator struct {
 	family *family
 	read   *grocksdb.ReadOptions
 	walk   *grocksdb.Iterator
-	native unsafe.Pointer // walk's object of the C API
-	pinner runtime.Pinner // of the bounds, which RocksDB reads until the end
+	native unsafe.Pointer // the C object that the walk field wraps
+	pinner runtime.Pinner // pinner pins the bounds, which RocksDB reads for as long as the iterator exists.
 	lower  []byte
 	upper  []byte
 	empty  bool // no key is within the bounds; RocksDB does not accept such bounds
 	valid  bool
-	row    row // after the last move
+	row    row // the current row
 
 	// See keptIterators.
-	commits   uint64 // of the family, before the iterator was opened
-	readBytes int    // of values, since it was last opened
+	commits   uint64 // the family's commit count just before the iterator was opened
+	readBytes int    // bytes of values read since the iterator was last opened
 }
 
 var _ engine.Iterator = (*iterator)(nil)
@@ -49,8 +49,8 @@ func unopened(f *family) *iterator {
 	f.Retain()
 	it := &iterator{family: f, read: grocksdb.NewDefaultReadOptions()}
 	it.read.SetBackgroundPurgeOnIteratorCleanup(true) // a reader deletes no files
-	// An iterator of RocksDB 7.8.3 that honours range deletions silently drops a
-	// level whose next file it cannot read. No space needs them: see purgeRangeDeletions.
+	// Ignore range deletions. Otherwise an iterator of RocksDB 7.8.3 silently skips a level whose next file it cannot
+	// read. No space depends on range deletions: see purgeRangeDeletions.
 	it.read.SetIgnoreRangeDeletions(true)
 	return it
 }
@@ -76,7 +76,7 @@ func (it *iterator) bound(lower, upper []byte) {
 	}
 }
 
-// reopen gives a kept iterator new bounds. RocksDB reads them at each seek.
+// reopen gives new bounds to an iterator that was kept for reuse. RocksDB reads the bounds again at each seek.
 func (it *iterator) reopen(lower, upper []byte) {
 	it.valid, it.row, it.readBytes = false, row{}, 0
 	if len(lower) > cap(it.lower) || len(upper) > cap(it.upper) {

@@ -24,8 +24,8 @@ func newCountingIterator(f *family, within grocksdb.Range) countingIterator {
 	return s
 }
 
-// window visits the next windowKeys keys, beginning with the current one. It
-// returns the tombstones of all moves since the last window.
+// window visits up to windowKeys keys, beginning with the current key. It returns how many tombstones the iterator
+// has skipped since the previous call.
 func (s countingIterator) window(visit func(key []byte)) (tombstones uint64) {
 	for n := 0; n < windowKeys && s.Valid(); n++ {
 		visit(s.Key())

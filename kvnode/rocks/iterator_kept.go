@@ -5,15 +5,15 @@ import (
 	"sync/atomic"
 )
 
-// keptIterators are a family's closed iterators over data keys, for the next scans. A short scan
+// keptIterators is a column family's pool of closed iterators over data keys, which later scans reuse. A short scan
 // seeks once in every shard, and a new iterator costs more than that seek.
 //
-// An iterator shows the family as it was when it was opened. So it is used again only if no commit
-// to the family was in progress then, and none has begun since.
+// An iterator shows the family as of the moment when the iterator was opened. So it is reused only if no commit to
+// the family was in progress at that moment, and none has begun since.
 //
-// A kept iterator holds memtables, table files and a block of each level. So all are destroyed every
-// keepFor and by boundKept, their number is bounded, and none is kept while the block cache is full. They do not count
-// as holders of the family.
+// A pooled iterator pins memtables, table files and a block of each level. To limit that memory, expireKept (every
+// keepFor) and boundKept destroy all pooled iterators, their number is bounded, and none is pooled while the block
+// cache is full. Pooled iterators do not count as references to the family.
 type keptIterators struct {
 	// commits counts the commits that have begun and those in progress, in the same layout as a write counter in
 	// hot.go.
@@ -23,7 +23,7 @@ type keptIterators struct {
 	idle []*iterator
 }
 
-// lentIterator is one use of an iterator that may be kept. A second Close must not reach the next user.
+// lentIterator wraps a pooled iterator for one use, so that a second Close cannot affect the iterator's next user.
 type lentIterator struct{ *iterator }
 
 func (l *lentIterator) Close() {
@@ -39,7 +39,7 @@ func (l *lentIterator) Close() {
 	f.Release()
 }
 
-// iterateData returns a kept iterator with new bounds, or a new one.
+// iterateData returns an iterator over data keys. It reuses a pooled iterator if it can.
 func (f *family) iterateData(lower, upper []byte) *iterator {
 	f.engine.checkCache()
 	commits := f.kept.commits.Load()
@@ -71,7 +71,7 @@ func (f *family) takeKept() *iterator {
 	return it
 }
 
-// keep takes over an iterator that is being closed, if it can be used again and there is room.
+// keep adds an iterator that is being closed to the pool, if the iterator is reusable and the pool has room.
 func (f *family) keep(it *iterator) bool {
 	e, k := f.engine, &f.kept
 	current := it.commits&unfinished == 0 && it.commits == k.commits.Load()
@@ -88,7 +88,7 @@ func (f *family) keep(it *iterator) bool {
 	return true
 }
 
-// destroyKept destroys the iterators that are kept now.
+// destroyKept destroys the family's pooled iterators.
 func (f *family) destroyKept() {
 	f.kept.mu.Lock()
 	idle := f.kept.idle
@@ -100,16 +100,16 @@ func (f *family) destroyKept() {
 	}
 }
 
-// expireKept runs every keepFor.
+// expireKept destroys the pooled iterators of all families. It runs at intervals of keepFor.
 func (e *Engine) expireKept() {
 	if e.kept.Load() > 0 {
 		e.eachSpace((*family).destroyKept)
 	}
 }
 
-// boundKept is called before each write. It destroys the kept iterators whenever an eighth of the memtables'
-// budget has been written. The iterators pin memtables even after a flush, and this bounds the extra memory. The
-// caller holds the gate.
+// boundKept is called before each write. It destroys the pooled iterators whenever an eighth of the memtables' budget
+// has been written. The iterators pin memtables even after a flush, and this bounds the extra memory. The caller
+// holds e.gate.
 func (e *Engine) boundKept(bytes int64) {
 	if e.kept.Load() == 0 || e.keptOver.Add(bytes) < int64(e.config.DBWriteBufferBytes/8) {
 		return
@@ -139,7 +139,8 @@ func (b *batch) endCommit() {
 // and filters of level 0. The cache cannot evict such blocks, and would outgrow its size.
 func (e *Engine) CacheFull() bool { return e.cacheFull.Load() }
 
-// checkCache updates CacheFull now and then, and at each call while it is true.
+// checkCache refreshes the result of CacheFull once in checkCacheEvery calls, or at every call while the cache is
+// full.
 func (e *Engine) checkCache() {
 	if e.dataIterators.Add(1)%checkCacheEvery == 0 || e.CacheFull() {
 		e.cacheFull.Store(e.options.cache.GetPinnedUsage() > e.config.BlockCacheBytes/2)

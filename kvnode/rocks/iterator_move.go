@@ -54,7 +54,8 @@ const (
 	toPrev      movement = C.TO_PREV
 )
 
-// row is where an iterator stands. Key and value are RocksDB's memory, until the next move.
+// row is an iterator's current entry. Its key and value point into RocksDB's memory, and are valid until the next
+// move.
 type row struct {
 	key, value    []byte
 	valid, failed bool

@@ -17,7 +17,7 @@ import (
 
 // journalWriter is the part of a batch that writes records of the journal.
 type journalWriter struct {
-	end          int    // of the last record in the batch's image
+	end          int    // end is the offset in the encoded batch at which the last journal record ends.
 	record, blob []byte // scratch
 }
 
@@ -47,13 +47,13 @@ type journalIndex struct {
 	lastRead time.Time
 }
 
-// logIndex describes the first scanned bytes of a log.
+// logIndex locates the journal records in the part of one write-ahead log that has been scanned so far.
 type logIndex struct {
 	scanned int64
 	spans   map[engine.JournalStream][]journalSpan
 }
 
-// journalSpan is a part of a log in which the records of one stream continue each other.
+// journalSpan is a byte range of a write-ahead log in which one JournalStream has records with consecutive indexes.
 type journalSpan struct {
 	first, last uint64
 	from, to    int64
@@ -103,7 +103,8 @@ func (x *journalIndex) expire() {
 	}
 }
 
-// read returns the records from index on, in the newest span that has it.
+// read returns a stream's records from the given index on. It reads them from the newest journalSpan that contains
+// that index.
 func (x *logIndex) read(l walFile, s engine.JournalStream, index uint64) (records [][]byte, err error) {
 	if x.scanned < int64(l.bytes) {
 		x.scanned, err = wal.ScanJournal(l.path, x.scanned, math.MaxInt64, x.add)

@@ -16,12 +16,12 @@ import (
 // archiveDir is where RocksDB moves the write-ahead logs that it no longer needs.
 const archiveDir = "archive"
 
-// archive deletes archived write-ahead logs once the journal in them is of no more use (R62). RocksDB gives up a
-// log at any time by a flush, and all of them when it opens.
+// archive deletes archived write-ahead logs once the journal in them is of no more use (R62). RocksDB may archive a
+// log after any flush, and archives all logs when it opens.
 //
 // The logs that existed before the database was opened are called inherited. A recovery reads them, perhaps long
-// after the start and while other shards write. So they have a budget of their own, and do not age while the
-// store asks to keep them with HoldJournal.
+// after the start and while other shards write. So they have a budget of their own, and do not age while the store
+// asks to keep them with HoldJournal.
 type archive struct {
 	config *Config
 	held   atomic.Bool
@@ -41,7 +41,8 @@ type walFile struct {
 
 // listWALs lists the live and the archived logs, newest first. It skips what it cannot read.
 func listWALs(dir string) (logs []walFile) {
-	for _, sub := range []string{"", archiveDir} { // logs move in this order, so none is missed
+	// Read the live logs first, so that a log that is archived meanwhile is not missed.
+	for _, sub := range []string{"", archiveDir} {
 		entries, _ := os.ReadDir(filepath.Join(dir, sub))
 		for _, entry := range entries {
 			if !strings.HasSuffix(entry.Name(), ".log") {
@@ -83,8 +84,8 @@ type retention struct {
 	bytes uint64
 }
 
-// retentions returns the limits for the logs of this process and for inherited ones. They shrink as the disk
-// fills.
+// retentions returns the limits for the logs that this process has written, and for the logs that existed before it
+// started. The limits shrink as the disk fills.
 func (a *archive) retentions() (own, inherited retention) {
 	c := a.config
 	space, err := c.measure(c.Dir)

@@ -9,16 +9,16 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keyScan reads all data keys of a family into its sample, in short steps beside
-// the writes. On its way it finds the runs of tombstones from before the start.
+// keyScan rebuilds the sample of a keyCount. It reads all data keys of a column family in short steps, concurrently
+// with writes. It also finds runs of tombstones that are older than this process.
 type keyScan struct {
 	// Under keyCount.mu.
 	guess   uint64          // the count to report meanwhile
 	deleted map[uint64]bool // hashes deleted during the current step, whose iterator still sees the keys
 
-	// The loop owns the rest.
+	// The background loop that counts keys owns the remaining fields.
 	first, next []byte // the keys read so far are first <= key < next
-	keys        uint64 // their number
+	keys        uint64 // the number of keys read so far
 	retryAt     time.Time
 }
 
@@ -66,7 +66,7 @@ func (k *keyCount) beginStep() *keyScan {
 // keyScanStep is what one step has read.
 type keyScanStep struct {
 	hashes []uint64
-	guess  uint64 // 0 if there is no new one
+	guess  uint64 // a new estimate of the number of keys, or 0
 	last   bool
 }
 
@@ -103,7 +103,8 @@ func (scan *keyScan) read(f *family) (step keyScanStep) {
 	return step
 }
 
-// extrapolate scales the keys read so far by their share of the table files.
+// extrapolate estimates the total number of keys from the keys read so far and the fraction of the table files that
+// they occupy.
 func (scan *keyScan) extrapolate(f *family) uint64 {
 	sizes, err := f.engine.db.GetApproximateSizesCF(f.handle, []grocksdb.Range{
 		{Start: scan.first, Limit: scan.next}, {Start: scan.first, Limit: f.engine.config.DataUpper},

@@ -6,12 +6,14 @@ import "time"
 const (
 	// A store has a ballast file once its table files reach ballastFromBytes.
 	ballastFromBytes, tablesPerBallastByte = 32 << 20, 4
-	// minBallastBytes suffice to open a small store and to compact one piece.
+	// minBallastBytes is the smallest ballast file. Freeing it is enough to open a small store and to run one
+	// compaction of Config.pieceBytes.
 	minBallastBytes = 96 << 20
-	// ballastWriteBytes are added each second if the ballast must be written, which is too little to delay syncs.
+	// ballastWriteBytes is how much the ballast file grows each second on a file system that cannot preallocate. It
+	// is too little to delay syncs.
 	ballastWriteBytes = 4 << 20
-	// ballastReleaseChecks is how many checks in a row, a second apart, must find the reserve breached before the
-	// ballast is released.
+	// ballastReleaseChecks is how many consecutive checks, a second apart, must find less free space than
+	// Reserve.Breached before the ballast file is released.
 	ballastReleaseChecks = 5
 )
 
@@ -24,7 +26,7 @@ const (
 
 // For getmany.go.
 const (
-	// usualBytes is room for most keys and values.
+	// usualBytes is a buffer size that fits most keys and values.
 	usualBytes = 256
 	// largeBytes is the size from which a value is too large for the read cache.
 	largeBytes = 64 << 10
@@ -52,7 +54,8 @@ const (
 	maxKept         = 1024
 	// An iterator that has read more than maxKeptReadBytes is not kept, because its read-ahead buffers have grown.
 	maxKeptReadBytes = 32 << 10
-	// checkCacheEvery spreads the cost of a check, which locks each shard of the cache.
+	// checkCacheEvery is the number of iterator uses between two checks of the block cache's pinned memory. A check
+	// is expensive, because it locks each shard of that cache.
 	checkCacheEvery = 64
 )
 
@@ -74,12 +77,14 @@ const (
 
 // For memtables.go.
 const (
-	// memtableCheckBytes are written between two checks, each of which asks every family. A
-	// small budget is checked checksPerBudget times while it fills, or it would be overshot.
+	// memtableCheckBytes is how much is written between two checks of the memtables' size, each of which queries
+	// every column family. A small budget is instead checked checksPerBudget times while it fills, so that it is not
+	// overshot.
 	memtableCheckBytes, checksPerBudget = 1 << 20, 32
 	// entryOverheadBytes is about what a memtable and its index need beside key and value.
 	entryOverheadBytes = 48
-	// maxFlushWait lets a write proceed, and report the error, if the flush has failed.
+	// maxFlushWait bounds how long a write waits for a flush. If the flush has failed, the write then proceeds and
+	// reports the error.
 	maxFlushWait = time.Second
 	// flushPollInterval is needed because RocksDB's C API does not signal the end of a flush.
 	flushPollInterval = 2 * time.Millisecond
@@ -89,8 +94,8 @@ const (
 
 // For rangedeletions.go.
 const (
-	// purgeAttempts is the number of levels. An automatic compaction can move a file
-	// down unchanged, out of the reach of a manual one that has begun.
+	// purgeAttempts bounds the manual compactions that remove range deletions. One may not be enough, because an
+	// automatic compaction can meanwhile move a file down a level unchanged. So there is one attempt for each level.
 	purgeAttempts = 7
 )
 
@@ -104,13 +109,13 @@ const (
 
 // For recycle.go.
 const (
-	// Creating or removing a family blocks all writes, longer with more families, so CreateSpace
-	// and DropSpace avoid both. The family of a dropped space waits in pendingDrop until gcLoop
-	// empties it and makes it a spare. This happens even with enough spares, to free the disk
-	// space. Families that are too large, too many or damaged are removed instead, rarely enough
-	// to delay few writes.
-	// recycleEvery is how often the loop empties a family, and blockEvery how often
-	// it makes spares or removes a family.
+	// Creating or removing a column family blocks all writes, longer with more families, so CreateSpace and DropSpace
+	// avoid both. The family of a dropped space waits in pendingDrop until gcLoop empties it and makes it a spare.
+	// This happens even with enough spares, to free the disk space. Families that are too large, too many or damaged
+	// are removed instead, rarely enough to delay few writes.
+	//
+	// recycleEvery is how often gcLoop empties a family. blockEvery is how often it does work that blocks writes:
+	// creating spares or removing a family.
 	recycleEvery = time.Second
 	blockEvery   = time.Minute
 	// maxPendingDrops bounds pendingDrop. Beyond it, DropSpace removes a family at once.
@@ -121,8 +126,8 @@ const (
 const (
 	// manifestRoomBytes hold the MANIFEST and OPTIONS of 256 families.
 	manifestRoomBytes = 16 << 20
-	// Compactions are measured only while the disk has less than this multiple of the reserve free for each of
-	// them. With more, RocksDB stops writes before a level 0 outgrows the space.
+	// The engine measures its pending compactions only while the free disk space per concurrent compaction is below
+	// this multiple of the reserve. With more free space, RocksDB stops writes before level 0 can outgrow that space.
 	measureBelowReserves = 16
 )
 
@@ -137,10 +142,11 @@ const (
 	// level0Files is the number of files in level 0 that starts a compaction. Each file costs a scan one seek, and
 	// a get one check of a filter.
 	level0Files = 8
-	// capacityPerWALByte keeps level 0 of all families within an eighth of the disk.
+	// capacityPerWALByte is the minimum ratio of the disk's size to the write-ahead log's size. It keeps level 0 of
+	// all families within an eighth of the disk.
 	capacityPerWALByte = 8 * level0Files
-	// A table file takes 4 to 32 MiB, and the input of a compaction about a quarter of the reserve.
-	// RocksDB can exceed that bound by as much again.
+	// These ratios make a table file 4 to 32 MiB, and the input of a compaction about a quarter of the disk reserve.
+	// RocksDB can take up to twice that input.
 	tablesPerReserve, tablesPerPiece = 32, 8
 )
 
@@ -152,20 +158,20 @@ const (
 
 // For tombstones.go.
 const (
-	// A deleted key leaves a tombstone that each scan steps over until a compaction
-	// removes it, and RocksDB compacts only when enough is written. So commits note
-	// some of the keys that they delete, and a loop looks around each of these
-	// suspects and compacts the runs of tombstones that it finds. Deletions that are
-	// scattered among live keys cause no compaction.
+	// A deleted key leaves a tombstone that each scan steps over until a compaction removes it, and RocksDB compacts
+	// only when enough is written. So commits record a sample of their deleted keys, called suspects. A background
+	// loop scans around each suspect, and compacts the runs of tombstones that it finds. Deletions that are scattered
+	// among live keys cause no compaction.
 	//
-	// No scan reads the nodes of collections, but deleted ones keep their disk space for
-	// as long. Their runs are compacted only after a pause in the sampled deletions,
-	// because a busy queue writes enough for RocksDB's own compactions.
-	// longRun is how many tombstones in one window are worth a compaction. They
-	// cost a scan about a millisecond.
+	// No scan reads the nodes of collections, but deleted nodes also occupy disk space until a compaction. Their runs
+	// are compacted only after a pause in the sampled deletions, because a busy queue writes enough for RocksDB's own
+	// compactions.
+	//
+	// longRun is how many tombstones among windowKeys live keys are worth a compaction. They cost a scan about a
+	// millisecond.
 	longRun = 1000
-	// One of suspectEvery deleted keys is noted, which misses 1 in 2,500 of the
-	// shortest runs.
+	// One in suspectEvery deleted keys is sampled. The chance of missing a run of longRun tombstones is then 1 in
+	// 2,500.
 	suspectEvery = 128
 	maxSuspects  = 256
 
@@ -188,8 +194,9 @@ const (
 	journalIndexLife = 30 * time.Second
 	// maxJournalScratchBytes is the largest record whose memory serves the next one.
 	maxJournalScratchBytes = 2 << 20
-	// archiveAge exceeds the 30 s after which Linux writes back what a member has not synced. On a tight
-	// disk it still exceeds the 2 s by which a majority may lag (R52).
+	// archiveAge is how long an archived write-ahead log is kept. It exceeds the 30 s after which Linux writes back a
+	// replica's unsynced data. tightArchiveAge applies when disk space is short, and still exceeds the 2 s by which
+	// the syncs of a majority may lag (R52).
 	archiveAge, tightArchiveAge = time.Minute, 3 * time.Second
 	// inheritedAge is how long the logs from before the start are kept. It allows for a member whose machine starts
 	// later than the others.
@@ -200,7 +207,8 @@ const (
 const (
 	// walCheckEvery is short enough for the log not to outgrow the smallest reserve meanwhile.
 	walCheckEvery = 250 * time.Millisecond
-	// freePerWALByte leaves nearly all of the reserve to compactions.
+	// freePerWALByte is the ratio of free disk space to the size of the write-ahead log that a filling disk
+	// maintains. It leaves nearly all of the reserve to compactions.
 	freePerWALByte = 16
 	// maxClosingFlushWait bounds a shutdown. The next start replays what was not flushed.
 	maxClosingFlushWait = 10 * time.Second
@@ -208,6 +216,7 @@ const (
 
 // For manifest.go.
 const (
-	// recordManifestEvery is how long the loss of a flush's record can go unnoticed.
+	// recordManifestEvery is how often the MANIFEST's length and checksum are saved. The loss of MANIFEST records
+	// that are newer than the last save cannot be detected.
 	recordManifestEvery = 250 * time.Millisecond
 )

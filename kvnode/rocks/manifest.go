@@ -14,10 +14,10 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// RocksDB takes a MANIFEST that was cut short, or has a flipped bit in the length of a late record,
-// for one whose last write was torn. It then opens without the newest tables and deletes them, so
-// the data has a silent hole. The engine therefore records how much of the MANIFEST is durable,
-// with a checksum, and Open compares that before RocksDB changes anything (R47).
+// If a MANIFEST was truncated, or has a flipped bit in the length of a late record, RocksDB assumes a torn last
+// write. It then opens without the newest tables and deletes them, which silently loses data. The engine therefore
+// records the length and checksum of the MANIFEST's durable part. Open verifies them before RocksDB changes anything
+// (R47).
 
 // checksumName is the file that records the durable part of the MANIFEST: length, checksum and name of the
 // MANIFEST, and a checksum of these.
@@ -44,7 +44,8 @@ func (p *manifestPrefix) encode() []byte {
 	return binary.LittleEndian.AppendUint32(record, crc32.ChecksumIEEE(record))
 }
 
-// recordedPrefix returns false if the record is missing or is itself damaged.
+// recordedPrefix reads the saved length and checksum of the MANIFEST. It returns false if their file is missing or
+// damaged.
 func recordedPrefix(dir string) (manifestPrefix, bool) {
 	record, err := os.ReadFile(filepath.Join(dir, checksumName))
 	end := len(record) - crc32.Size
@@ -77,7 +78,7 @@ func checkManifest(dir string) error {
 	defer f.Close()
 	found := manifestPrefix{name: filepath.Base(f.Name())}
 	if found.name != want.name {
-		return nil // RocksDB has begun a new one since
+		return nil // RocksDB has since begun a new MANIFEST
 	}
 	if _, err := io.Copy(&found, io.LimitReader(f, want.length)); err != nil {
 		return unusable(dir, err)
@@ -88,7 +89,7 @@ func checkManifest(dir string) error {
 	return nil
 }
 
-// manifestRecorder keeps the record up to date.
+// manifestRecorder keeps the saved length and checksum of the MANIFEST up to date.
 type manifestRecorder struct {
 	mu       sync.Mutex
 	recorded manifestPrefix

@@ -26,14 +26,14 @@ type syncMark struct {
 	mu      sync.Mutex // serializes writes
 	file    *os.File
 	version uint64 // of the newest slot
-	noted   uint64 // the sequence number in it
+	noted   uint64 // the sequence number in the newest slot
 
 	// highest is the highest sequence number that this process has synced.
 	highest atomic.Uint64
 }
 
-// lostInGap is noted in place of a sequence number when a gap in the logs has
-// taken synced commits. No database reaches it, so every Open reports the loss.
+// lostInGap is stored in the syncMark in place of a sequence number when synced commits were lost in a gap of the
+// write-ahead logs. No database reaches this number, so every Open reports the loss.
 const lostInGap = math.MaxUint64
 
 // A slot holds version, sequence number and checksum. The slots are in different sectors.
@@ -44,7 +44,7 @@ const (
 
 func markPath(dir string) string { return dir + ".synced" }
 
-// openSyncMark opens the mark of the store in dir, or makes one that notes nothing.
+// openSyncMark opens the file with the last synced sequence number of the database in dir, or creates an empty one.
 func openSyncMark(dir string) (*syncMark, error) {
 	f, err := os.OpenFile(markPath(dir), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

@@ -81,8 +81,8 @@ func (e *Engine) sumOverSpaces(property string) (sum uint64) {
 	return sum
 }
 
-// eachSpaceUnderGate visits the family of each space. Callers that hold the gate use it instead of eachSpace,
-// whose lock they must not take.
+// eachSpaceUnderGate visits the column family of each space, for callers that hold e.gate. They cannot use eachSpace,
+// which would take e.upkeep in the wrong lock order.
 func (e *Engine) eachSpaceUnderGate(visit func(*family)) {
 	for _, s := range e.Spaces() {
 		if f, err := e.pin(s); err == nil {

@@ -23,13 +23,13 @@ const (
 	namePrefix = "s-"
 )
 
-// Records of the engine's own family. In format 1 the number of a space was that
-// of its family, and marks had no value.
+// The keys of the records in the engine's own column family. In format 1, a space had the same number as its family,
+// and the records under takenPrefix had no value.
 const (
 	formatKey   = "format"
 	format      = 2
 	serialKey   = "serial" // the number of the newest space
-	takenPrefix = "taken/" // + the name of a family in use: its mark
+	takenPrefix = "taken/" // takenPrefix plus a column family's name is the key of that family's familyMark.
 )
 
 // Open opens the store in c.Dir, and makes it if there is none. Its errors name
@@ -128,8 +128,8 @@ func checkEmptyDir(dir string) error {
 	return nil
 }
 
-// open opens the database and sorts its families: all are spares until start
-// has read which are taken.
+// open opens the database and its column families. They count as spare until Engine.start has read which of them hold
+// a space.
 func (e *Engine) open(names []string) error {
 	if err := e.checkOwnFamilies(); err != nil {
 		return err
@@ -148,7 +148,8 @@ func (e *Engine) open(names []string) error {
 		return openError(e.config.Dir, err)
 	}
 	e.db = db
-	e.archive.prune(time.Now()) // RocksDB has not synced the new names of the logs
+	// RocksDB has moved the logs to the archive without syncing their new names, which prune does.
+	e.archive.prune(time.Now())
 	e.spaces[engine.Local] = newFamily(e, 0, handles[0])
 	e.own = newFamily(e, 0, handles[1])
 	for i, name := range names[2:] {
@@ -223,8 +224,8 @@ func (e *Engine) flushOwnRecords() error {
 	return e.db.FlushCF(e.own.handle, o)
 }
 
-// classifyFamilies sorts the families into spaces, pending drops and spares, and deletes the
-// marks of families that no longer exist.
+// classifyFamilies sorts the column families into those that hold a space, those of dropped spaces, and spares. It
+// deletes the familyMark records of families that no longer exist.
 func (e *Engine) classifyFamilies() error {
 	marks, err := e.marks()
 	if err != nil {
@@ -240,7 +241,7 @@ func (e *Engine) classifyFamilies() error {
 			}
 		}
 		if !marked {
-			// A crash of a damaged disk can lose the mark and not the keys.
+			// After a crash, a damaged disk may have lost the family's mark but kept its keys.
 			if mark.taken, err = f.holdsKeys(); err != nil && !f.isDamaged() {
 				return err
 			}
@@ -273,7 +274,7 @@ type familyMark struct {
 	space engine.Space
 }
 
-// marks reads the marks by the numbers of their families, and the serial.
+// marks reads each familyMark, by family number. It also reads the stored number of the newest space.
 func (e *Engine) marks() (map[uint32]familyMark, error) {
 	it, err := e.own.Iterate([]byte(takenPrefix), []byte(takenPrefix+"\xff"))
 	if err != nil {

@@ -2,9 +2,9 @@ package rocks
 
 import "golang.org/x/sys/unix"
 
-// openFilesWithin returns how many table files stay open in a process that may open limit files.
-// A read of any other table must first open it and load its index. The other half of the limit is
-// for connections, logs and snapshots. The upper bound covers some terabytes.
+// openFilesWithin returns how many table files to keep open: half of the process's limit on open files. The other
+// half is for connections, logs and snapshots. A read of a closed table must first open it and load its index. The
+// upper bound covers some terabytes.
 func openFilesWithin(limit uint64) int {
 	const least, most = 64, 1 << 17
 	return int(min(max(limit/2, least), most))

@@ -38,8 +38,9 @@ func newOptions(c Config) *options {
 	return o
 }
 
-// newDBOptions returns the base options of the database. It turns preallocation off on a small disk. Each file
-// of the log would take the size of a full memtable, and a flush of several families would use up the reserve.
+// newDBOptions returns the base options of the database. It turns preallocation off on a small disk. With
+// preallocation, each write-ahead log file takes the size of a full memtable, and a flush of several families would
+// use up the disk reserve.
 func newDBOptions(c Config) *grocksdb.Options {
 	base := memtable.NewOptions()
 	if uint64(c.reserve) >= usualFamilies*smallMemtableBytes {
@@ -66,9 +67,9 @@ func (o *options) durability(c Config) {
 func (o *options) families(c Config) {
 	o.db.SetWriteBufferSize(c.FamilyWriteBufferBytes)
 	o.db.SetMaxWriteBufferNumber(4) // two would stop writes while one is flushed
-	// Each family that is written to holds a block. The default of 1 MiB would let a few
-	// dozen nearly empty memtables use up the budget. With this size, 256 families take an
-	// eighth of the smallest budget.
+	// The memtable of each family that is written to holds at least one arena block. With the default of 1 MiB, a few
+	// dozen nearly empty memtables would use up the budget. With this size, 256 families take an eighth of the
+	// smallest budget.
 	o.db.SetArenaBlockSize(16 << 10)
 	o.db.SetCompression(grocksdb.LZ4Compression)
 	o.db.SetLevelCompactionDynamicLevelBytes(true)
@@ -85,8 +86,8 @@ func (o *options) families(c Config) {
 	o.tables.SetFilterPolicy(grocksdb.NewBloomFilterFull(10))
 	o.tables.SetFormatVersion(5)
 	o.tables.SetChecksum(checksumXXH3) // Debian's CRC32C is in software
-	// Whole indexes and filters would save 2 to 6 us per get while they fit the cache. But once
-	// the data outgrows it, each get would read hundreds of KiB.
+	// Partition the indexes and filters. Unpartitioned ones would save 2 to 6 us per get while they fit the cache.
+	// But once they outgrow the cache, each get would read hundreds of KiB.
 	o.tables.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
 	o.tables.SetPartitionFilters(true)
 	o.db.SetBlockBasedTableFactory(o.tables)
@@ -96,12 +97,12 @@ func (o *options) families(c Config) {
 const checksumXXH3 = 4
 
 func (o *options) upkeep(c Config) {
-	o.db.SetDisableAutoCompactions(c.NoCompactions) // also turns off the stalls that wait for them
+	o.db.SetDisableAutoCompactions(c.NoCompactions) // This also turns off the write stalls that wait for compactions.
 	o.db.SetMaxOpenFiles(c.MaxOpenFiles)
 	o.db.SetMaxBackgroundJobs(c.BackgroundJobs)
 	o.db.SetBytesPerSync(1 << 20)         // no burst of dirty pages after a compaction
 	o.db.SetSkipStatsUpdateOnDBOpen(true) // a start reads no table it does not need
-	o.db.SetMaxManifestFileSize(64 << 20) // families that come and go fill it
+	o.db.SetMaxManifestFileSize(64 << 20) // creating and dropping families grows the MANIFEST
 	o.db.SetKeepLogFileNum(4)
 	o.db.SetMaxLogFileSize(min(16<<20, uint64(c.reserve)/64))
 	o.db.SetStatsDumpPeriodSec(0) // a dump grows with the families

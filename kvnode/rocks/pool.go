@@ -19,7 +19,8 @@ func (e *Engine) CreateSpace() (engine.Space, error) {
 	return e.createSpace(e.config.MaxFamilies, e.options.write)
 }
 
-// createSpace is CreateSpace with the given limit on the number of spaces, and options for the mark.
+// createSpace is like CreateSpace, but takes the maximum number of spaces, and the options for writing the
+// familyMark.
 func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.Space, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -32,7 +33,7 @@ func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.S
 		return 0, fmt.Errorf("%w: %s has %d, as many as max-replicas allows", engine.ErrSpaceLimit, e.config.Dir, most)
 	}
 	if len(e.spares) == 0 {
-		// An import may exceed the limit, at which no spares are due.
+		// Make at least one spare family. At MaxFamilies the target is zero, but an import may exceed that limit.
 		if err := e.makeSpares(max(1, e.targetSpares())); err != nil {
 			return 0, err
 		}
@@ -81,8 +82,8 @@ func (e *Engine) refill() (int, error) {
 	return missing, nil
 }
 
-// makeSpares makes families in one call, which blocks all writes about as long as one family
-// would. They need no record: a start takes each blank family without a mark for a spare.
+// makeSpares creates spare column families in one call, which blocks all writes about as long as creating a single
+// family would. Spares need no record: at a start, each empty family without a familyMark counts as a spare.
 func (e *Engine) makeSpares(count int) error {
 	if err := e.needManifestRoom(); err != nil {
 		return err

@@ -8,13 +8,12 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// purgeRangeDeletions compacts the family if it holds a range deletion.
-// Iterators ignore range deletions and would show the keys that one covers.
+// purgeRangeDeletions compacts the column family if it holds a range deletion. Iterators ignore range deletions, and
+// would show the deleted keys.
 //
-// Only emptying a family writes one. Earlier releases reuse a family whose
-// emptying was interrupted, and such a release may have run since the last
-// start, so each start asks the table files. The memtables are empty then:
-// RocksDB flushes what it recovers from its log.
+// A range deletion is written only to empty a family for reuse. Earlier releases reuse a family even if its emptying
+// was interrupted, and such a release may have run since the last start. So each start checks the table files. The
+// memtables need no check, because RocksDB flushes what it recovers from its log.
 func (f *family) purgeRangeDeletions() error {
 	c := &f.engine.config
 	for attempt := 0; ; attempt++ {

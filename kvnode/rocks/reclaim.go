@@ -20,7 +20,7 @@ type reclaimer struct {
 	restUntil time.Time
 }
 
-// step compacts each family that was written to since its last turn.
+// step compacts each column family that was written to since the reclaimer last visited it.
 func (r *reclaimer) step() {
 	e, began := r.engine, time.Now()
 	if began.Before(r.restUntil) {
@@ -30,7 +30,8 @@ func (r *reclaimer) step() {
 		e.ifOpen(e.deleteOrphans)
 	}
 	visited := map[engine.Space]bool{}
-	// A snapshot keeps the values that it sees. The store releases its snapshots when the disk is low.
+	// Do not compact while a snapshot exists, because the snapshot keeps old values alive. The store releases its
+	// snapshots when the disk is low.
 	for e.freeBelow(e.DiskReserve().Tight()) && e.snapshots.Load() == 0 {
 		s, found := r.next(visited)
 		if !found {

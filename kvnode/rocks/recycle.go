@@ -14,7 +14,8 @@ import (
 // droppedMark is the mark of a family whose space was dropped.
 const droppedMark = "dropped"
 
-// DropSpace removes a space permanently, by a synced mark. gcLoop frees its disk space later.
+// DropSpace removes a space permanently, by syncing a record that marks its column family as dropped. gcLoop frees
+// the disk space later.
 func (e *Engine) DropSpace(s engine.Space) error {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -75,8 +76,8 @@ func (e *Engine) recycle() (bool, error) {
 	}
 }
 
-// nextToEmpty returns an untried pending drop without readers, or nil. It sets e.emptied,
-// which protects the family from removal.
+// nextToEmpty returns the column family of a dropped space that has no readers and has not been tried yet, or nil. It
+// sets e.emptied, which protects the family from removal.
 func (e *Engine) nextToEmpty(tried []*family) (*family, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -113,14 +114,14 @@ func (e *Engine) reuse(f *family) error {
 	return nil
 }
 
-// empty makes a family blank without blocking writes. Files of the deeper levels are deleted
-// unread. It gives up if the rest exceeds maxRecycledBytes or must not be compacted.
+// empty deletes all data and tombstones of a column family without blocking writes. Files of the deeper levels are
+// deleted unread. It gives up if the remaining data exceeds maxRecycledBytes or must not be compacted.
 func (e *Engine) empty(f *family) (bool, error) {
 	if f.isDamaged() { // it may have been opened without compactions
 		return false, nil
 	}
-	// Flush the mark of the drop first. If damage to the write-ahead log destroyed it, the space would return
-	// empty, or with the data of the family's next space (R47).
+	// First flush the record that marks the space as dropped. If damage to the write-ahead log destroyed that record,
+	// the space would reappear, either empty or with the data of the family's next space (R47).
 	if err := e.flushOwnRecords(); err != nil {
 		return false, err
 	}

@@ -29,8 +29,8 @@ func (e *Engine) measureCompactions() {
 	e.compactionNeed.Store(sum)
 }
 
-// nextCompactions returns the size of the compaction of level 0, which cannot run in pieces, and
-// those of the first pieces that are due in the levels below.
+// nextCompactions returns the sizes of the family's next compactions: the compaction of level 0, which cannot be
+// divided, and the first pending compactions of the deeper levels.
 func (f *family) nextCompactions(maxPieces int) []uint64 {
 	level0 := f.level0CompactionBytes()
 	due := max(level0, f.property("rocksdb.estimate-pending-compaction-bytes")) - level0
@@ -55,9 +55,9 @@ func (f *family) level0CompactionBytes() (bytes uint64) {
 	return bytes
 }
 
-// checkRoom refuses a disk without room to flush the write-ahead log, as an open does.
-// Debian's RocksDB aborts in an assertion if the first write after an open fails, with a
-// message that names no remedy.
+// checkRoom fails if the disk lacks the space to flush the write-ahead log, which opening the database does. Without
+// this check, Debian's RocksDB would abort in an assertion when its first write fails, with a message that names no
+// remedy.
 func checkRoom(c Config) error {
 	logBytes := walBytesIn(c.Dir)
 	space, err := c.measure(c.Dir)
@@ -82,7 +82,7 @@ func (e *Engine) freeBelow(bytes uint64) bool { return e.needRoom(bytes) != nil 
 // MANIFEST, and before version 9.5 a failure there can leave RocksDB without one.
 func (e *Engine) needManifestRoom() error { return e.needRoom(manifestRoomBytes) }
 
-// needRoom returns ErrDiskFull if the disk is known to have fewer bytes free.
+// needRoom returns ErrDiskFull if the disk is known to have less than the given number of bytes free.
 func (e *Engine) needRoom(bytes uint64) error {
 	if space, err := e.config.measure(e.config.Dir); err == nil && space.Below(bytes) {
 		return fmt.Errorf("%w: %s: %d MiB are free and %d MiB are needed: make room on its file system",

@@ -27,7 +27,8 @@ func (c Config) withShape(disk diskspace.Space) Config {
 	}
 	c.MaxTotalWALBytes = cmp.Or(c.MaxTotalWALBytes, max(round, smallWALBytes))
 	c.FamilyWriteBufferBytes = cmp.Or(c.FamilyWriteBufferBytes, max(round/usualFamilies, smallMemtableBytes))
-	// The log bounds what a flush of all families or a compaction of level 0 writes.
+	// The reserve must be at least the size of the write-ahead log, because that size bounds the output of a flush of
+	// all families, or of a compaction of level 0.
 	c.reserve = cmp.Or(c.reserve, max(diskspace.ReserveOf(disk), diskspace.Reserve(c.MaxTotalWALBytes)))
 	c.tableBytes = cmp.Or(c.tableBytes, uint64(diskspace.ReserveOf(disk))/tablesPerReserve)
 	return c

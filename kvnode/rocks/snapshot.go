@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// snapshot is a sequence number of the database, and the family that is read at it. Flushes and
-// compactions keep the versions that it sees, in all families. So it holds no memtable and no file.
-// It does hold its family, which therefore is not emptied after a drop.
+// snapshot reads one column family at a fixed sequence number. It pins no memtable and no file. Instead, flushes and
+// compactions of all families preserve the versions that it can see. It does hold a reference to its family, which
+// therefore is not emptied after a drop.
 type snapshot struct {
 	family  *family
 	at      *grocksdb.Snapshot

@@ -14,12 +14,14 @@ func (e *Engine) endIdleStall() {
 	}
 	e.config.Log.Warn("RocksDB has stopped writes and runs no flush or compaction; scheduling compactions",
 		"remedy", "if this repeats, look for an error in "+e.config.Dir+"/LOG and restart the store")
-	// A suggestion recomputes what is due. No shard has this key, so it adds no work.
+	// Suggesting a compaction makes RocksDB recompute which compactions are due. No shard has this key, so the
+	// suggestion itself adds no work.
 	nothing := grocksdb.Range{Start: []byte{0xff}, Limit: []byte{0xff}}
 	e.eachSpace(func(f *family) { f.suggestCompaction(nothing) })
 }
 
-// stalledIdle does not take the gate, which a stall can block.
+// stalledIdle reports whether RocksDB has stopped writes while it runs nothing that would end the stall. It does not
+// take e.gate, which a stall can block.
 func (e *Engine) stalledIdle() bool {
 	e.upkeep.RLock()
 	defer e.upkeep.RUnlock()

@@ -20,8 +20,8 @@ type tombstones struct {
 	suspects [][]byte // a uniform sample of the keys passed to suspect
 	offered  int
 
-	// The loop owns the rest. Deletions that go on during a compaction leave a
-	// remainder, which is compacted when they end, however short it is.
+	// The loop that calls compactTombstones owns the remaining fields. If deletions continue during a compaction,
+	// they leave further tombstones. The loop compacts those when the deletions end, however few they are.
 	wasDeleting bool
 	unfinished  [][]byte // a key of each run that was compacted amid deletions
 }
@@ -46,10 +46,10 @@ func (t *tombstones) takeSuspects() [][]byte {
 	return keys
 }
 
-// compactTombstones is one step of the loop.
+// compactTombstones is one iteration of the background loop that compacts long runs of tombstones.
 func (e *Engine) compactTombstones(b *budget) {
 	if e.snapshots.Load() > 0 {
-		return // no family may lose a tombstone that is newer than a snapshot; the suspects wait
+		return // A compaction cannot drop tombstones that are newer than a snapshot, in any family. Try again later.
 	}
 	e.eachSpace(func(f *family) {
 		f.compactData(b)
@@ -74,8 +74,8 @@ func (f *family) compactData(b *budget) {
 	f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
 }
 
-// compactRuns compacts the runs of atLeast tombstones around keys. The keys that
-// the budget or the disk has no room for remain suspects.
+// compactRuns compacts the run of tombstones around each of the keys. atLeast is the minimum length of such a run. If
+// the time budget or the disk space runs out, the remaining keys are kept for a later attempt.
 func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *budget, burst time.Duration) {
 	if len(keys) == 0 {
 		return
@@ -101,9 +101,9 @@ func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *bu
 	}
 }
 
-// runAround returns the range from the live key before key to the end of the
-// first window without a long run, and its tombstones. It reports none if the
-// range is unreadable.
+// runAround returns the range of the run of tombstones around a key, and their number. The range starts at the
+// preceding live key, and ends with the first group of windowKeys live keys that has no long run of tombstones. The
+// number is zero if the range is unreadable.
 func (f *family) runAround(key []byte, within grocksdb.Range) (run grocksdb.Range, n uint64) {
 	s := newCountingIterator(f, within)
 	defer s.Close()

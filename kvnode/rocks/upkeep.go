@@ -36,7 +36,7 @@ func (e *Engine) startUpkeep() {
 	e.every(trimArenasEvery, trimArenas)
 }
 
-// every runs step now and then periodically, until the engine closes.
+// every runs step immediately, and afterwards once per period, until the engine closes.
 func (e *Engine) every(period time.Duration, step func()) {
 	e.loop.Go(func() {
 		ticker := time.NewTicker(period)
@@ -88,13 +88,14 @@ func (e *Engine) ifOpen(call func()) {
 	}
 }
 
-// budget paces one loop. Work runs up a debt that time pays off.
+// budget limits the share of time for which a background loop works. Work moves paidAt into the future, and the loop
+// pauses while paidAt is too far ahead.
 type budget struct{ paidAt time.Time }
 
-// allows reports whether the loop is less than burst of work ahead of its share.
+// allows reports whether the loop may do more work. burst is how much working time the loop may use beyond its share.
 func (b *budget) allows(burst time.Duration) bool { return time.Until(b.paidAt) < budgetShare*burst }
 
-// spend charges the work done since began.
+// spend charges the time that has passed since the work began.
 func (b *budget) spend(began time.Time) {
 	if b.paidAt.Before(began) {
 		b.paidAt = began

@@ -23,7 +23,7 @@ import (
 
 // CheckFiles implements engine.View.
 func (f *family) CheckFiles(lower, upper []byte) error {
-	if !memtable.Fits() { // verify.cpp was compiled for the classes of another version, too
+	if !memtable.Fits() { // If the memtable was compiled for another version of RocksDB, so was verify.cpp.
 		return errors.New("the store was built for another version of RocksDB, and cannot check table files: install that version")
 	}
 	for _, path := range f.tablesBeginningIn(lower, upper) {
@@ -47,8 +47,8 @@ func (f *family) tablesBeginningIn(lower, upper []byte) (paths []string) {
 	return paths
 }
 
-// checkTable reads with direct I/O, which neither uses nor changes the page cache. Some file systems lack
-// it, so a failure counts only if an ordinary read of the evicted file fails too.
+// checkTable verifies a table file with direct I/O, which neither uses nor changes the page cache. Some file systems
+// lack direct I/O. So after a failure it evicts the file from the page cache, and tries an ordinary read.
 func checkTable(path string) error {
 	if readTableBlocks(path, true) == nil {
 		return nil

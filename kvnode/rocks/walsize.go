@@ -22,7 +22,7 @@ func (e *Engine) fitWALToDisk() {
 	}
 }
 
-// shortenReplay spares the next start the replay of a long log.
+// shortenReplay flushes the memtables if the write-ahead log is long, so that the next start need not replay it.
 func (e *Engine) shortenReplay() {
 	if !e.releaseWALAbove(smallWALBytes) {
 		return

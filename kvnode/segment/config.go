@@ -15,8 +15,8 @@ type Owner struct {
 	Cluster   ident.ClusterID
 	Store     ident.StoreID
 	Directory [16]byte // drawn at random once, with the data directory
-	// OSBoot is the boot id of the operating system: see OSBoot. Memory does
-	// not outlive it. At most 64 bytes.
+	// OSBoot is the boot ID of the operating system (see the function OSBoot), at most 64 bytes. Files in memory do
+	// not survive a change of this ID.
 	OSBoot string
 }
 
@@ -25,13 +25,14 @@ type Options struct {
 	Path    string // made if missing, mode 0700
 	Owner   Owner
 	Boot    ident.Boot // the current boot of the store
-	Workers int        // one sequence of files each
+	Workers int        // each worker writes its own series of files
 	// Disk means that records are published only after fsync, and survive a power failure (R31).
 	Disk bool
-	// FormerPath is set if the previous boot ran with the opposite of Disk, and is where it kept its files.
-	// It may equal Path. Recover and Quarantine read there, and the caller removes those files later.
+	// FormerPath is where the previous boot kept its files. It is set only if the log is moving between memory and
+	// disk, and may equal Path. Recover and Quarantine read there, and the caller removes those files later.
 	FormerPath string
-	// Copies applies to a log on disk. A copy of a log in memory is always invalid.
+	// Copies says what to do if the files of a log on disk turn out to be copies. A copy of a log in memory is always
+	// invalid.
 	Copies CopyPolicy
 	// Quarantine receives the files of Dir.Quarantine; by default none are kept.
 	Quarantine *quarantine.Dir
@@ -41,8 +42,8 @@ type Options struct {
 	// share, or its writes wait for compaction. The daemon passes memory.LogFiles; zero means
 	// 256 MiB.
 	BudgetBytes int64
-	// CrowdedBytes is the size of a worker's files above which replicas are moved out of the
-	// oldest. Default half of its share.
+	// CrowdedBytes is the total size of a worker's files above which the worker frees its oldest file, by compacting
+	// or rewriting the logs in it. The default is half of the worker's share of BudgetBytes.
 	CrowdedBytes int64
 	// FileBytes is the size at which a file is rotated. Default 16 MiB, or an eighth of a worker's
 	// share if that is less, because space is freed in whole files.

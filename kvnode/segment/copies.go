@@ -11,8 +11,8 @@ import (
 type CopyPolicy int
 
 const (
-	// RefuseCopies reports the logs as lost and in Recovery.Copied, so that the store can stop
-	// before it discards entries.
+	// RefuseCopies reports the logs as lost, and also lists them in Recovery.Copied. The store can then stop before
+	// it discards any entries.
 	RefuseCopies CopyPolicy = iota
 	// UseCopies treats the files as the originals, and fails if they are incomplete.
 	UseCopies
@@ -40,7 +40,8 @@ func (p *CopyPolicy) Set(name string) error {
 // Type implements pflag.Value.
 func (CopyPolicy) Type() string { return "string" }
 
-// addCopied records the replicas of a sequence whose only flaw is that it was copied.
+// addCopied records the replicas found in one worker's files, if those files are intact but are copies of the
+// originals.
 func (r *Recovery) addCopied(sequence int, found *replay, policy CopyPolicy) {
 	r.add(found)
 	if policy == UseCopies {

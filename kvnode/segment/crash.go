@@ -39,7 +39,7 @@ func cutPower(path string, draw func(n int) int) error {
 	if loose := len(data) - promised; loose > 0 && draw(2) == 0 {
 		data[promised+draw(loose)] ^= 0x55
 	}
-	if draw(2) == 0 { // the length itself is synced only with what comes later
+	if draw(2) == 0 { // The published length in the header is persisted only by the next sync.
 		binary.LittleEndian.PutUint64(data[publishedAt:], published(0, sum))
 	}
 	return os.WriteFile(path, data, 0o600) // in place, because a new file would have another inode

@@ -94,7 +94,7 @@ func (p *parser) entries(r *record) {
 		return
 	}
 	first := p.uvarint()
-	// An entry takes 3 bytes at least: a count beyond that allocates nothing.
+	// An entry takes at least 3 bytes. Reject a count that cannot fit, before allocating memory for it.
 	if count > uint64(len(p.rest)/3) || first == 0 || first > math.MaxUint64-count {
 		p.fail()
 		return

@@ -19,7 +19,7 @@ import (
 // process can open it.
 type Dir struct {
 	options Options
-	// restoring guards lock while the writers run: each may have to make the directory again.
+	// restoring guards the lock field while the writers run, because any writer may have to recreate the directory.
 	restoring sync.Mutex
 	lock      *os.File
 }
@@ -35,7 +35,7 @@ func Open(o Options) (*Dir, error) {
 		return nil, err
 	}
 	if o.FormerPath != "" {
-		if err := makePrivate(o.FormerPath); err != nil { // a reboot removes one in memory
+		if err := makePrivate(o.FormerPath); err != nil { // a reboot removes a directory on a tmpfs
 			return nil, err
 		}
 	}
@@ -103,7 +103,8 @@ func (d *Dir) former() *Dir {
 	return &Dir{options: o}
 }
 
-// Quarantine keeps a copy of all segment files that the start has found. Call it before a sweep that removes unused logs.
+// Quarantine keeps a copy of all segment files that the start has found. Call it before Sweep or SweepAborted removes
+// logs that could not be used.
 func (d *Dir) Quarantine(cause string) error { return d.former().quarantine(cause) }
 
 func (d *Dir) quarantine(cause string) error {
@@ -125,8 +126,9 @@ func (d *Dir) HasLaterFiles() (bool, error) {
 	return slices.ContainsFunc(names, func(n fileName) bool { return n.boot >= d.options.Boot }), err
 }
 
-// SweepAborted removes all files but those of the boot in the manifest. Call it before Begin. The files
-// of failed starts would fill the file system, and later files can have names that this boot will need.
+// SweepAborted removes all files except those of the boot that the manifest names. Call it before Begin. Otherwise
+// the files of failed starts would fill the file system, and files with a later boot number could have names that
+// this boot needs.
 func (d *Dir) SweepAborted(v Manifest) error {
 	return d.remove(func(n fileName) bool { return n.boot != v.Boot })
 }
@@ -147,7 +149,7 @@ func RemoveFiles(path string) error {
 	return errors.Join(d.SweepAborted(Manifest{}), d.Close())
 }
 
-// MoveFiles is RemoveFiles after a copy to a quarantine.
+// MoveFiles copies the log's files to a quarantine, and then removes them as RemoveFiles does.
 func MoveFiles(path string, to *quarantine.Dir, cause string) error {
 	d := &Dir{options: Options{Path: path, Quarantine: to}}
 	if err := d.quarantine(cause); err != nil {
@@ -170,8 +172,8 @@ func (d *Dir) remove(goes func(fileName) bool) error {
 	return errors.Join(errs...)
 }
 
-// removeFile removes a file that may be gone already. The removal is not synced:
-// the store's record no longer names the file, so it may come back.
+// removeFile removes a file that may be gone already. The removal is not synced. The manifest no longer lists the
+// file, so it does no harm if a crash brings it back.
 func removeFile(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove a segment file that is no longer needed: %w", err)

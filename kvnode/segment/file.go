@@ -33,8 +33,7 @@ func parseName(s string) (n fileName, ok bool) {
 	return n, err == nil && n.String() == s
 }
 
-// file is one that a writer appends to. Its first page is mapped, its records
-// are not.
+// file is a segment file that a Writer appends to. Only its first page, the header, is memory-mapped.
 type file struct {
 	name      fileName
 	inode     uint64
@@ -45,7 +44,7 @@ type file struct {
 	published uint32 // bytes of records published
 }
 
-// createFile makes an empty file. On an error there is none.
+// createFile creates an empty segment file. After an error it leaves no file behind.
 func createFile(dir string, h header) (*file, error) {
 	name := fileName{h.boot, h.sequence, h.number}
 	path := filepath.Join(dir, name.String())
@@ -65,7 +64,7 @@ func createFile(dir string, h header) (*file, error) {
 	return f, nil
 }
 
-// format writes the header page, so that it is there, and maps it.
+// format writes the header page, which allocates its storage, and then maps that page.
 func (f *file) format(h header) error {
 	info, err := f.data.Stat()
 	if err != nil {
@@ -95,9 +94,10 @@ func (f *file) write(records []byte) error {
 	return nil
 }
 
-// publish makes the first n bytes of records valid for a recovery, and reports whether the header took the new
-// length. A copy-on-write file system needs a new block for the mapped page after each writeback, and raises
-// SIGBUS if it is full. A log on a disk can ignore that: its published length may lag.
+// publish writes n to the file's header, which makes the first n bytes of records valid for a recovery. It reports
+// whether that write succeeded. The write can raise SIGBUS on a full copy-on-write file system, which needs a new
+// block for the mapped page after each writeback. A log on disk can ignore the failure, because its published length
+// may lag.
 func (f *file) publish(n uint32) (ok bool) {
 	f.published = n
 	word := (*uint64)(unsafe.Pointer(&f.page[publishedAt]))

@@ -73,8 +73,8 @@ func (h *header) encode() ([]byte, uint32) {
 	return page, sum
 }
 
-// decodeHeader reads a first page and returns its checksum, with which the
-// checksums of the records begin.
+// decodeHeader decodes a file's first page. It also returns the header's checksum, which seeds the checksums of the
+// records.
 func decodeHeader(page []byte) (h header, sum uint32, err error) {
 	le := binary.LittleEndian
 	if len(page) < headerBytes {
@@ -126,7 +126,7 @@ func (h *header) differs(want *header) error {
 // published encodes a published length. The upper half is a checksum of the lower half;
 // without it, a flipped bit could silently shorten the log.
 func published(length, headerSum uint32) uint64 {
-	// crc32.Update would move the four bytes to the heap, once a turn.
+	// Compute the CRC inline, because crc32.Update would allocate the four bytes on the heap in every turn.
 	sum := ^headerSum
 	for rest, i := length, 0; i < 4; i++ {
 		sum = castagnoli[byte(sum)^byte(rest)] ^ sum>>8
@@ -135,7 +135,7 @@ func published(length, headerSum uint32) uint64 {
 	return uint64(^sum)<<32 | uint64(length)
 }
 
-// publishedLength reads the published word of a first page.
+// publishedLength reads the length of a file's valid records from its header page.
 func publishedLength(page []byte, headerSum uint32) (uint32, error) {
 	word := binary.LittleEndian.Uint64(page[publishedAt:])
 	if word != published(uint32(word), headerSum) {

@@ -14,12 +14,12 @@ type Holder struct {
 	Last uint64
 }
 
-// maxHolders is how many replicas one turn is asked to move.
+// maxHolders bounds the replicas that Holders returns, and so the logs that one turn compacts or rewrites.
 const maxHolders = 8
 
-// Holders returns up to maxHolders replicas that hold the oldest file, if that file should be
-// freed. To release it, compact the log up to Last or write its image. The result is valid until
-// the next call.
+// Holders returns up to maxHolders replicas that still need the oldest file, if that file should be freed. The caller
+// frees it by compacting each replica's log up to Holder.Last, or by writing the whole log again as an image. The
+// result is valid until the next call.
 func (w *Writer) Holders() []Holder {
 	if !w.oldestIsMissing() && !w.crowded() {
 		return nil
@@ -34,8 +34,8 @@ func (w *Writer) Holders() []Holder {
 	return w.holders[:min(len(w.holders), maxHolders)]
 }
 
-// oldestIsMissing reports whether the oldest needed file is abandoned while the current one is not, so that the
-// logs can be written again to the current file.
+// oldestIsMissing reports whether files have disappeared so that the oldest needed file is unusable, while the
+// current file is intact. The logs can then be written again to the current file.
 func (w *Writer) oldestIsMissing() bool {
 	return w.abandoned(w.oldestNeeded) && !w.abandoned(w.current.name.number)
 }
@@ -51,11 +51,11 @@ func (w *Writer) crowded() bool {
 	for _, t := range w.tracks {
 		needed += t.bytes()
 	}
-	// Up to one file's worth of obsolete data is in the current file, where images cannot free it.
+	// Up to one file's worth of obsolete data is in the current file, where rewriting the logs cannot free it.
 	return total-needed >= 2*w.dir.options.FileBytes
 }
 
-// Holds reports whether a replica still holds the oldest file.
+// Holds reports whether a replica still needs records in the oldest file.
 func (w *Writer) Holds(p ident.PeerID) bool {
 	t := w.tracks[p]
 	return t != nil && t.heldFile == w.oldestNeeded

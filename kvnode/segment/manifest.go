@@ -16,8 +16,8 @@ type Manifest struct {
 	Sequences []Span     // by worker
 }
 
-// Span names the files of one sequence, both ends included, and how far they
-// were written when it was made. The zero Span names none.
+// Span is the range of one worker's file numbers, both ends included. It also records how far the files had been
+// written. The zero Span names no files.
 type Span struct {
 	Oldest, Newest uint64
 	// Reached is a position that had been published when the span was recorded. If the files end before it, they
@@ -25,7 +25,7 @@ type Span struct {
 	Reached Mark
 }
 
-// Mark is a position in a sequence: a file and an offset into its records.
+// Mark is a position in one worker's series of files: a file number and an offset into that file's records.
 type Mark struct {
 	Number uint64
 	Length uint32

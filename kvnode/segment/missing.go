@@ -18,8 +18,8 @@ import (
 // images must then be written. The sequence is invalid while the manifest lists a missing file, so
 // a start never uses a part of a log.
 
-// Check looks for files that were removed or replaced. Call it periodically. An error means that
-// it could not look; Missing reports what it has found.
+// Check looks for files that were removed or replaced. Call it periodically, and call Missing for the result. An
+// error means that the check itself failed.
 func (w *Writer) Check() error {
 	w.restoreFailure = nil
 	for _, f := range slices.Backward(w.files) {
@@ -84,13 +84,14 @@ func (d *Dir) makeAgain(device uint64) error {
 			return errors.Join(fmt.Errorf("persist the name of the new raft log directory: %w", err), lock.Close())
 		}
 	}
-	_ = d.lock.Close() // nothing was written through it
+	_ = d.lock.Close() // the old lock file was never written
 	d.lock = lock
 	return nil
 }
 
-// checkSamePlace refuses to move the log to the file system that lies under an unmounted one. On
-// a disk it also refuses to make the parent, which may be a data directory that was moved away.
+// checkSamePlace fails if the log's directory would be recreated on a different file system, as happens after an
+// unmount. For a log on disk it also fails if the parent directory is missing, which may be a data directory that was
+// moved away.
 func (d *Dir) checkSamePlace(device uint64) error {
 	if d.options.Disk {
 		if _, err := os.Stat(filepath.Dir(filepath.Clean(d.options.Path))); err != nil {

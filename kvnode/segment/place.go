@@ -81,7 +81,7 @@ func CheckSize(path string, budgetBytes int64) error {
 	return nil
 }
 
-// checkSize requires twice the budget: a start writes new images before it removes the
+// checkSize requires file system space for twice the budget, because a start rewrites all logs before it removes the
 // previous boot's files.
 func (d *Dir) checkSize() error {
 	path := d.options.Path

@@ -26,7 +26,7 @@ import (
 //	  count, and if it is not 0: first index, count x {term, type u8, length, data}
 //
 // The payload of a seal is kind, number, length.
-const recordBytes = 8 // before the payload
+const recordBytes = 8 // the size of a record's header: checksum and length
 
 // kind says what a record does.
 type kind uint8
@@ -40,13 +40,13 @@ const (
 	resetRecord
 	// forgetRecord is raftlog.Forget.
 	forgetRecord
-	// imageBegin, imageEntries and imageEnd make up raftlog.Image: base and
-	// hard state, entries in pieces, the last position. Without its end an
-	// image does not count.
+	// imageBegin, imageEntries and imageEnd together store a raftlog.Image, a copy of a whole log. imageBegin has the
+	// base and the hard state, each imageEntries has some entries, and imageEnd has the last position. An image
+	// without its imageEnd is ignored.
 	imageBegin
 	imageEntries
 	imageEnd
-	// seal is the first record of every file but a sequence's first. It holds the final length of
+	// seal is the first record of each of a worker's files, except the very first file. It holds the final length of
 	// the previous file.
 	seal
 )
@@ -72,8 +72,8 @@ type record struct {
 	hard       raftpb.HardState
 	entries    []raftpb.Entry
 
-	sealed       uint64 // seal: the number of the file before
-	sealedLength uint32 // and its length
+	sealed       uint64 // in a seal record, the number of the previous file
+	sealedLength uint32 // in a seal record, the length of the previous file
 }
 
 // encoder appends records to a buffer that it keeps.
@@ -179,7 +179,7 @@ func (e *encoder) image(f *raftlog.Frame) {
 	e.record(imageEnd, f, &last, nil, nil)
 }
 
-// pieceOf counts the entries of the next piece of an image: at least one.
+// pieceOf returns how many of the entries go into the next imageEntries record: at least one.
 func pieceOf(entries []raftpb.Entry) int {
 	n, bytes := 0, 0
 	for n < len(entries) && bytes < imagePiece {

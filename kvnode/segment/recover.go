@@ -18,7 +18,7 @@ type Recovery struct {
 	Persisted map[ident.PeerID]raftlog.Persisted
 	// Lost holds the replicas with incomplete logs, and the cause.
 	Lost map[ident.PeerID]error
-	// Void holds the invalid sequences, and the cause. They may have held replicas that are not in
+	// Void maps each worker whose files are invalid to the cause. These files may have held replicas that are not in
 	// Lost.
 	Void map[int]error
 	// Copied holds the logs that are in Lost only because of RefuseCopies.
@@ -76,7 +76,7 @@ func remedy(err error) string {
 	return "make it readable"
 }
 
-// add records the replicas of a valid sequence.
+// add records the replicas that were found in one worker's valid files.
 func (r *Recovery) add(found *replay) {
 	for p, rep := range found.replicas {
 		if _, twice := r.Persisted[p]; twice || r.Lost[p] != nil {
@@ -92,7 +92,7 @@ func (r *Recovery) add(found *replay) {
 	}
 }
 
-// lose records the replicas of an invalid sequence.
+// lose marks the replicas that were found in one worker's invalid files as lost.
 func (r *Recovery) lose(found *replay, why error) {
 	for p := range found.replicas {
 		delete(r.Persisted, p)
@@ -100,7 +100,7 @@ func (r *Recovery) lose(found *replay, why error) {
 	}
 }
 
-// source is one sequence of an earlier boot.
+// source reads the series of files that one worker wrote in an earlier boot.
 type source struct {
 	dir      *Dir
 	boot     ident.Boot

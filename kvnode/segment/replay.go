@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// replay rebuilds logs from the records of one sequence. It may start at any file whose
-// predecessors are obsolete.
+// replay rebuilds Raft logs from the records in one worker's files. It may start at any file whose predecessors are
+// obsolete.
 type replay struct {
 	replicas map[ident.PeerID]*replica
 
@@ -29,7 +29,7 @@ type replica struct {
 
 func newReplay() *replay { return &replay{replicas: map[ident.PeerID]*replica{}} }
 
-// open begins a file.
+// open starts the replay of a file. The argument is the end of the previous file.
 func (r *replay) open(before Mark) { r.before, r.first = before, true }
 
 // visit takes in one record.
@@ -136,7 +136,7 @@ func (r *replica) append(rec *record) error {
 	return splice(&r.kept, rec)
 }
 
-// checkPosition checks the position that a record states against what was found.
+// checkPosition checks the log position that a record states against the entries replayed so far.
 func (r *replica) checkPosition(rec *record) error {
 	if rec.flags&positioned == 0 {
 		return nil
@@ -216,7 +216,7 @@ func splice(k *raftlog.Persisted, rec *record) error {
 	return nil
 }
 
-// termAt returns the term of an entry that is kept, or of the base.
+// termAt returns the term at an index of the recovered log, which may be the log's base.
 func termAt(k *raftlog.Persisted, index uint64) (uint64, bool) {
 	if index == k.Base.Index {
 		return k.Base.Term, true

@@ -18,7 +18,7 @@ func (w *Writer) PrepareRotation() (Span, bool, error) {
 	if w.abandoned(w.current.name.number) {
 		w.RotateIfDue() // an idle worker does not call Write
 	}
-	// Write reports a full file system.
+	// Ignore ErrFull here, because Write reports a full file system.
 	if err := w.addSpareIfDue(); err != nil && !errors.Is(err, ErrFull) {
 		return Span{}, false, err
 	}
@@ -55,7 +55,8 @@ func (w *Writer) ConfirmSpan(s Span) error {
 // full says that the current file has reached its size.
 func (w *Writer) full() bool { return int64(w.current.length) >= w.dir.options.FileBytes }
 
-// addSpareIfDue makes the next file if the current one is half full or abandoned.
+// addSpareIfDue creates the next file in advance if the current file is half full, or is unusable because files have
+// disappeared.
 func (w *Writer) addSpareIfDue() error {
 	halfFull := int64(w.current.length) >= w.dir.options.FileBytes/2
 	if w.spare != nil || !halfFull && !w.abandoned(w.current.name.number) {
@@ -95,7 +96,7 @@ func (w *Writer) addSpare() error {
 	return nil
 }
 
-// create makes an empty file, whose name the next sync covers. On an error there is none.
+// create creates an empty file, whose name the next sync makes durable. After an error it leaves no file behind.
 func (w *Writer) create(number uint64) (*file, error) {
 	f, err := createFile(w.dir.options.Path, w.dir.header(w.sequence, number))
 	if err != nil {
@@ -108,8 +109,8 @@ func (w *Writer) create(number uint64) (*file, error) {
 	return f, nil
 }
 
-// RotateIfDue switches to the next file if the current one is full or abandoned, and the
-// manifest lists the next. Write calls it too.
+// RotateIfDue switches to the next file if the current file is full, or is unusable because files have disappeared.
+// The manifest must already list the next file. Write calls RotateIfDue too.
 func (w *Writer) RotateIfDue() {
 	due := w.full() || w.abandoned(w.current.name.number)
 	if due && w.spare != nil && w.spare.name.number <= w.confirmed.Newest {

@@ -89,7 +89,7 @@ func (w *Writer) MarkSynced(u *PendingSync) {
 	w.unsynced = open
 }
 
-// retire ends the writing of a file. One that has to be synced stays open.
+// retire ends the writing of a file. If the file has unsynced records, it stays open for the next sync.
 func (w *Writer) retire(f *file) {
 	if f.published < f.length {
 		w.unsynced = append(w.unsynced, f)

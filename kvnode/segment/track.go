@@ -9,9 +9,9 @@ import (
 
 // track records which files hold a replica's log. It changes only when records are published.
 type track struct {
-	live bool // has been published; see trackOf
+	live bool // true once a frame of the replica has been published; see trackOf
 
-	base raftlog.Position // no entry up to it is needed
+	base raftlog.Position // entries up to this position are no longer needed
 	last uint64           // the last entry's index, or the base's
 	// extents give the file and the term of each entry, in ascending order. The first extent may begin at or before
 	// the base.
@@ -19,8 +19,8 @@ type track struct {
 	hardFile uint64 // where the newest hard state lies
 	heldFile uint64 // the oldest file that is needed; 0: none yet
 
-	// A replay that starts at file knownIn knows this log from index known on. A record that
-	// reaches further back must state its position.
+	// knownIn is a file number and known is a log index. A replay that starts at that file learns the log from that
+	// index on. A record that starts at an earlier index must state its log position explicitly.
 	knownIn, known uint64
 	// turn and turnKnown are like knownIn and known, but for the records that the current turn has encoded and not
 	// yet published.
@@ -57,7 +57,7 @@ func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Posi
 // learn records the index from which this turn's records describe the log.
 func (t *track) learn(turn, index uint64) { t.turn, t.turnKnown = turn, index }
 
-// termAt returns the term of an entry from the base to the last.
+// termAt returns the term at an index between t.base and t.last.
 func (t *track) termAt(index uint64) uint64 {
 	if index == t.base.Index {
 		return t.base.Term
@@ -103,7 +103,7 @@ func (t *track) append(entries []raftpb.Entry, file uint64) {
 	t.last = entries[len(entries)-1].Index
 }
 
-// cut drops the entries from first on.
+// cut drops the entries from the given index on.
 func (t *track) cut(first uint64) {
 	n := len(t.extents)
 	for n > 0 && t.extents[n-1].first >= first {
@@ -116,7 +116,7 @@ func (t *track) cut(first uint64) {
 	t.last = first - 1
 }
 
-// compacted raises the base.
+// compacted records that the entries up to an index are no longer needed.
 func (t *track) compacted(index uint64) {
 	index = min(index, t.last)
 	if index <= t.base.Index {
@@ -146,7 +146,7 @@ func (t *track) bytes() int64 {
 	return total
 }
 
-// share estimates the size of entries first to last of extent i, assuming equal sizes.
+// share estimates the size of the entries [first, last] of extent i, assuming that its entries are of equal size.
 func (t *track) share(i int, first, last uint64) int64 {
 	all := t.endOf(i) - t.extents[i].first + 1
 	return int64(float64(t.extents[i].bytes) * float64(last+1-first) / float64(all))
@@ -160,8 +160,8 @@ func (t *track) endOf(i int) uint64 {
 	return t.last
 }
 
-// lastIn is the last entry that lies in the oldest file that is needed; 0 if only
-// the hard state does.
+// lastIn returns the index of the replica's last entry in the oldest needed file, or 0 if that file holds only the
+// replica's hard state.
 func (t *track) lastIn(oldest uint64) uint64 {
 	last := uint64(0)
 	for i := 0; i < len(t.extents) && t.extents[i].file == oldest; i++ {

@@ -50,8 +50,9 @@ type fileInfo struct {
 	holders int // replicas whose oldest needed record lies in this file
 }
 
-// Begin starts a sequence with the images of the recovered replicas. It is valid once a synced
-// manifest lists its Span and ConfirmSpan was called. On an error it leaves no files.
+// Begin starts one worker's series of files, and writes the whole logs of its recovered replicas into them. The files
+// become valid once a synced manifest lists the Writer's Span and ConfirmSpan has been called. After an error Begin
+// leaves no files.
 func (d *Dir) Begin(sequence int, images []raftlog.Frame) (*Writer, error) {
 	invariant.True(sequence >= 0 && sequence < d.options.Workers, "segment: sequence %d of %d", sequence, d.options.Workers)
 	// The images may exceed the budget: the previous boot may have had a larger one.
@@ -83,13 +84,14 @@ func (w *Writer) begin(images []raftlog.Frame) error {
 			return err
 		}
 	}
-	// Large logs shrink only once their entries are committed and applied, which takes further
-	// writes. ConfirmSpan takes the extra room back.
+	// Allow extra space if the recovered logs are large. They shrink only once their entries are committed and
+	// applied, which takes further writes. ConfirmSpan lowers the limit again.
 	w.limit = w.limitForTotal()
 	return w.syncNow()
 }
 
-// limitForTotal is the worker's share, or more if that would leave less than half of it free.
+// limitForTotal returns the size limit of the worker's files: its share of the budget, raised if necessary so that
+// half a share is free.
 func (w *Writer) limitForTotal() int64 {
 	share := w.dir.options.share()
 	return max(share, w.total+share/2)
@@ -161,8 +163,8 @@ func (w *Writer) append(records []byte, reserve bool) error {
 	return nil
 }
 
-// encode adds the records of a frame to the turn's. It changes nothing that a
-// failed write would have to undo.
+// encode appends the records of a frame to the buffer for this turn's write. It changes nothing that a failed write
+// would have to undo.
 func (w *Writer) encode(f *raftlog.Frame) {
 	switch f.Kind {
 	case raftlog.Append:
@@ -194,8 +196,8 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 	w.records.frame(appendRecord, f, p, stated)
 }
 
-// trackOf returns a replica's track, and creates it if necessary. A new track is not live, and holds no file,
-// until its first frame is published.
+// trackOf returns the record of which files hold a replica's log, and creates it if necessary. A new record keeps no
+// file from being freed until the replica's first frame is published.
 func (w *Writer) trackOf(p ident.PeerID) *track {
 	t := w.tracks[p]
 	if t == nil {
@@ -205,7 +207,7 @@ func (w *Writer) trackOf(p ident.PeerID) *track {
 	return t
 }
 
-// published updates tracks and holders for a written frame.
+// published updates, after a frame has been written, which files the frame's replica needs.
 func (w *Writer) published(f *raftlog.Frame) {
 	t := w.tracks[f.Peer]
 	switch {

@@ -22,7 +22,7 @@ type Header struct {
 	Message raftpb.Message
 	// Bytes is what the sender expects to send.
 	Bytes uint64
-	// Wanted means that To has not started yet and is initialized from this snapshot.
+	// Wanted means that the receiving replica has not started yet and is initialized from this snapshot.
 	Wanted bool
 	// Level is the feature level of the state (L6).
 	Level level.Level
@@ -44,7 +44,7 @@ func (j *Job) End(err error) {
 	j.Done(err)
 }
 
-// wire encodes the header. The transport adds the hello.
+// wire converts the header to its protobuf form. The transport fills in the handshake (hello).
 func (h *Header) wire() (*peerpb.SnapshotHeader, error) {
 	message, err := h.Message.Marshal()
 	if err != nil {

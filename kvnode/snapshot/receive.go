@@ -11,7 +11,7 @@ import (
 
 // Host is the store that receives.
 type Host interface {
-	// Receive accepts a snapshot and opens a stage for it, or refuses it.
+	// Receive accepts a snapshot and starts importing it, or refuses it.
 	Receive(Header) (Reception, error)
 }
 

@@ -142,7 +142,7 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 			return err
 		}
 		if err := stream.Send(chunk); errors.Is(err, io.EOF) {
-			break // Finish says why
+			break // the stream's Finish returns the cause
 		} else if err != nil {
 			return err
 		}

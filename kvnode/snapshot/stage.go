@@ -17,7 +17,7 @@ type Stage struct {
 	whole  bool
 }
 
-// Begin opens a stage for what a header announces.
+// Begin starts the import of the snapshot that a header describes.
 func Begin(e engine.Engine, h Header) (*Stage, error) {
 	to, err := e.Import()
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 
 const (
 	suffix = ".spill"
-	// blocksPerFile makes files of 64 MiB with the store's blocks. Space is freed in whole files.
+	// blocksPerFile gives files of 64 MiB at the block size that the store uses. Space is freed in whole files.
 	blocksPerFile = 256
 	// freePerUsedByte limits all files to a quarter of the space that would be free without them.
 	freePerUsedByte = 3
@@ -40,7 +40,7 @@ type Options struct {
 // Dir holds the files of all replicas of a store.
 type Dir struct {
 	options    Options
-	lastNumber uint64 // of the files of this process
+	lastNumber uint64 // the number of the last file that this process has created
 	bytes      atomic.Int64
 }
 

@@ -37,7 +37,7 @@ type block struct {
 	offset   int64
 	bytes    int
 	checksum uint32
-	after    raftlog.Position // of the entry before the first
+	after    raftlog.Position // the position just before the block's first entry
 	last     uint64
 }
 
@@ -111,8 +111,8 @@ func (f *file) append(data []byte) error {
 	return errors.Join(err, out.Close())
 }
 
-// Read returns the entries that follow an index: those of one block, and of as many further ones
-// as fit in maxBytes. It returns none if the log lacks the first. After an error the log is empty.
+// Read returns the entries that follow an index. It reads one block, and as many further blocks as fit in maxBytes.
+// It returns no entries if the log lacks the entry directly after the index. After an error the log is empty.
 func (l *Log) Read(after uint64, maxBytes int) (raftlog.Slice, error) {
 	blocks := l.blocks[l.blockAfter(after):]
 	if len(blocks) == 0 || after < blocks[0].after.Index {
@@ -156,8 +156,8 @@ func (b *block) read() ([]raftpb.Entry, error) {
 	return m.Entries, err
 }
 
-// Trim removes the files that hold no entry beyond index. One that cannot be removed is forgotten
-// until the next start.
+// Trim removes the files that hold no entry beyond index. A file that cannot be removed stays on the disk until the
+// next start.
 func (l *Log) Trim(index uint64) error {
 	var failed error
 	for len(l.files) > 0 && l.files[0].last <= index {

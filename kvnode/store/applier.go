@@ -21,28 +21,29 @@ type applier struct {
 	store  *Store
 	worker *worker
 	jobs   mailbox[job]
-	// queued counts the bytes of the runs in jobs and in the current turn.
+	// queued counts the bytes of the committed entries that wait in the jobs mailbox, or are being applied.
 	queued atomic.Int64
-	// batchBytes bounds the runs of a batch, unless there is only one.
+	// batchBytes bounds the bytes of the entries in one batch. A single job may exceed it.
 	batchBytes int
 	committing inFlightTimer
-	// step shows the applier's progress to the watchdog. One step is a task, a batch, or the work between two
-	// pauses.
+	// step shows the applier's progress to the watchdog. One step is a task, a batch, or the work between two calls
+	// of Pause.
 	step watchdog.Step
 	// splitCount is the length of splits. The worker reads it.
 	splitCount atomic.Int32
 	// cacheBytes is the size of cache, for the metrics.
 	cacheBytes atomic.Int64
-	// unsynced tells other goroutines which of its writes may not be durable yet.
+	// unsynced tells other goroutines which of the applier's writes may not be durable yet.
 	unsynced unsyncedWrites
 
 	// Owned by the loop.
 	batch  engine.Batch
 	cache  *fsm.Cache
 	spare  []job
-	splits []*split // of its shards
+	splits []*split // the splits of this applier's shards
 	pauses pauses
-	// progress has an element for each paused run, and one for the jobs that overtake those runs (see pauses).
+	// progress is a stack with one element for each nested call of execute. Calls nest when a slow run of entries
+	// pauses to let other shards' jobs go first (see pauses).
 	progress [maxPaused + 1]progress
 }
 
@@ -113,10 +114,10 @@ type progress struct {
 	states []fsm.State
 }
 
-// applying returns the replica whose machine is in Apply.
+// applying returns the replica whose state machine is currently applying entries.
 func (p *progress) applying() *replicaHandle { return p.jobs[len(p.states)].replica }
 
-// runsOf returns the bounds of a replica's runs in the batch, where they are adjacent.
+// runsOf returns the range of p.jobs that holds a replica's jobs in the open batch. These jobs are adjacent.
 func (p *progress) runsOf(h *replicaHandle) (first, end int) {
 	first = slices.IndexFunc(p.jobs, func(j job) bool { return j.replica == h })
 	end = first + 1
@@ -143,7 +144,8 @@ func (a *applier) execute(jobs []job) {
 	*p = progress{}
 }
 
-// executeNext does a task, or applies runs in one batch. It returns false after a fault.
+// executeNext executes one task, or applies the entries of one or more jobs in one batch. It returns false after a
+// fault.
 func (a *applier) executeNext(p *progress) bool {
 	p.open = a.batchLength(p.jobs)
 	if p.open == 0 {
@@ -158,7 +160,7 @@ func (a *applier) executeNext(p *progress) bool {
 	return a.complete(p, p.open)
 }
 
-// batchLength counts the runs of the next batch: zero if the first job is a task.
+// batchLength returns how many of the jobs go into the next batch, or zero if the first job is a task.
 func (a *applier) batchLength(jobs []job) int {
 	bytes := 0
 	for n := range jobs {
@@ -183,7 +185,7 @@ func abandon(jobs []job) {
 	}
 }
 
-// complete commits the batch, which holds the first n runs, and removes them from p.
+// complete commits the batch, which holds the writes of the first n jobs, and removes those jobs from p.
 func (a *applier) complete(p *progress, n int) bool {
 	runs := p.jobs[:n]
 	if !a.commitRuns(runs, p.states) {
@@ -232,9 +234,9 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	return true
 }
 
-// fillBatch writes the effects of the open runs into the batch, grouped by shard, which RocksDB inserts faster.
-// If a run pauses, the runs of other shards before it are committed and those after it are postponed, so p may
-// change during the loop.
+// fillBatch applies the entries of p.jobs[:p.open] to the batch. It groups them by shard, which RocksDB inserts
+// faster. p may change during the loop: if a slow job calls Pause, the other shards' earlier jobs are committed and
+// their later jobs are postponed.
 func (a *applier) fillBatch(p *progress) error {
 	slices.SortStableFunc(p.jobs[:p.open], func(x, y job) int { return cmp.Compare(x.replica.shard, y.replica.shard) })
 	p.states = make([]fsm.State, 0, p.open)
@@ -289,8 +291,9 @@ func (a *applier) committed(h *replicaHandle) {
 	h.machine.Committed()
 }
 
-// commitBatch commits the batch without a sync, so that the applier goes on while one runs. A partial
-// batch is committed early to bound memory; its clients are answered after the rest.
+// commitBatch commits the batch without a sync, so that the applier can continue while a sync is in progress. It may
+// be called early, for a part of a batch, to bound memory. The clients are then answered only after the rest is
+// committed.
 func (a *applier) commitBatch() error {
 	if err := a.store.config.Engine.Commit(a.batch, false); err != nil {
 		return err
@@ -300,7 +303,7 @@ func (a *applier) commitBatch() error {
 	return nil
 }
 
-// completeProposals answers the clients of a run, whose writes are now readable.
+// completeProposals answers the clients of applied entries, whose writes are now readable.
 func completeProposals(run *shard.Apply) {
 	for _, bound := range run.Bound {
 		for _, p := range bound.Proposals {
@@ -322,18 +325,18 @@ func (s *Store) collectionCacheBytes() (bytes int64) {
 	return bytes
 }
 
-// applied says that a run has been committed to the engine.
+// applied tells the worker that the writes of a run of entries have been committed to the engine.
 type applied struct {
 	replica *replicaHandle
 	run     shard.Apply
 	state   fsm.State
 	history *fsm.History // nil if it has not changed
 	garbage bool         // the run may have left garbage records of collections
-	counted bool         // the counters are complete
+	counted bool         // the shard's key and byte counters cover all its keys
 }
 
 func (e *applied) handle(w *worker) {
-	if w.replicas[e.replica.shard] != e.replica { // it was sealed or discarded meanwhile
+	if w.replicas[e.replica.shard] != e.replica { // the replica was sealed or discarded meanwhile
 		e.run.AbandonRest()
 		w.submitBacklog()
 		return

@@ -27,12 +27,12 @@ import (
 //     time are exempt: those of a backup's pins, and of a split (takePassing).
 //   - A shard passes only while it has worked less than the run that paused first, so that run ends.
 type pauses struct {
-	depth int // the runs that are paused
+	depth int // the number of jobs that are currently paused
 	// counts are the pauses of each shard since the outermost batch began.
 	counts map[ident.ShardID]int
 	// postponed says that jobs of this turn have returned to the mailbox.
 	postponed bool
-	// inRealTime is false under a StepDriver.
+	// inRealTime is false in the simulator, which runs the store through a StepDriver.
 	inRealTime bool
 }
 
@@ -61,17 +61,17 @@ func (a *applier) Pause() error {
 	return nil
 }
 
-// shareCore lets the other goroutines of a store with one core deliver what may pass. Yielding is not
-// enough: while a goroutine is runnable, Go polls the network only every 10 ms, and each goroutine on the
-// path of a write that yields in turn would wait for the next pause.
+// shareCore sleeps briefly if the store has only one core, so that other goroutines can deliver the jobs that may
+// overtake the paused job. Yielding is not enough. While a goroutine is runnable, Go polls the network only every 10
+// ms. Also, each goroutine on a write's path that yields would have to wait for the applier's next pause.
 func (p *pauses) shareCore() {
 	if p.inRealTime && runtime.GOMAXPROCS(0) == 1 {
 		time.Sleep(time.Millisecond) // an idle Go process cannot sleep for less
 	}
 }
 
-// isolate leaves in p only those runs of the batch that belong to the replica which is applying. It
-// returns false after a fault.
+// isolate reduces p to the batch's jobs for the replica that is currently applying. It commits the earlier jobs and
+// postpones the later ones. It returns false after a fault.
 func (a *applier) isolate(p *progress) bool {
 	first, end := p.runsOf(p.applying())
 	if end < len(p.jobs) {
@@ -81,8 +81,8 @@ func (a *applier) isolate(p *progress) bool {
 	return first == 0 || a.complete(p, first)
 }
 
-// leaveQueue stops counting a paused run that is larger than a batch. It could fill the queue alone, and the
-// worker would then hold back the jobs that may pass it.
+// leaveQueue subtracts a paused job from a.queued if the job is larger than a batch. Such a job could fill the queue
+// alone, and the worker would then hold back the jobs that may overtake it.
 func (a *applier) leaveQueue(j *job) {
 	if bytes := j.run.Bytes(); bytes > a.batchBytes && !j.uncounted {
 		j.uncounted = true
@@ -91,7 +91,7 @@ func (a *applier) leaveQueue(j *job) {
 	}
 }
 
-// queueHasRoom lets the worker submit its backlog before a run has ended.
+// queueHasRoom tells the worker that the applier can take more jobs, although the current job has not ended.
 type queueHasRoom struct{}
 
 func (queueHasRoom) handle(w *worker) { w.submitBacklog() }
@@ -104,7 +104,7 @@ func (a *applier) postpone(jobs []job) {
 	a.pauses.postponed = true
 }
 
-// takePassing removes the jobs that may pass from the mailbox, and returns them.
+// takePassing removes from the mailbox the jobs that may overtake the paused jobs, and returns them.
 func (a *applier) takePassing() (passing []job) {
 	a.jobs.mu.Lock()
 	defer a.jobs.mu.Unlock()
@@ -112,8 +112,8 @@ func (a *applier) takePassing() (passing []job) {
 	a.jobs.items = slices.DeleteFunc(a.jobs.items, func(j job) bool {
 		passes := false
 		switch j.task.(type) {
-		case reviewSplit: // it carries no state, so it may as well have been posted later
-		case dropPin: // it uses no machine
+		case reviewSplit: // this task carries no state, so delaying it is harmless
+		case dropPin: // this task uses no state machine
 			passes = !blocked
 		default:
 			blocked = blocked || j.replica == nil

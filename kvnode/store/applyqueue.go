@@ -8,18 +8,19 @@ import (
 
 // applyQueue holds a worker's jobs until its applier has room, so the worker never blocks.
 //
-// No client waits for a follower's entries, so they are deferred and joined into one run. The
-// entries of a run share the writes of the shard's state and sessions, and short-lived sessions are
-// never written. A run waits until it is full or the replica leads, and otherwise for the next tick.
-// A small one waits until its first entry has been in the log for maxDeferredTicks (R42).
+// No client waits for a follower's entries, so they are deferred and joined into one run: consecutive entries that
+// are applied together. The entries of a run share the writes of the shard's state and sessions, and short-lived
+// sessions are never written. A deferred run is submitted when it is full, when the replica becomes leader, or at the
+// next tick. A small run waits longer: until its first entry has been in the log for maxDeferredTicks (R42).
 type applyQueue struct {
-	backlog       []*replicaHandle // replicas whose jobs wait for room
-	deferred      []*replicaHandle // replicas with one run, which no client waits for
-	bytes         int              // an upper bound of the bytes of the deferred runs
-	leaderWasLast bool             // the last job came from a leader
+	backlog []*replicaHandle // replicas whose jobs wait for room
+	// deferred lists the replicas whose committed entries are held back, because no client waits for them.
+	deferred      []*replicaHandle
+	bytes         int  // an upper bound of the bytes of the deferred runs
+	leaderWasLast bool // the last job came from a leader
 }
 
-// queueState is the list of the applyQueue that a replica is in.
+// queueState says which list of the applyQueue a replica is in.
 type queueState int
 
 const (
@@ -93,9 +94,9 @@ func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
 	w.submitBacklog()
 }
 
-// staysDeferred reports whether a replica's run may wait for another tick. A change of the members
-// may not, because Raft starts no election before it is applied. Nor may the run of a replica that
-// gets no ticks, which would never age.
+// staysDeferred reports whether applying a replica's committed entries may wait for another tick. A membership change
+// must not wait, because Raft starts no election until it is applied. The entries of a replica that gets no ticks
+// must not wait either, because they would never become overdue.
 func (w *worker) staysDeferred(h *replicaHandle) bool {
 	run := &h.unapplied[0].run
 	if w.logs.stuck || !h.permitted || h.raft.Leads() || len(run.Entries) >= smallRunEntries || run.Bytes() >= smallRunBytes {
@@ -105,8 +106,8 @@ func (w *worker) staysDeferred(h *replicaHandle) bool {
 	return !changes && !h.runIsOverdue()
 }
 
-// submitBacklog passes jobs to the applier, round-robin, until it is full. Any applied run may
-// make room for any replica.
+// submitBacklog passes jobs to the applier, round-robin over the replicas, until the applier's queue is full. All
+// replicas share that queue, so any finished job may make room for any replica.
 func (w *worker) submitBacklog() {
 	f := &w.applyQueue
 	for len(f.backlog) > 0 {
@@ -126,11 +127,11 @@ func (w *worker) submitBacklog() {
 	}
 }
 
-// next picks a replica from the backlog. It alternates between a leader, so that clients do
-// not wait for followers to catch up, and the oldest, so that none starves.
+// next picks a replica from the backlog. It alternates between a leader, so that clients do not wait for followers to
+// catch up, and the replica that has waited longest, so that no replica starves.
 //
-// Large runs wait their turn. Otherwise a store that applies slowly would answer its own clients
-// at full speed, and fall ever further behind in the shards that it follows.
+// A leader with a large job gets no priority. Otherwise a store that applies slowly would answer its own clients at
+// full speed, and fall ever further behind in the shards that it follows.
 func (f *applyQueue) next() int {
 	if f.leaderWasLast {
 		return 0
@@ -140,7 +141,8 @@ func (f *applyQueue) next() int {
 	}))
 }
 
-// submitCommitted passes a replica's runs up to its first task to the applier, full or not.
+// submitCommitted passes a replica's queued entries, up to its first task, to the applier, even if the applier's
+// queue is full.
 func (w *worker) submitCommitted(h *replicaHandle) {
 	jobs := w.drainQueue(h)
 	for len(jobs) > 0 && !jobs[0].isTask() {

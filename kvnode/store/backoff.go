@@ -1,6 +1,7 @@
 package store
 
-// backoff spaces attempts by pauses that double, counted in a worker's ticks. The zero value allows one at once.
+// backoff spaces attempts by pauses that double, counted in a worker's ticks. The zero value allows an immediate
+// attempt.
 type backoff struct {
 	pauseTicks int
 	untilTick  uint64

@@ -19,7 +19,7 @@ type clockStatus struct {
 	own    int64
 	// skewed is set if this store's clock is too far from the median.
 	skewed bool
-	// skewedStores lists the other stores whose clocks are too far from it.
+	// skewedStores lists the other stores whose clocks are too far from the median.
 	skewedStores []ident.StoreID
 }
 
@@ -27,11 +27,11 @@ type clockStatus struct {
 type clockSamples struct {
 	last   [8]int64
 	n      int
-	newest uint64 // tick
+	newest uint64 // the tick of the newest sample
 }
 
-// add records a sample. Samples of one tick are merged: after a pause the store reads all
-// queued heartbeats at once, and late.
+// add records a sample. Samples of the same tick are merged, because a store that was paused reads many delayed
+// heartbeats at once.
 func (r *clockSamples) add(ahead int64, tick uint64) {
 	if r.n > 0 && r.newest == tick {
 		newest := &r.last[(r.n-1)%len(r.last)]
@@ -43,7 +43,8 @@ func (r *clockSamples) add(ahead int64, tick uint64) {
 	r.newest = tick
 }
 
-// ahead returns the largest sample: network delay only makes a clock look slow.
+// ahead estimates the other store's clock offset. It uses the largest sample, because network delay can only make a
+// clock look behind.
 func (r *clockSamples) ahead() (int64, bool) {
 	if r.n == 0 {
 		return 0, false

@@ -7,8 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// fetchNodes returns the head of a key, the node that a router lacks, and those that its op reads
-// next (C14). A miss thus costs the router one round trip at any depth.
+// fetchNodes serves a router that runs an op on a collection and lacks a node of the collection's tree. It returns
+// the key's head record, that node, and the nodes that the op reads next (C14). A miss thus costs the router one
+// round trip, however deep the tree is.
 func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error) {
 	var fetched *kvpb.FetchNodesResponse
 	err := r.readKey(ask.Key, func(k *keyReader) error {
@@ -48,13 +49,14 @@ func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
 // own copy of the collection. The collector then keeps the first nodes that the op reads.
 type nodeCollector struct {
 	from   *keyReader
-	wanted uint64 // zero for none
-	limit  int    // of bytes
+	wanted uint64 // the number of the requested node, or zero
+	limit  int    // the most bytes to collect
 
 	nodes   []*kvpb.CollectionNode
 	bytes   int
-	reached bool // nodes begins with the wanted one
-	// readBytes includes the nodes before the wanted one, which each fetch of a long op reads again.
+	reached bool // true once the op has reached the requested node
+	// readBytes counts all nodes read, including those before the requested node. Each fetch for a long op reads
+	// those again.
 	readBytes int
 }
 

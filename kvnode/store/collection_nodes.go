@@ -35,13 +35,15 @@ type keyReader struct {
 type lookup func(key []byte) (value []byte, ok bool, err error)
 
 var (
-	// errOvertaken says that a node does not belong to the head that was read.
+	// errOvertaken says that a collection's node is missing or newer than the head record that was read, as happens
+	// after a concurrent write.
 	errOvertaken = errors.New("it is missing, or newer than its collection")
 	// errLong says that a read needs more than shortReadNodes, or large ones.
 	errLong = errors.New("the read takes many nodes")
 )
 
-// readKey calls read, several times if writes overtake it. Only the last call counts.
+// readKey calls the read function, and repeats the call if a concurrent write has changed the collection. Only the
+// last call counts.
 func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 	k := keyReader{get: lookupInView(r.read.View), key: key, long: r.long, meter: opMeter{request: r}}
 	for range 2 {
@@ -50,14 +52,15 @@ func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 			return err
 		}
 		r.store.metrics.collections.rereads.Inc()
-		if k.nodes > shortReadNodes { // a read this long would probably be overtaken again
+		if k.nodes > shortReadNodes { // A read this long would probably meet another concurrent write.
 			break
 		}
 	}
 	return k.readSnapshot(r.read.View, r.at, read)
 }
 
-// lookupInView uses GetMany, which has the value cache.
+// lookupInView returns a lookup that reads from a view. It uses GetMany, because that method consults the value
+// cache.
 func lookupInView(view engine.View) lookup {
 	return func(key []byte) (value []byte, ok bool, err error) {
 		err = view.GetMany([][]byte{key}, func(_ int, found []byte, exists bool) { value, ok = bytes.Clone(found), exists })
@@ -65,7 +68,8 @@ func lookupInView(view engine.View) lookup {
 	}
 }
 
-// readSnapshot reads from one iterator. Nothing can overtake it, so errOvertaken then means damage.
+// readSnapshot reads through one iterator, which sees no concurrent writes. Here errOvertaken therefore means that
+// the data is damaged.
 func (k *keyReader) readSnapshot(from engine.Snapshot, at readTime, read func(*keyReader) error) error {
 	it, err := from.Iterate(nil, nil)
 	if err != nil {

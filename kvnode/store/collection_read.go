@@ -26,7 +26,7 @@ func (r *Request) readsCollection() bool {
 	return false
 }
 
-// checkOp refuses an op that a reader must not run. Only FetchNodes may name one that writes.
+// checkOp refuses an op that a reader must not run. Only a FetchNodes request may carry an op that writes.
 func (h *replicaHandle) checkOp(encoded []byte, mayWrite bool) *kvpb.ErrorDetail {
 	if h.level.load() < level.Collections {
 		return h.ifLeading(aboveLevel(h, level.Collections))
@@ -93,7 +93,7 @@ func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
 // malformedOp is why an op does not parse. It is the router's fault, not the store's.
 type malformedOp struct{ error }
 
-// reply runs an op that reads, and sets its reply in got. It returns the work of the op.
+// reply runs a read-only op, and stores its reply in the GetResponse. It returns how much work the op has done.
 func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (work int, err error) {
 	op, err := collection.ParseOp(encoded)
 	if err != nil {
@@ -133,7 +133,8 @@ func (r *Request) readPinGet() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinGet{PinGet: got}})
 }
 
-// failedRead returns the response to a read that has ended with an error, or expiryPending or reservationPending.
+// failedRead returns the response for a read that has ended with an error. If the read must wait instead, it returns
+// one of the markers expiryPending and reservationPending.
 func (r *Request) failedRead(err error) *kvpb.Response {
 	switch {
 	case errors.Is(err, errUndecided):

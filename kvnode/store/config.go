@@ -82,12 +82,12 @@ type Config struct {
 	// QuiesceAfter is the idle ticks after which a group quiesces: 20; negative for never. It
 	// should be the same on all stores.
 	QuiesceAfter int
-	// Leases says whether the cluster was created with read leases, which holds until a plan changes it.
-	// With leases, all stores must agree on TickEvery and on Raft's ElectionTicks.
+	// Leases says whether the cluster was created with read leases. The setting applies until a DurabilityPlan
+	// changes it. With leases, all stores must agree on TickEvery and on Raft's ElectionTicks.
 	Leases bool
 	// Now, if set, replaces the wall clock in the default of Raft.Clock.
 	Now func() time.Time
-	// Boottime is a clock that runs during suspend: CLOCK_BOOTTIME.
+	// Boottime is a clock that keeps running while the machine is suspended. The default is CLOCK_BOOTTIME.
 	Boottime func() shard.Instant
 	// MaxClockSkew is how far a leader's clock may be from the median of the live stores: 500 ms.
 	// No shard's time is set further ahead of the median.
@@ -98,11 +98,13 @@ type Config struct {
 	// ReservedLogBytes is extra room for the entries that wait to be spilled, or that follow a
 	// snapshot in transit and cannot be spilled: half of RetainBytes.
 	ReservedLogBytes int64
-	// SpillDir receives the entries that leave memory while a member needs them (R43). If it is empty,
-	// such a member gets a snapshot. FreeBytes, which it requires, returns the free space of its disk.
+	// SpillDir receives the entries that leave memory while a lagging member still needs them (R43). If SpillDir is
+	// "", such a member gets a snapshot. Otherwise FreeBytes must be set, and returns the free space of that
+	// directory's disk.
 	SpillDir  string
 	FreeBytes func() uint64
-	// WatchedDirs hold the files of compactions, snapshots and other background work (R50).
+	// WatchedDirs are the directories in which the store watches for hung I/O of compactions, snapshots and other
+	// background work (R50).
 	WatchedDirs []string
 	// TurnBytes bounds how much one shard delays the others of its worker: 256 KiB. It limits the
 	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
@@ -110,7 +112,8 @@ type Config struct {
 	TurnBytes int
 	// CollectionCacheBytes bounds the heads and nodes of collections that the appliers keep: 64 MiB.
 	CollectionCacheBytes int
-	// RecencyBytes is the size of the table of recently used keys, which only a store with a cache has: 4 MiB.
+	// RecencyBytes is the size of the table of recently used keys: 4 MiB. A store allocates it only for namespaces
+	// that evict keys.
 	RecencyBytes int
 	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
 	MaxReplicas int
@@ -141,7 +144,8 @@ type Config struct {
 	// watch has ended: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
 	FeedRetain     time.Duration
 	FeedShardBytes int64
-	// FeedHold is how long a shard records, and keeps changes, after a cut of a continuous backup: 6 h.
+	// FeedHold is how long a shard goes on recording and keeping its changes after a continuous backup has taken a
+	// snapshot: 6 h.
 	FeedHold time.Duration
 	// LockWait is how long requests wait for one lock before they are answered with its details
 	// (X7): 500 ms.
@@ -151,8 +155,9 @@ type Config struct {
 	AbandonedAfter, AnnounceEvery time.Duration
 	// MaxDrain bounds how long a shard refuses to prepare transactions before a split or a backup (X11): 1 s.
 	MaxDrain time.Duration
-	// These bound a backup's cut (B5). CutWait is the time from its first step until writes pause: 2 s. CutPause is
-	// how long writes may pause: 250 ms. PinLifetime is how long an unused snapshot is kept: 2 min.
+	// These bound a cut, the consistent snapshot of all shards for a backup (B5). CutWait is the time from the cut's
+	// first step until writes pause: 2 s. CutPause is how long writes may pause: 250 ms. PinLifetime is how long an
+	// unused snapshot is kept: 2 min.
 	CutWait, CutPause, PinLifetime time.Duration
 	// Stalled says whether the engine holds writes back. Nil: it never does.
 	Stalled func() bool

@@ -11,17 +11,17 @@ import (
 
 // suspension says why a replica's copy of the data is not trusted (R45). It is immutable.
 //
-// The replica's log is intact, so it goes on voting and acknowledging, and its group keeps its
-// majority. It gives up its leadership and refuses requests until the copy is replaced.
+// The replica's log is intact, so the replica goes on voting and acknowledging entries, and its group keeps its
+// majority. The replica gives up its leadership and refuses requests until the copy is replaced.
 type suspension struct {
-	// space holds the copy. The suspension ends when the replica has another one.
+	// space holds the untrusted copy. The suspension ends when the replica switches to another space.
 	space  engine.Space
 	reason string
-	// differs says that the copy may be wrong although its checksums are valid. Without it, the engine
-	// cannot read parts of the copy, and whatever it can read is right.
+	// differs says that the copy may be wrong although its checksums are valid. If it is false, parts of the copy are
+	// unreadable, but the readable parts are correct.
 	differs bool
-	// rebuild says that the copy is to be replaced. One that differs is kept as evidence until an
-	// administrator asks for that.
+	// rebuild says that the copy is to be replaced. A copy that differs from the other replicas is kept as evidence
+	// until an administrator asks for its replacement.
 	rebuild bool
 }
 
@@ -61,7 +61,7 @@ func (e damageFound) handle(w *worker) {
 	}
 }
 
-// obey carries out the placement driver's Suspend.
+// obey carries out the placement driver's instruction to suspend a replica.
 func (wr *workerRepairs) obey(h *replicaHandle, instr *pdpb.Suspend) {
 	s := suspension{space: h.view.Space(), reason: instr.Reason, differs: true, rebuild: instr.Rebuild}
 	done := h.suspended() && h.repair.differs && (h.repair.rebuild || !s.rebuild)
@@ -105,8 +105,9 @@ func (wr *workerRepairs) attach(h *replicaHandle) {
 	}
 }
 
-// checkSuspended refuses a request to a suspended replica, so that the router tries another. A leader
-// serves what it can still read until it has found a successor, because there may be none.
+// checkSuspended refuses a request to a suspended replica, so that the router tries another replica. A leader with
+// partly unreadable data still serves the readable part until it has transferred its leadership, because there may be
+// no replica to transfer to.
 func (h *replicaHandle) checkSuspended() *kvpb.ErrorDetail {
 	if !h.suspended() || h.raft.Leads() && !h.repair.differs && !h.isFrozen() {
 		return nil
@@ -123,5 +124,6 @@ func (h *replicaHandle) suspendedRefusal(reason string) *kvpb.ErrorDetail {
 	return d
 }
 
-// maySendSnapshot is false for a copy that would pass on wrong data. Checksums stop the snapshot of a damaged one.
+// maySendSnapshot reports false if the replica's data may be wrong despite valid checksums. Unreadable data needs no
+// such check, because its checksums make the snapshot fail.
 func (h *replicaHandle) maySendSnapshot() bool { return !h.suspended() || !h.repair.differs }

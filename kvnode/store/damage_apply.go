@@ -19,8 +19,8 @@ func (a *applier) failReplica(h *replicaHandle, doing string, err error) bool {
 	return true
 }
 
-// dropRuns removes the runs of a stopped machine from the open batch, which holds none of their writes. The
-// entries stay in the log, and are applied again when the replica has restarted.
+// dropRuns removes from the open batch the jobs of a replica whose state machine has stopped. The batch holds none of
+// their writes. The entries stay in the log, and are applied again when the replica has restarted.
 func (a *applier) dropRuns(p *progress, h *replicaHandle) {
 	first, end := p.runsOf(h)
 	for i := first; i < end; i++ {
@@ -34,7 +34,7 @@ func (a *applier) dropRuns(p *progress, h *replicaHandle) {
 	p.states = p.states[:first]
 }
 
-// runsDropped returns runs to the worker, which answers their proposals.
+// runsDropped returns jobs that were not applied to the worker, which answers their proposals.
 type runsDropped []job
 
 func (e runsDropped) handle(w *worker) {

@@ -39,8 +39,8 @@ type rebuildAttempt struct {
 	ticks int
 	// forced says that the old copy cannot apply the next entry, so that waiting gains nothing.
 	forced bool
-	// ending is set once the applier has been told to end the attempt (step 3 at repair). The replica then accepts
-	// no further snapshot.
+	// ending is set once the applier has been told to end the attempt (step 3 in the comment on type repair). The
+	// replica then accepts no further snapshot.
 	ending bool
 	// settled holds the applier's result while Raft is not yet ready for the restart.
 	settled *copySettled
@@ -61,7 +61,7 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 		wr.continueAttempt(h)
 	case r.space != h.view.Space(): // Raft has installed a snapshot
 		wr.freeze(h)
-	case conf.Left(h.raft.Identity().Peer), h.raft.Ended(): // it will be discarded
+	case conf.Left(h.raft.Identity().Peer), h.raft.Ended(): // the replica will be discarded
 	case h.raft.Fitness().RebuildShouldWait():
 	case r.rebuild && h.mayRequestCopy() && !h.raft.Leads() && r.attempts.isOver(wr.worker.ticks):
 		wr.freeze(h)
@@ -75,7 +75,8 @@ func (h *replicaHandle) mayRequestCopy() bool {
 	return h.repair.rebuild && h.appliedIndex.Load() > 0 && len(h.joinTargets()) > 0
 }
 
-// freeze begins an attempt. It drops the runs that the applier does not have yet, and queueJob drops the later ones.
+// freeze stops a replica from applying entries, which begins an attempt to rebuild it. It drops the committed entries
+// that are still queued for the applier, and queueJob drops later ones.
 func (wr *workerRepairs) freeze(h *replicaHandle) {
 	if h.isFrozen() {
 		return
@@ -87,8 +88,9 @@ func (wr *workerRepairs) freeze(h *replicaHandle) {
 	h.publishStatus()
 }
 
-// hasRoomFor reports whether the replica may take an append. A frozen one cannot compact what it takes, and must not
-// use up the memory of the worker's other logs. It always takes a few entries, which a new leader may need to commit.
+// hasRoomFor reports whether the replica may accept an append. A frozen replica applies nothing and so cannot compact
+// its log. It must not use up the memory of the worker's other logs. It always accepts a few entries, which a new
+// leader may need to commit.
 func (wr *workerRepairs) hasRoomFor(h *replicaHandle, m *raftpb.Message) bool {
 	if !h.isFrozen() || len(m.Entries) == 0 || m.Index < h.appliedIndex.Load()+minFrozenEntries {
 		return true
@@ -110,7 +112,8 @@ func (wr *workerRepairs) continueAttempt(h *replicaHandle) {
 		wr.endAttempt(h, nil)
 		return
 	}
-	// A leader that cannot transfer must not wait for a whole snapshot. The restart ends its leadership.
+	// A leader requests no snapshot, because it would lead without serving until the whole snapshot has arrived. If
+	// it cannot transfer its leadership, the restart at the end of this attempt makes it step down.
 	if a.ticks%requestEveryTicks == 0 && h.mayRequestCopy() && !h.raft.Leads() {
 		wr.requestCopy(h, a.ticks/requestEveryTicks)
 	}
@@ -122,7 +125,8 @@ func (wr *workerRepairs) isReceiving(h *replicaHandle) (receiving bool) {
 	return receiving
 }
 
-// requestCopy asks the leader first, because it has applied most, and then the others.
+// requestCopy asks one member for a snapshot. The first request goes to the leader, which has applied most. Later
+// requests go to the other members in turn.
 func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
 	id, sources := h.raft.Identity(), h.joinTargets()
 	leader := max(0, slices.Index(sources, h.status.Load().Leader.Store()))
@@ -232,8 +236,8 @@ type copySettled struct {
 	conf    fsm.Configuration
 }
 
-// handle restarts the replica with a new replicaHandle. The old one cannot be used again, because its features
-// wait for runs that were dropped.
+// handle restarts the replica with a new replicaHandle. The old handle cannot be reused, because parts of its state
+// wait for entries that were dropped from the apply queue.
 func (e *copySettled) handle(w *worker) {
 	old := e.replica
 	if w.replicas[old.shard] != old {
@@ -267,7 +271,7 @@ func (e *copySettled) successor() *replicaHandle {
 		machine:   fsm.NewMachine(old.shard, replica.Identity().Peer, e.view, e.state, e.conf),
 		permitted: old.permitted, rejoinReason: old.rejoinReason, damage: old.damage, maxVote: old.maxVote,
 	}
-	// Reports can see the handle before the worker has added it.
+	// Initialize the handle's state now, because a report can read it before the worker has added the handle.
 	h.locks = h.machine.Txns()
 	h.publishApplied(e.state, h.machine.NextDue())
 	status := *old.status.Load()

@@ -51,8 +51,8 @@ func (s *Store) resumeSuspensions() error {
 type resumedState struct {
 	fsm.State
 	conf fsm.Configuration
-	// unreadable is set if the copy is too damaged to tell how far it has applied. The replica then rejoins like an
-	// empty one. It keeps the copy until it has a snapshot, and a recovery must not go on without it (R24).
+	// unreadable is set if the copy is too damaged to read its applied index. The replica then rejoins as if it had
+	// no data. It keeps the copy until it has a snapshot, and a recovery must not go on without this replica (R24).
 	unreadable error
 }
 

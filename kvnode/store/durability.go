@@ -68,7 +68,8 @@ func newDurability(s *Store) *Durability {
 	return d
 }
 
-// Follow takes a plan of the placement driver, which may be nil or a repetition. Only one goroutine may call it.
+// Follow accepts a durability plan from the placement driver. It ignores a plan that is nil or already known. Only
+// one goroutine may call it.
 func (d *Durability) Follow(plan *metapb.DurabilityPlan) {
 	if plan.GetRevision() > d.pending.Load().Revision {
 		d.pending.Store(plan)
@@ -127,7 +128,7 @@ func (d *Durability) rulesOf(plan *metapb.DurabilityPlan, sync SyncPolicy, every
 	return r
 }
 
-// tightenedBy returns rules under which a response waits for a sync if it would under either.
+// tightenedBy combines two sets of rules. Under the result, a response waits for a sync if either set requires that.
 func (r syncRules) tightenedBy(other *syncRules) *syncRules {
 	if other.sync == SyncAlways {
 		r.sync = SyncAlways

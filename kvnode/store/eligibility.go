@@ -13,14 +13,16 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// workerEligibility derives the conditions of the worker's replicas and of the other stores, on which
-// shard.Fitness acts (R72). The placement driver takes no part. A replica's disk counts against it only
-// while it is worse than those of a majority of its voters (R50).
+// workerEligibility derives the conditions, such as a slow disk, of the worker's replicas and of the other stores.
+// shard.Fitness acts on them (R72), without the placement driver. A replica's disk counts against it only while a
+// majority of the shard's voters have better disks (R50).
 //
-// A hung disk needs two more steps. A transfer waits for pending writes and changes of the members,
-// which may never end, so after an election timeout the leader falls silent and its followers elect
-// another. And the requests that are caught in a loop cannot be answered, so the store refuses new
-// ones, and then has the routers send all open ones again.
+// A hung disk needs two more measures:
+//
+//   - A leadership transfer waits for pending writes and membership changes, which may never end. So after an
+//     election timeout the leader stops sending, and its followers elect a new leader.
+//   - Requests that are stuck in a blocked goroutine cannot be answered. So the store refuses new requests, and then
+//     has the routers resend all unanswered ones.
 type workerEligibility struct {
 	feature
 	// disk is the watchdog's verdict at the last tick.
@@ -78,7 +80,8 @@ func (e *workerEligibility) tickReplica(h *replicaHandle) {
 	}
 }
 
-// update passes a replica its conditions. A change that must not wait for the next tick calls it too.
+// update passes a replica's current conditions to its shard.Fitness. It is called at each tick, and after any change
+// that must take effect sooner.
 func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of(h)) }
 
 // waivesSyncLag reports whether a leader accepts a write although its followers' syncs lag by more than
@@ -131,7 +134,7 @@ func (e *workerEligibility) hasBetterMajority(h *replicaHandle) bool {
 	return 2*better > len(voters)
 }
 
-// hasWithdrawn reports whether a replica leaves all requests to the others, because its disk hangs.
+// hasWithdrawn reports whether a replica leaves all requests to the other replicas, because its disk hangs.
 func (e *workerEligibility) hasWithdrawn(h *replicaHandle) bool {
 	return e.disk == watchdog.Hung && e.hasBetterMajority(h)
 }
@@ -146,7 +149,7 @@ func (e *workerEligibility) suppresses(m *shard.Message) bool {
 	return h != nil && h.eligibility.hungTicks > e.store.config.Raft.ElectionTicks
 }
 
-// hungRefusal sends a router to another replica.
+// hungRefusal returns the refusal of a store whose disk hangs. It makes the router try another replica.
 func hungRefusal(r *Request) *kvpb.ErrorDetail {
 	return refused(kvpb.Reason_REASON_NOT_READY, r.shard(), "the disk of store %v hangs; see miructl cluster health", r.store.config.Store)
 }

@@ -14,22 +14,24 @@ import (
 
 // workerEviction serves the Evict requests for the shards of one worker (R58).
 //
-// A request names the size that a namespace may have in the shard, so it can be repeated, and several
-// routers can send it. Each request is one bounded step:
+// A request names the size that a namespace may have in the shard, so it can be repeated, and several routers can
+// send it. Each request is one bounded step:
 //
-//  1. The worker hands it to the applier, with the namespace's sweep unless another step has that.
-//  2. The applier reads the counters. If they are too high, it lets the sweep choose victims.
+//  1. The worker hands the request to the applier. It adds the namespace's lru.Sweep, the cursor that finds keys to
+//     evict, unless another request is using it.
+//  2. The applier reads the namespace's size. If that is too high, the sweep chooses keys to evict.
 //  3. The worker proposes their deletion, each at the version that the applier has seen.
-//  4. The worker takes the sweep back, and answers with the remaining size and the age of the next victims.
+//  4. The worker takes the sweep back, and answers with the remaining size and the age of the next keys to evict.
 //
-// So the next step with a sweep reads counters that include the last one's victims, and evicts nothing twice.
-// A request that proposes nothing does not wake a quiesced shard.
+// The next request that gets the sweep therefore sees the size after these deletions, and does not evict the same
+// excess again. A request that proposes nothing does not wake a quiesced shard.
 type workerEviction struct{ feature }
 
 // replicaEviction is a leader's state for the namespaces of its shard, by prefix. The worker owns it.
 type replicaEviction struct {
 	sweeps map[string]*cacheSweep
-	// removals counts the keys that this replica has evicted or expired as the leader of term.
+	// removals counts the keys that this replica has evicted or expired as leader, during the Raft term that the next
+	// field holds.
 	removals map[string]removals
 	term     uint64
 }
@@ -47,7 +49,8 @@ type cacheSweep struct {
 	firstMs, usedMs uint64
 }
 
-// evictionStep is one request on its way. It is first a task of the applier, and then an event.
+// evictionStep is one Evict request in progress. It runs first as a task on the applier, and then as an event on the
+// worker.
 type evictionStep struct {
 	request *Request
 	replica *replicaHandle
@@ -57,11 +60,11 @@ type evictionStep struct {
 
 	response *kvpb.EvictResponse
 	victims  []lru.Row
-	err      error         // of the engine
+	err      error         // an error from the engine
 	proposal *fsm.Proposal // nil until the victims are proposed
 }
 
-// begin takes an admitted request.
+// begin starts an Evict request that has passed admission.
 func (we *workerEviction) begin(h *replicaHandle, r *Request, nowMs uint64) {
 	if d := checkEvict(h, r.Call.GetEvict()); d != nil {
 		r.refuse(d)
@@ -93,7 +96,7 @@ func checkEvict(h *replicaHandle, ask *kvpb.EvictRequest) *kvpb.ErrorDetail {
 	return h.raft.CheckLeading()
 }
 
-// sweepOf keeps the state of a cache for the next cacheLeaseMs, and returns it.
+// sweepOf returns the eviction state of a namespace, and extends its lifetime to cacheLeaseMs from now.
 func (e *replicaEviction) sweepOf(prefix []byte, nowMs uint64) *cacheSweep {
 	if e.sweeps == nil {
 		e.sweeps = map[string]*cacheSweep{}
@@ -121,7 +124,7 @@ func (s *cacheSweep) coldKeys(nowMs uint64) *kvpb.ColdKeys {
 func (s *evictionStep) execute(a *applier) bool {
 	h := s.replica
 	s.err = s.choose(h.machine)
-	err := s.err // the worker may have the step once it is posted
+	err := s.err // copy it now: the worker owns s once s is posted
 	a.worker.inbox.post(s)
 	return err == nil || a.failReplica(h, "choose the keys to evict", err)
 }
@@ -171,7 +174,7 @@ func (s *evictionStep) handle(w *worker) {
 		s.request.refuse(w.store.noReplica(h.shard))
 	case s.err != nil:
 		s.request.refuse(h.suspendedRefusal(s.err.Error()))
-	case s.proposal != nil && s.proposal.Failure != nil: // whatever became of the entry, the request may be repeated
+	case s.proposal != nil && s.proposal.Failure != nil: // the request is safe to retry, whether or not its entry commits
 		s.request.refuse(retryAtLeader(h.shard, s.proposal.Failure))
 	default:
 		s.respond()
@@ -180,8 +183,8 @@ func (s *evictionStep) handle(w *worker) {
 
 func (s *evictionStep) abandon() { s.request.refuse(s.request.store.shuttingDown(s.replica.shard)) }
 
-// refuseSteps refuses the steps among the queued jobs of a discarded replica, and returns the other jobs.
-// To abandon a step would tell its router that the whole store is stopping.
+// refuseSteps refuses the Evict requests among the queued jobs of a discarded replica, and returns the other jobs.
+// Passing these requests to abandon would tell their routers that the whole store is stopping.
 func (we *workerEviction) refuseSteps(jobs []job) []job {
 	return slices.DeleteFunc(jobs, func(j job) bool {
 		step, isStep := j.task.(*evictionStep)
@@ -223,7 +226,7 @@ func (s *evictionStep) respond() {
 	s.request.send(&kvpb.Response{Answer: &kvpb.Response_Evict{Evict: got}})
 }
 
-// countExpired counts the keys of namespaces that a batch of Reaps has removed.
+// countExpired counts, by namespace, the expired keys that a batch of Reap commands has removed.
 func (e *replicaEviction) countExpired(term uint64, reaps *fsm.Proposal) {
 	for i := range reaps.Outcome.Writes {
 		prefix, _, _ := keyspace.CutNamespace(reaps.Command.Writes[i].Key)

@@ -16,8 +16,8 @@ import "sync"
 // no eviction. The fence is safe for concurrent use.
 type EvictionFence struct {
 	mu sync.Mutex
-	// current is the revision that the driver has named last, and highest is the highest that it has named.
-	// Both are zero before the first.
+	// current is the last revision that the placement driver has reported, and highest is the highest so far. Both
+	// are zero until a revision is known.
 	current, highest uint64
 }
 

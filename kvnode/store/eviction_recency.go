@@ -19,12 +19,12 @@ type recency struct {
 	current atomic.Pointer[trackedCaches] // nil without caches; replaced under mu
 
 	mu      sync.Mutex
-	namedMs map[string]uint64 // by prefix, when a router last named each cache
+	namedMs map[string]uint64 // namedMs has the time of the last Evict request for each namespace, by prefix.
 }
 
 // trackedCaches is immutable, apart from the contents of the table.
 type trackedCaches struct {
-	prefixes map[string]uint64 // only its keys count
+	prefixes map[string]uint64 // used as a set; the values are ignored
 	table    *lru.Table
 }
 

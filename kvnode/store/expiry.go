@@ -13,14 +13,14 @@ import (
 // before the read, and the leader's clock when the read was confirmed.
 type readTime struct{ shard, leader uint64 }
 
-// undecided reports whether a record has expired by the leader's clock but not by the shard's
-// time. It must not be reported absent until that time is committed.
+// undecided reports whether a record has expired by the leader's clock but not by the shard's replicated time. A read
+// must not report such a record as absent until the leader's time has been committed to the log.
 func (at readTime) undecided(r *keys.Record) bool {
 	return r.Expired(at.leader) && !r.Expired(at.shard)
 }
 
-// readTime returns the current times. A retried read keeps the leader time that it waited for,
-// so that no record is undecided again.
+// readTime returns the times by which a read decides expiry. A retried read keeps its earlier leader time, which the
+// shard's time has reached by now. It therefore need not wait for the shard's time again.
 func (h *replicaHandle) readTime(before readTime) readTime {
 	at := readTime{shard: h.time.Load(), leader: before.leader}
 	if at.leader == 0 {
@@ -38,7 +38,8 @@ func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 	h.level.raise(s.Level)
 }
 
-// expiryPending is the placeholder result of a read that met an undecided record.
+// expiryPending is the placeholder result of a read that met a record which has expired by the leader's clock, but
+// not yet by the shard's time.
 var expiryPending = &kvpb.Response{}
 
 // noteExpiry must be called for each record that a read meets. If the record is a hash with expired fields, the
@@ -57,13 +58,15 @@ func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 	}
 }
 
-// awaitExpiry retries the read once the shard's time has reached the read's.
+// awaitExpiry retries the read once the shard's replicated time has caught up with the leader's clock at the time of
+// the read.
 func (r *Request) awaitExpiry() { r.store.workerOf(r.shard()).inbox.post(&expiryAwaited{r}) }
 
-// expiryAwaited is a read that met a record whose expiry is undecided.
+// expiryAwaited carries a read that met a record which has expired by the leader's clock, but not yet by the shard's
+// time.
 type expiryAwaited struct{ request *Request }
 
-// handle proposes an entry that advances the shard's time, and reaps the fields that the read has met.
+// handle proposes an entry that advances the shard's time, and removes the expired hash fields that the read has met.
 func (e *expiryAwaited) handle(w *worker) {
 	r := e.request
 	h := w.replicas[r.shard()]
@@ -104,8 +107,8 @@ func retryAtLeader(shard ident.ShardID, failure *kvpb.ErrorDetail) *kvpb.ErrorDe
 	return d
 }
 
-// expiryCommitted is a read whose time has been applied. It needs no lease and no ReadIndex,
-// because the entry was proposed after the read began.
+// expiryCommitted resumes a read once the entry that advances the shard's time has been applied. The read needs no
+// lease and no ReadIndex, because that entry was proposed after the read began.
 type expiryCommitted struct{ request *Request }
 
 func (e *expiryCommitted) handle(w *worker) {

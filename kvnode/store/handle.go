@@ -33,12 +33,12 @@ type replicaHandle struct {
 	// Owned by the worker.
 	raft         *shard.Replica
 	spill        *replicaSpill // nil without Config.SpillDir
-	repair       *repair       // nil unless it is suspended
-	leader       *leaderRecord // nil unless it is published for local reads
+	repair       *repair       // nil unless the replica is suspended
+	leader       *leaderRecord // nil unless the replica is a leader that serves LocalReads
 	permitted    bool
 	quiescence   quiescence
 	room         replicaRoom
-	rejoinReason string // why it has a new ID; empty once it has rejoined
+	rejoinReason string // why the replica has a new ID; empty once it has rejoined
 	damage       *localpb.Damage
 	maxVote      uint64 // the highest term that the store voted in, under any replica ID
 	touched      bool
@@ -60,8 +60,8 @@ type replicaHandle struct {
 	waits  *waits.Replica
 	cuts   *cuts.Replica
 
-	// Published by the applier after each commit, and by the worker after a snapshot. The view may
-	// be newer than time but never older, because time decides whether the view may serve a stale
+	// The applier publishes these after each commit, and the worker after a snapshot. The data in the view may be
+	// newer than the time field says, but never older, because that field decides whether the view may serve a stale
 	// read.
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
@@ -71,7 +71,8 @@ type replicaHandle struct {
 	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
-	// reportedBytes is the size of its data at the last report, because a worker must not ask the engine.
+	// reportedBytes caches the size of the replica's data as of the last report. The worker reads it, because a
+	// worker must not query the engine.
 	reportedBytes atomic.Uint64
 	// served counts the admitted requests.
 	served served

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// checkHashes refuses a command with a key outside the shard (T5). The epoch covers only the key by
-// which a request was routed. A single key is checked only in the child of a split, where a router
-// has rerouted it.
+// checkHashes refuses a command with a key outside the shard (T5). The epoch check covers only the key by which a
+// request was routed. A command with a single key is therefore checked only in the child of a split, to which a
+// router may have rerouted it.
 func (h *replicaHandle) checkHashes(c *command.Command) *kvpb.ErrorDetail {
 	if c.Kind.IsWrite() && h.row.Parent != 0 {
 		return h.checkHash(c.Key)
@@ -51,8 +51,8 @@ func (h *replicaHandle) checkHash(key []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkStepHashes refuses a step of a transaction for a hash outside the shard (X11). Another shard
-// has no record of the transaction, and would abort one that has committed.
+// checkStepHashes refuses a step of a transaction for a hash outside the shard (X11). The wrong shard has no record
+// of the transaction, and would abort it even if it has committed.
 func (h *replicaHandle) checkStepHashes(c *command.Command) *kvpb.ErrorDetail {
 	owned := h.hashes()
 	for _, hash := range c.Hashes() {
@@ -63,7 +63,7 @@ func (h *replicaHandle) checkStepHashes(c *command.Command) *kvpb.ErrorDetail {
 	return nil
 }
 
-// hashes is the shard's range. A record without one owns all hashes.
+// hashes returns the shard's hash range. A shard whose record has no range owns all hashes.
 func (h *replicaHandle) hashes() partition.Range {
 	if h.row.GetRange() == nil {
 		return partition.Range{Last: math.MaxUint32}

@@ -18,7 +18,7 @@ import (
 // The packages upkeep, feed, waits, cuts and watchdog cannot import this one. Each declares what it needs of the
 // store, and the files host_*.go provide that. This file has what several of them share.
 
-// services are the parts of those packages that all workers share.
+// services holds the state of the store's feature packages, such as feed and waits, that all workers share.
 type services struct {
 	feed  *feed.Service
 	waits *waits.Service
@@ -40,7 +40,7 @@ func newServices(s *Store) services {
 	}
 }
 
-// joinServices creates the worker's state in each package.
+// joinServices creates the worker's state in each feature package, such as feed and waits.
 func (w *worker) joinServices() {
 	s := w.store
 	w.feed = s.services.feed.NewWorker(eachReplica(w, func(h *replicaHandle) *feed.Replica { return h.feed }))
@@ -64,7 +64,7 @@ func eachReplica[T any](w *worker, part func(*replicaHandle) T) iter.Seq[T] {
 	}
 }
 
-// attachServices creates a new replica's state in each package.
+// attachServices creates a new replica's state in each feature package, such as feed and waits.
 func (w *worker) attachServices(h *replicaHandle) {
 	host := &replicaHost{w, h}
 	h.feed = w.feed.NewReplica(h.shard, h.row, host)
@@ -73,8 +73,8 @@ func (w *worker) attachServices(h *replicaHandle) {
 	h.upkeep = w.upkeep.NewReplica(h.shard, host, host, h.feed.NewTrim())
 }
 
-// replicaHost implements the Host interface of each package for one replica. The interfaces document its
-// methods, which only the worker may call.
+// replicaHost implements the Host interfaces of the feature packages, such as feed and cuts, for one replica. The
+// interfaces document its methods, which only the worker may call.
 type replicaHost struct {
 	worker  *worker
 	replica *replicaHandle
@@ -103,7 +103,7 @@ func (rh *replicaHost) CheckLeader() *kvpb.ErrorDetail {
 	if !rh.runs() {
 		return w.store.noReplica(h.shard)
 	}
-	if h.end.Load() != nil { // its children have its history
+	if h.end.Load() != nil { // the shard has split, and its children have its history
 		return h.ended()
 	}
 	if d := h.raft.CheckLeading(); d != nil {
@@ -112,7 +112,7 @@ func (rh *replicaHost) CheckLeader() *kvpb.ErrorDetail {
 	if w.departing {
 		return w.store.shuttingDown(h.shard)
 	}
-	if h.quiescence.quiesced && !w.hearsMajority(h) { // without ticks it would never step down
+	if h.quiescence.quiesced && !w.hearsMajority(h) { // a quiesced leader gets no ticks, and would never step down
 		return refused(kvpb.Reason_REASON_NOT_LEADER, h.shard, "store %v hears from no majority of shard %v", w.store.config.Store, h.shard)
 	}
 	return nil
@@ -133,7 +133,7 @@ type callback func()
 
 func (f callback) handle(*worker) { f() }
 
-// requestHost implements the Request interfaces of the packages.
+// requestHost implements the Request interfaces of the feature packages, such as feed.Request.
 type requestHost struct{ request *Request }
 
 func (q requestHost) Respond(response *kvpb.Response) { q.request.respond(response) }

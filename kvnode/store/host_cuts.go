@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// isOfCut reports whether the request is a step of a cut, or a read of a pin.
+// isOfCut reports whether the request takes a backup's snapshot (a step of a cut), or reads from such a snapshot (a
+// pin).
 func (r *Request) isOfCut() bool {
 	switch r.Call.Call.(type) {
 	case *kvpb.Request_CutStep, *kvpb.Request_PinPage, *kvpb.Request_PinGet:
@@ -20,7 +21,8 @@ func (r *Request) isOfCut() bool {
 	return false
 }
 
-// handleCutRequest takes such a request. h is nil if the shard has no replica here.
+// handleCutRequest handles a request that takes or reads a backup's snapshot. h is nil if the shard has no replica
+// here.
 func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	if ask := r.Call.GetPinPage(); ask != nil {
 		w.readPin(r, ask.Cut, ask.Index)
@@ -52,7 +54,8 @@ func (s cutStep) Admit() *kvpb.ErrorDetail {
 	return s.replica.raft.CheckLeading()
 }
 
-// RespondIfLeader continues in worker.confirm. It does not use the lease, which would have to be checked again.
+// RespondIfLeader starts a ReadIndex round, after which worker.confirm sends the response. It does not use the read
+// lease, which would have to be checked again.
 func (s cutStep) RespondIfLeader(response *kvpb.Response) {
 	r := s.request
 	r.found = response
@@ -83,7 +86,7 @@ func (rh *replicaHost) TakePin(needsHistory bool, done func(*cuts.Pin, error)) {
 	rh.worker.queueJob(job{replica: rh.replica, task: takePin{rh.replica, needsHistory, done}})
 }
 
-// takePin is the applier's part in a cut.
+// takePin is the applier's task that takes a shard's snapshot for a backup.
 type takePin struct {
 	replica      *replicaHandle
 	needsHistory bool
@@ -121,7 +124,7 @@ func (t dropPin) execute(*applier) bool {
 
 func (t dropPin) abandon() { t.snapshot.Release() }
 
-// readPin passes a read of a pin to a reader.
+// readPin passes a read of a backup's snapshot to a reader goroutine.
 func (w *worker) readPin(r *Request, cut, index uint64) {
 	pin, d := w.cuts.Use(r.shard(), cut, index)
 	switch code := collection.CodeOf(r.Call.GetPinGet().GetGet().GetOp()); {
@@ -136,7 +139,7 @@ func (w *worker) readPin(r *Request, cut, index uint64) {
 	}
 }
 
-// readPinPage runs on a reader.
+// readPinPage reads a page from a backup's snapshot. It runs on a reader goroutine.
 func (r *Request) readPinPage() {
 	var page *kvpb.ScanPageResponse
 	var err error

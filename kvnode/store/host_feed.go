@@ -12,7 +12,7 @@ func (q requestHost) Late() bool { return q.request.late() }
 
 func (q requestHost) Fail(err error) { q.request.refuse(readFault(q.request, err)) }
 
-// Confirm continues in worker.confirm.
+// Confirm starts a ReadIndex round. The request continues in worker.confirm.
 func (q requestHost) Confirm() {
 	r := q.request
 	r.read.Lapsed = true // do not use the lease, which would have to be checked again after the read
@@ -20,7 +20,7 @@ func (q requestHost) Confirm() {
 	r.store.workerOf(r.shard()).touch(r.replica)
 }
 
-// PassToReader continues in readFeedPage.
+// PassToReader hands the request to a reader goroutine, which calls readFeedPage.
 func (q requestHost) PassToReader() {
 	q.request.store.workerOf(q.request.shard()).retainView(q.request)
 }
@@ -28,7 +28,7 @@ func (q requestHost) PassToReader() {
 // readFeedPage runs on a reader.
 func (r *Request) readFeedPage() {
 	maxBytes := r.page.MaxBytes()
-	if !r.reserveReply(maxBytes) { // a short page need not wait among large replies
+	if !r.reserveReply(maxBytes) { // fall back to a short page, which need not queue behind large replies
 		maxBytes = min(maxBytes, shortPageBytes)
 		if !r.reserveReply(maxBytes) {
 			r.awaitReservation()

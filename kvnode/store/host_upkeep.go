@@ -20,7 +20,8 @@ func (rh *replicaHost) CountExpired(p *fsm.Proposal) {
 	rh.replica.eviction.countExpired(rh.replica.raft.Term(), p)
 }
 
-// MembersSupport includes learners. Each store reports its level in the handshake of its connection.
+// MembersSupport reports whether the stores of all members, including learners, support a feature level. Each store
+// reports its level in the handshake of its connection.
 func (rh *replicaHost) MembersSupport(l level.Level) bool {
 	s, conf := rh.worker.store, rh.replica.raft.Configuration()
 	for _, member := range conf.Members() {
@@ -48,7 +49,7 @@ func (t upkeepSearch) execute(a *applier) bool {
 	if err := t.search(h.machine); err != nil {
 		return a.failReplica(h, t.doing, err)
 	}
-	h.nextDue.Store(h.machine.NextDue()) // a search for expired records advances it
+	h.nextDue.Store(h.machine.NextDue()) // a search for expired records advances NextDue
 	a.worker.inbox.post(t.done)
 	return true
 }

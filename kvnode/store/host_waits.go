@@ -13,7 +13,8 @@ func (q requestHost) Gone() bool {
 	return known && origin.Gone()
 }
 
-// ReadVersion makes a request of its own, because a write may answer the Wait while a reader has the get.
+// ReadVersion reads a key's version for a Wait request. It uses a separate Request, because a write may answer the
+// Wait while a reader is still running the get.
 func (rh *replicaHost) ReadVersion(key []byte, done func(*kvpb.Response)) {
 	w, h := rh.worker, rh.replica
 	get, now := &kvpb.GetRequest{Key: key, OmitValue: true}, h.time.Load()

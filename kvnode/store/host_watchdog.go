@@ -27,8 +27,9 @@ func newWatchdog(s *Store) *watchdog.Watchdog {
 	return d
 }
 
-// kindOfResponseSync keeps slow syncs from moving leaders under SyncNever. Only leaders sync then, so the disk of
-// every follower would look better.
+// kindOfResponseSync says how the watchdog judges the syncs that precede responses. Under SyncNever they count as
+// background work, so that slow syncs move no leaders. Only leaders sync under that policy, so the disk of every
+// follower would look better.
 func (s *Store) kindOfResponseSync() watchdog.Kind {
 	if s.Durability.rules.Load().sync == SyncNever {
 		return watchdog.BackgroundWrite
@@ -36,5 +37,5 @@ func (s *Store) kindOfResponseSync() watchdog.Kind {
 	return watchdog.ForegroundWrite
 }
 
-// DiskProblem says that the disk hangs or is slow, or is nil. It never waits.
+// DiskProblem returns a problem if the disk hangs or is slow, and otherwise nil. It never blocks.
 func (s *Store) DiskProblem() *pdpb.StoreProblem { return s.watchdog.Problem() }

@@ -64,8 +64,8 @@ func (b *inbox) post(events ...event) {
 	b.signal.notify()
 }
 
-// tick sets a flag instead of counting. A busy worker loses ticks, because the time in which
-// it could not process messages must not time out its peers (R17).
+// tick sets a flag instead of counting ticks, so a busy worker deliberately loses some. Time in which the worker
+// could not process messages must not count towards the timeouts of its peers (R17).
 func (b *inbox) tick() {
 	b.mu.Lock()
 	b.waiting.ticked = true
@@ -106,7 +106,8 @@ func (b *inbox) submit(requests []*Request) (refused []*Request) {
 	return refused
 }
 
-// submitReserved queues a request beyond maxRequests. The store's reserve bounds these.
+// submitReserved queues a request that ends a transaction, even beyond maxRequests. maxReservedBytes bounds such
+// requests.
 func (b *inbox) submitReserved(r *Request) bool {
 	b.mu.Lock()
 	open := !b.closed
@@ -184,7 +185,8 @@ func (b *inbox) close() {
 	b.mu.Unlock()
 }
 
-// mailbox is the queue of a loop with one kind of input. Its senders bound it.
+// mailbox is the queue of a loop with one kind of input. It has no limit of its own, so its senders must bound what
+// they post.
 type mailbox[T any] struct {
 	signal signal
 
@@ -201,7 +203,7 @@ func (m *mailbox[T]) post(items ...T) {
 	m.signal.notify()
 }
 
-// drain returns the waiting items and reuses the memory of former.
+// drain returns the waiting items. The mailbox reuses the memory of the given slice for later items.
 func (m *mailbox[T]) drain(former []T) []T {
 	former = spare.Reset(former)
 	m.mu.Lock()

@@ -64,7 +64,7 @@ func (s *Store) Execute(instr *pdpb.Order) {
 	}
 }
 
-// instruction is a pdpb.Order for a running replica, which validates it.
+// instruction carries a pdpb.Order to a running replica. The replica validates the instruction.
 type instruction struct{ message *pdpb.Order }
 
 func (e instruction) handle(w *worker) {

@@ -30,7 +30,7 @@ import (
 //   - No failure here loses data: the replica then takes a snapshot.
 type workerJournal struct {
 	feature
-	queuedBytes int // of the excerpts that the applier has
+	queuedBytes int // bytes of fetched entries that are queued for the applier
 }
 
 // wantsEntries reports whether log entries could bring the replica to the position at which its next generation
@@ -57,7 +57,8 @@ func (x *snapshotRequest) addRequest(m *transport.Envelope) {
 func (s *Store) fetchEnd(parent *lifecycle, child *metapb.Shard) {
 	switch h, d := parent.running, parent.sealed; {
 	case parent.busy():
-	case h != nil && h.end.Load() == nil && h.status.Load().rejoinReason != "": // an ended shard admits no members
+	// a shard that has split cannot let this replica rejoin
+	case h != nil && h.end.Load() == nil && h.status.Load().rejoinReason != "":
 		s.seal(parent, h.row, h.row.Generation, h.row.GetSeal().GetAttempt())
 	case d != nil && d.conf.End == nil && parent.request == nil:
 		s.setRequest(parent, newSnapshotRequest(d, child))
@@ -107,7 +108,8 @@ func (wj *workerJournal) receive(m *transport.Envelope) {
 	wj.worker.applier.jobs.post(job{task: t})
 }
 
-// excerptApply applies fetched entries to a sealed replica. It passes from the worker to the applier and back.
+// excerptApply applies entries from another store's journal to a sealed replica. It passes from the worker to the
+// applier and back.
 type excerptApply struct {
 	request *snapshotRequest
 	source  ident.PeerID
@@ -152,7 +154,8 @@ func (t *excerptApply) apply(a *applier) error {
 	if err != nil {
 		return err
 	}
-	m := fsm.NewMachine(d.shard(), 0, view, state, conf) // without an ID, no change of the members removes it
+	// The machine gets no replica ID, so that no membership change can remove it.
+	m := fsm.NewMachine(d.shard(), 0, view, state, conf)
 	defer m.Close()
 	entries := t.excerpt.Entries
 	for i := range entries {

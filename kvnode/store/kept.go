@@ -14,12 +14,13 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// KeptCopies decides what becomes of the data that a replica gives up, and owns the copies that must
-// not be deleted (R63). It is safe for concurrent use.
+// KeptCopies decides what becomes of the data that a replica gives up, and owns the copies that must not be deleted
+// (R63). It is safe for concurrent use.
 //
-// A space leaves the catalogue only through release. If package coverage cannot prove that others hold
-// its writes, the same batch records it as kept, so no crash leaves it without a record. A kept space
-// belongs to no replica: nothing writes to it, and only an administrator reads or discards it (R65).
+// Only the release method removes a space from the catalogue, the stored list of replicas. If package coverage cannot
+// prove that other replicas hold the space's writes, the same batch records the space as kept. A crash therefore
+// never leaves such a space without a record. A kept space belongs to no replica: nothing writes to it, and only an
+// administrator reads or discards it (R65).
 type KeptCopies struct {
 	store *Store
 
@@ -48,8 +49,8 @@ func (k *KeptCopies) resume() error {
 	return nil
 }
 
-// dropLeftovers runs at a start, and drops the spaces that no record names. Such a space was still being filled,
-// or release had already found that other replicas hold all its writes.
+// dropLeftovers runs at a start, and drops the spaces that no record names. Either such a space was still being
+// filled, or KeptCopies.release had already found that other replicas hold all its writes.
 func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Space) error {
 	for _, space := range k.store.config.Engine.Spaces() {
 		if space == engine.Local || inCatalogue(rows, space) || slices.Contains(ofSplits, space) || k.holds(space) {
@@ -62,9 +63,9 @@ func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Sp
 	return nil
 }
 
-// release commits and syncs a batch that removes a replica's row or points it at another space. It then
-// drops the former space if the others cover it, and keeps it otherwise. It runs on the shard's applier.
-// Reads that have retained the former space finish on it.
+// release commits and syncs a batch that removes a replica's catalogue row, or points the row at another space. It
+// then drops the former space if other replicas provably hold its writes, and keeps the space otherwise. It runs on
+// the shard's applier. Reads that have retained the former space can still finish.
 func (k *KeptCopies) release(b engine.Batch, id ident.ShardID, others coverage.Others) error {
 	e, local := k.store.config.Engine, k.store.config.Local
 	row, err := local.Replica(id)
@@ -127,7 +128,7 @@ func (k *KeptCopies) List() (all []*pdpb.KeptCopy) {
 	return all
 }
 
-// Read calls read with the one view of a kept copy.
+// Read passes the view of the named kept copy to the callback.
 func (k *KeptCopies) Read(name string, read func([]engine.View) error) error {
 	k.mu.Lock()
 	r := k.find(name)

@@ -15,8 +15,9 @@ func (c *Config) configureLeases() {
 	}
 }
 
-// boottime is monotonic and runs during suspend, so a suspend cannot extend a lease. The call cannot block, so it
-// bypasses the scheduler, whose monitor thread each local read would otherwise wake.
+// boottime reads a monotonic clock that keeps running while the machine is suspended, so a suspend cannot extend a
+// lease. The system call cannot block, so it is made without notifying Go's scheduler. Otherwise each local read
+// would wake the scheduler's monitor thread.
 func boottime() shard.Instant {
 	var t unix.Timespec
 	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0); errno != 0 {
@@ -25,9 +26,9 @@ func boottime() shard.Instant {
 	return shard.Instant(t.Nano())
 }
 
-// finishReads answers reads with their results. A lease must still hold now, after the value was
-// read (R17); otherwise the read falls back to ReadIndex. A read with a pending expiry or
-// without a reservation is retried later.
+// finishReads answers reads with their results. A lease must still hold now, after the value was read (R17);
+// otherwise the read falls back to ReadIndex. A read is retried later if it must wait for an expiry to be committed,
+// or for memory for its reply.
 func finishReads(batch []*Request) {
 	s := batch[0].store
 	now := shard.Instant(0)
@@ -56,7 +57,7 @@ func finishReads(batch []*Request) {
 			}
 		}
 		found := r.found
-		r.found = nil // the request stays reachable as long as its batch does
+		r.found = nil // Free the result, because the request stays reachable as long as its batch does.
 		r.respond(found)
 	}
 	s.metrics.read(leased-len(late), len(late))

@@ -30,8 +30,8 @@ func (r *risingLevel) raise(to level.Level) {
 // placement driver or from its own shards.
 func (s *Store) ClusterLevel() level.Level { return s.clusterLevel.load() }
 
-// NoteClusterLevel records that the cluster has reached a feature level. The
-// shards that this store leads follow.
+// NoteClusterLevel records that the cluster has reached a feature level. The store then raises the shards that it
+// leads to that level.
 func (s *Store) NoteClusterLevel(l level.Level) { s.clusterLevel.raise(l) }
 
 // checkLevel refuses a command above the shard's level before it reaches the log (L4).

@@ -14,8 +14,8 @@ type phase string
 const (
 	phaseAbsent    phase = "absent"
 	phaseReserving phase = "reserving" // its ID is being written to the catalogue
-	phaseReserved  phase = "reserved"  // it has an ID that never acted, and no data
-	phaseBuilding  phase = "building"  // likewise, and a split copies its parent for it (S6)
+	phaseReserved  phase = "reserved"  // it has an ID that Raft has never used, and no data
+	phaseBuilding  phase = "building"  // like reserved, while a split copies the parent's data (S6)
 	phaseForming   phase = "forming"   // its log and its space are being created
 	phaseRunning   phase = "running"   // a worker drives it
 	phaseSealing   phase = "sealing"   // its seal, or more of its state, is being written (R19, R61)
@@ -47,16 +47,16 @@ type lifecycle struct {
 	// incoming is the snapshot being received. It may outlast the replica.
 	incoming *incomingSnapshot
 	shortage shortage
-	// These apply to the child of a split. hold times its wait for the parent to end, and rescuing is set while a
-	// rescue copies it from the parent.
+	// These apply to the child of a split. hold times the child's wait for its parent to end. rescuing is set while
+	// the child's data is being copied from the parent as a fallback.
 	hold     copyHold
 	rescuing bool
 }
 
-// reported is what the store reports of a replica; at most one field is set. A new phase is reported only once
-// it is durable (S3), so a busy replica keeps the value of its previous phase, or has none.
+// reported is what the store reports of a replica; at most one field is set. A new phase is reported only once it is
+// durable (S3). While a change is being written, the replica keeps the value of its previous phase, if any.
 type reported struct {
-	reserved *localpb.Replica // also of a building child
+	reserved *localpb.Replica // also set for a split's child in phaseBuilding
 	running  *replicaHandle
 	sealed   *sealedReplica
 }
@@ -109,7 +109,7 @@ func (s *Store) update(id ident.ShardID, change func(*lifecycle)) {
 	change(s.lifecycleOf(id))
 }
 
-// phaseReached ends a busy phase: the catalogue durably has the new one.
+// phaseReached reports that a replica's new phase is durable in the catalogue.
 type phaseReached struct {
 	shard ident.ShardID
 	phase phase

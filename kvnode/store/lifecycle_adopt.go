@@ -18,10 +18,10 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A sealed replica starts the next generation exactly at the base of its formation (R20). Two
-// replicas that started below the base could elect each other and lose the entries in between.
-// A replica that is behind the base fetches the entries up to it (journal_fetch.go). If no store has
-// them, or its state is no prefix of the base, it gets a snapshot from a member of the new generation.
+// A sealed replica starts the next generation exactly at that generation's base (R20). Two replicas that started
+// below the base could elect a leader and lose the entries in between. A replica that is behind the base fetches the
+// missing entries (journal_fetch.go). If no store has them, or the replica's history has diverged, it gets a snapshot
+// from a member of the new generation.
 
 // snapshotRequest is a sealed replica's wait for the entries or the snapshot that start its next generation.
 // Store.mu guards it.
@@ -61,7 +61,7 @@ func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 	s.beginForming(begin)
 }
 
-// basePosition is the position from which all members of a formation start.
+// basePosition returns the log position from which all members of a generation start.
 func basePosition(f *metapb.Formation) raftlog.Position {
 	return raftlog.Position{Index: f.GetBaseIndex(), Term: f.GetBaseTerm()}
 }
@@ -129,14 +129,14 @@ func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
 	from := ident.StoreID(x.promised.Formation.Source)
 	source := slices.IndexFunc(others, func(p ident.PeerID) bool { return p.Store() == from })
 	if source < 0 && from != own && from != 0 {
-		// The source has the base but is no member. Only the store part of the ID matters.
+		// The source store has the data up to the base, but is not a member. Only the store part of the ID matters.
 		source = len(others)
 		others = append(others, ident.NewPeerID(from, 1, 1))
 	}
 	if len(others) == 0 {
 		return 0
 	}
-	// Every other request goes to the source, starting with the first.
+	// Every second request, starting with the first, goes to the source: the store that is known to have the base.
 	turn /= requestEveryTicks
 	if turn%2 == 0 && source >= 0 {
 		return others[source]
@@ -144,8 +144,8 @@ func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
 	return others[turn/2%len(others)]
 }
 
-// serveSnapshotRequest sends a snapshot to a replica that needs one to start the generation.
-// Any replica of the generation may serve it: none is below the base.
+// serveSnapshotRequest sends a snapshot to a replica that needs one to start the generation. Any running replica of
+// the generation may send it, because each has applied at least up to the base.
 func (w *worker) serveSnapshotRequest(h *replicaHandle, m *transport.Envelope) {
 	id := h.raft.Identity()
 	if m.Generation != id.Generation || m.From.Store() == id.Peer.Store() || h.raft.Switching() || h.postpones(m) {

@@ -53,9 +53,9 @@ func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
 	})
 }
 
-// form starts a generation: the first from an empty reserved replica, a later one from a
-// sealed replica at the formation's base (R20). A replica that missed the end of its
-// generation is sealed first, and so is a child that must begin without its copy (S17).
+// form starts a generation on this store. The first generation starts from an empty replica that has only an ID. A
+// later generation starts from a sealed replica at the base (R20). A replica that missed the end of its generation is
+// sealed first. So is the child of a split that must begin without a local copy of its parent's data (S17).
 func (s *Store) form(l *lifecycle, promised *metapb.Shard) {
 	h, d := l.running, l.sealed
 	switch row := l.reserved; {
@@ -105,7 +105,7 @@ func (s *Store) beginForming(f *creation) {
 	s.workerOf(id).inbox.post(f)
 }
 
-// configuration is the membership that a formation begins with.
+// configuration returns the membership with which a generation begins.
 func configuration(f *metapb.Formation) fsm.Configuration {
 	c := fsm.Configuration{Index: f.GetBaseIndex()}
 	for _, p := range f.GetMembers() {
@@ -120,19 +120,21 @@ type creation struct {
 	catalogue *localpb.Replica
 	conf      fsm.Configuration
 	state     fsm.State
-	// space holds the data; if zero, one is created. It replaces former. If writeState is set,
-	// state and conf are written into it.
+	// space holds the replica's data; if it is zero, a space is created. former is the space that it replaces, if
+	// any. If writeState is set, the state and conf fields are written into the new space.
 	space, former engine.Space
 	writeState    bool
-	heldIndex     uint64            // if an empty space replaces former: the index up to which other stores have the data (R74)
-	incoming      *incomingSnapshot // the snapshot that supplied the space, if any
-	origin        *splitChild       // the split that supplied it, if any
-	rejoinReason  string            // see replicaHandle
-	damage        *localpb.Damage
-	maxVote       uint64
-	late          bool // the first member has campaigned before this one could vote
+	// heldIndex is the index up to which other stores have the data. It is set if an empty space replaces the former
+	// space (R74).
+	heldIndex    uint64
+	incoming     *incomingSnapshot // the snapshot that supplied the space, if any
+	origin       *splitChild       // the split that supplied the space, if any
+	rejoinReason string            // see replicaHandle
+	damage       *localpb.Damage
+	maxVote      uint64
+	late         bool // late says that this replica has missed the generation's first election.
 
-	log               *raftlog.Log // the worker's
+	log               *raftlog.Log // created by the worker
 	view, machineView engine.View  // made by the applier
 }
 
@@ -153,13 +155,13 @@ func (f *creation) handle(w *worker) {
 		f.fail(w)
 		return
 	}
-	// The image replaces the log of a failed attempt with the same ID.
+	// Cancel any pending removal of a log with the same ID from a failed attempt. The new log replaces that log.
 	w.logs.tombstones = slices.DeleteFunc(w.logs.tombstones, func(g raftlog.Frame) bool { return g.Peer == id.Peer })
 	w.whenPersisted(imagePersisted{f})
 }
 
-// fail restores the previous phase. It triggers no report: the placement driver would repeat
-// the instruction at once, in a loop.
+// fail restores the replica's previous phase. It triggers no report, because the placement driver would answer by
+// repeating the instruction, which would cause a tight loop.
 func (f *creation) fail(w *worker) {
 	w.store.update(f.identity().Shard, func(l *lifecycle) { w.store.become(l, l.previous) })
 	if f.incoming != nil {
@@ -250,7 +252,8 @@ type created struct {
 func (e *created) handle(w *worker) {
 	id := e.identity()
 	if e.failed != nil {
-		// Without a tombstone the log would hold its file, and all later files, forever.
+		// Remove the replica's log with a tombstone. Otherwise its segment file, and all later files, could never be
+		// freed.
 		w.logs.tombstones = append(w.logs.tombstones, tombstone(id))
 		e.fail(w)
 		return
@@ -275,8 +278,8 @@ func (e *created) handle(w *worker) {
 		w.splits.childBegun(h)
 		return
 	}
-	// The first member campaigns at once, which saves a new group an election timeout. So does one
-	// that has missed that campaign.
+	// The first member campaigns at once, which saves a new group an election timeout. A member that has missed that
+	// first election also campaigns at once.
 	if e.conf.Votes(id.Peer) && (e.late || e.conf.Voters[0] == uint64(id.Peer)) && w.checkPermit(h) {
 		h.raft.Campaign()
 		w.touch(h)

@@ -15,11 +15,11 @@ import (
 // campaigns nor counts until the leader replaces the old ID with it, in one joint change (R7).
 // Join requests get no reply and are repeated (P-7).
 
-// requestJoin asks the other members' stores at every tick, until the replica has applied a
-// non-joint configuration in which it votes. Requests to one store share a frame.
+// requestJoin asks the other members' stores to add this replica's new ID to the group. It asks at every tick, until
+// the replica has applied a non-joint configuration in which it votes. Requests to one store share a frame.
 //
-// A new, empty replica asks too: the store's previous ID may be a member that lost its log
-// before it received any data.
+// A new, empty replica asks too: the store's previous replica ID may be a member that lost its log before it received
+// any data.
 func (w *worker) requestJoin(h *replicaHandle) {
 	conf := h.raft.Configuration()
 	if h.rejoinReason == "" && h.damage == nil && conf.Index > 0 {
@@ -63,8 +63,8 @@ func (h *replicaHandle) joinTargets() []ident.StoreID {
 	return slices.DeleteFunc(stores, func(id ident.StoreID) bool { return id == own })
 }
 
-// clearDamage deletes the damage record. The replica has applied the change that added it and
-// all earlier entries, so nothing is missing any more.
+// clearDamage deletes the record that the replica may have lost data. By now the replica has applied all entries up
+// to the membership change that added it, so nothing is missing.
 func (w *worker) clearDamage(h *replicaHandle) {
 	if h.damage == nil {
 		return

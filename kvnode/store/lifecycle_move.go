@@ -80,7 +80,7 @@ func (s *Store) removeSealed(l *lifecycle, others coverage.Others) {
 	s.workerOf(l.shard).applier.jobs.post(job{task: dropSealed{l.sealed, others}})
 }
 
-// removeReserved deletes a replica ID that never acted.
+// removeReserved deletes a reserved replica ID that Raft has never used.
 func (s *Store) removeReserved(l *lifecycle) {
 	s.become(l, phaseDropping)
 	l.reserved = nil

@@ -15,8 +15,8 @@ import (
 // ErrCopiedLog says that a start has found entries which only copied files hold.
 var ErrCopiedLog = errors.New("the Raft log is a copy")
 
-// checkCopiedLogs stops a start that would discard entries which only copied files hold (R31a).
-// A replica that has taken a new ID can never use them, so the administrator decides first.
+// checkCopiedLogs stops a start that would discard entries which only copied log files hold (R31a). Once a replica
+// has taken a new ID it can never use those entries, so the administrator must decide first.
 func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Replica) error {
 	// The entries are of no use if the database has lost synced data (R39). They are not needed under SyncAlways,
 	// where every acknowledged write was synced to a database.

@@ -118,8 +118,8 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k re
 	return uint64(h.raft.Identity().Peer) != former, nil
 }
 
-// resumeUnstarted loads a replica whose ID has never acted. On a suspect disk it may have, so the
-// replica gets a new one (R39).
+// resumeUnstarted loads a replica whose ID Raft has never used. If the disk may have lost synced data, the ID may
+// have been used after all, so the replica gets a new ID (R39).
 func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords) (renamed bool) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
@@ -130,8 +130,8 @@ func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords)
 	return s.config.Suspect != nil
 }
 
-// resumeSealed loads a sealed replica. It keeps its unused ID, unless a suspect disk may have
-// lost the record of its use.
+// resumeSealed loads a sealed replica. The replica keeps its unused ID, unless the disk may have lost synced data,
+// and with it the record that the ID was used.
 func (s *Store) resumeSealed(row *localpb.Replica, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
@@ -159,7 +159,7 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	removed := conf.Left(ident.PeerID(row.Peer))
 	switch {
 	case lost != nil && removed:
-		// It can no longer vote, and waits to be discarded.
+		// The replica can no longer vote, and waits to be discarded.
 		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, ident.FirstTerm(state.Generation))
 	case lost != nil:
 		s.notePossibleLoss(k, ident.ShardID(row.Shard.Id))
@@ -174,11 +174,11 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	if err != nil {
 		return nil, err
 	}
-	replica.Durable(state.Applied.Index) // beginSegments syncs it at the latest
+	replica.Durable(state.Applied.Index) // the state is synced no later than in beginSegments
 	if lost != nil && removed {
 		replica.Retire(s.noReplica(id.Shard))
 	}
-	view.Retain() // one holder is the machine, the other h
+	view.Retain() // the state machine and h each hold a reference
 	h := &replicaHandle{
 		shard: id.Shard, row: row.Shard, view: view, raft: replica,
 		machine: fsm.NewMachine(id.Shard, id.Peer, view, state, conf),
@@ -187,7 +187,7 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	h.restoreVote(k, log.HardState())
 	switch {
 	case removed || conf.Index == 0:
-		// It does not rejoin: it was removed, or has never been a member.
+		// The replica does not rejoin: it was removed, or has never been a member.
 	case lost != nil:
 		h.rejoinReason = lost.Error()
 	case !slices.Contains(conf.Members(), id.Peer):

@@ -65,7 +65,7 @@ func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, at
 	default:
 		row := &localpb.Replica{Shard: proto.CloneOf(promised)}
 		if l.reserved != nil {
-			row.Peer = l.reserved.Peer // it has never acted
+			row.Peer = l.reserved.Peer // Raft has never used the reserved ID
 		} else {
 			row.Peer = uint64(s.newReplicaID())
 		}
@@ -74,7 +74,7 @@ func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, at
 	}
 }
 
-// recordSeal writes the seal of a replica that does not act.
+// recordSeal writes the seal of a replica that is not running.
 func (s *Store) recordSeal(l *lifecycle, d *sealedReplica) {
 	s.become(l, phaseSealing)
 	s.recorder.records.post(record{
@@ -136,8 +136,8 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	w.touch(h) // to release a staged snapshot
 }
 
-// writeSeal runs after the replica's queued runs. Its sync also makes their effects durable,
-// so the reported state stays true.
+// writeSeal is the applier's task that persists a seal, after the replica's queued entries have been applied. Its
+// sync also makes their effects durable, so a crash cannot undo the state that the store then reports.
 type writeSeal sealRequest
 
 func (e *writeSeal) execute(a *applier) bool {
@@ -167,7 +167,7 @@ func (h *replicaHandle) release() {
 // sealWritten reports that a seal is durable.
 type sealWritten struct {
 	sealed *sealedReplica
-	former *shard.Replica // nil if there was none
+	former *shard.Replica // the stopped Raft replica; nil if none was running
 }
 
 func (e sealWritten) handle(w *worker) {
@@ -180,8 +180,8 @@ func (e sealWritten) handle(w *worker) {
 		"applied", e.sealed.state.Applied.Index)
 }
 
-// unseal restarts a sealed replica after its attempt was canceled. It rejoins as after a lost
-// log, or becomes reserved if it has no data.
+// unseal restarts a sealed replica after the recovery attempt that sealed it was canceled. The replica rejoins as it
+// would after losing its log. If it has no data, it returns to phaseReserved.
 func (s *Store) unseal(l *lifecycle, attempt uint64) {
 	d := l.sealed
 	if d == nil || d.row.Seal.GetAttempt() > attempt {

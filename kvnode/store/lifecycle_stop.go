@@ -24,7 +24,8 @@ import (
 // own segments, before it sends any message, so a tail is never used twice. A start that fails
 // earlier has acknowledged nothing and leaves the tails in place.
 
-// saveTails runs after the loops have ended. If it fails, only the segments remain.
+// saveTails saves the unapplied end of each replica's log in the database. It runs after the loops have ended. If it
+// fails, the logs remain only in the segment files.
 func (s *Store) saveTails() error {
 	if s.faulted.Load() {
 		return nil
@@ -53,7 +54,8 @@ func (s *Store) saveTails() error {
 	return nil
 }
 
-// applyRemaining applies the committed runs, which shortens the tails and answers clients.
+// applyRemaining applies the remaining committed entries at a stop. That answers their clients, and leaves fewer
+// entries for saveTails to save.
 func (s *Store) applyRemaining() {
 	for _, w := range s.workers {
 		for _, h := range w.byShard {
@@ -63,10 +65,10 @@ func (s *Store) applyRemaining() {
 	}
 }
 
-// handleFinished handles the appliers' last results. A created replica is in the catalogue, so
-// it needs a tail. After a snapshot install the log fits the state only once the event is
-// handled. An unfinished creation is not in the catalogue, and the placement driver repeats
-// it.
+// handleFinished handles the appliers' last results before the log tails are saved. A newly created replica is
+// already in the catalogue, so its tail must be saved too. After a snapshot install, the log matches the state only
+// once the worker has handled the event. An unfinished creation needs nothing: it is not in the catalogue, and the
+// placement driver repeats the instruction.
 func (s *Store) handleFinished() {
 	for _, w := range s.workers {
 		for _, e := range w.inbox.extractFinished() {
@@ -84,7 +86,7 @@ func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
 	}
 	id, state := h.raft.Identity(), h.machine.State()
 	replica := h.raft
-	if h.isRestarting() { // the state may be that of a snapshot, which only the successor's log fits
+	if h.isRestarting() { // the state may come from a snapshot, which this handle's log does not match
 		var err error
 		replica, err = replica.Restart(state.Applied, h.machine.Configuration())
 		invariant.NoError(err, "restart a suspended replica")
@@ -157,7 +159,7 @@ func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) er
 		}
 		state, err := s.loadState(engine.Space(row.Space))
 		if errors.Is(err, engine.ErrDamaged) {
-			continue // it takes a new ID
+			continue // the replica gets a new ID
 		}
 		if err != nil {
 			return fmt.Errorf("read the state of shard %d: %w", row.Shard.Id, err)

@@ -15,10 +15,11 @@ const (
 
 // For applier_pause.go.
 const (
-	// A run pauses each time that it has read pauseBatches times TurnBytes of collection nodes. That takes about 5
-	// ms, beside which the extra commit costs little.
+	// A job pauses each time that it has read pauseBatches*TurnBytes bytes of collection nodes. That reading takes
+	// about 5 ms, so the extra commit of a pause costs comparatively little.
 	pauseBatches = 2
-	// maxPaused bounds the memory of unfinished ops. A further long run does not pause.
+	// maxPaused bounds the jobs that are paused at once, and so the memory of unfinished ops. At this limit, a slow
+	// job runs without pausing.
 	maxPaused = 2
 )
 
@@ -30,8 +31,8 @@ const (
 	// of stale reads, and the writes that only the leader has applied. If the commit index arrives that late, the
 	// entries are applied at once.
 	maxDeferredTicks = shard.MaxAgeTicks
-	// Only runs below these sizes are deferred beyond the next tick. A larger run gains little by waiting, and would
-	// then delay the leaders' runs.
+	// A follower defers applying its entries beyond the next tick only while they are below these limits. A larger
+	// batch gains little by waiting, and would then delay the entries of the store's leaders.
 	smallRunEntries, smallRunBytes = 16, 8 << 10
 
 	maxUrgentBytes = 256 << 10 // the largest run of a leader that may overtake the runs of followers
@@ -45,7 +46,7 @@ const (
 
 // For collection_fetch.go.
 const (
-	// maxFetchBytes bounds the nodes of a FetchNodes beside the one that it names.
+	// maxFetchBytes bounds the nodes that a FetchNodes returns in addition to the requested node.
 	maxFetchBytes = 4 << 20
 )
 
@@ -89,7 +90,8 @@ const (
 	// journalOnlyTicks is how long a replica asks the members in turn for entries, before it accepts a
 	// snapshot from one that lacks them.
 	journalOnlyTicks = 8 * requestEveryTicks
-	// excerptBatches bounds the entries of one response in TurnBytes, and maxQueuedExcerptBytes those that wait for an applier.
+	// excerptBatches bounds the entries of one response, as a multiple of TurnBytes. maxQueuedExcerptBytes bounds the
+	// fetched entries that wait for an applier.
 	excerptBatches        = 4
 	maxQueuedExcerptBytes = 8 << 20
 	maxJournalRequests    = 1024
@@ -98,7 +100,8 @@ const (
 
 // For lifecycle_stop.go.
 const (
-	// Bounds of the saved tails. A replica with a longer one gets a new ID after a reboot.
+	// These bound the unapplied log entries that a clean stop saves, per replica and in total. A replica whose
+	// entries do not fit gets a new ID after a reboot.
 	maxTailBytes  = 16 << 20
 	maxTailsBytes = 64 << 20
 )
@@ -124,7 +127,8 @@ const (
 	maxPageBytes   = 4 << 20
 	maxPageRecords = 64 << 10
 	maxPageRows    = 128 << 10
-	// sizedPerPageByte bounds the values that a page of sizes reads without returning them.
+	// sizedPerPageByte applies to a scan that returns only the sizes of values. It bounds the bytes of values read,
+	// as a multiple of the page's size limit.
 	sizedPerPageByte = 16
 )
 
@@ -143,8 +147,8 @@ const (
 	// statusTicks is the interval at which a replica publishes its progress, for reports that are
 	// a second apart. A new leader or configuration is published at the next tick.
 	statusTicks = 4
-	// acknowledgedEveryTicks is the interval at which followers record their leaders' syncs (R64). Under
-	// load these arrive with every fifth heartbeat, so a shorter one gains little.
+	// acknowledgedEveryTicks is the interval at which followers record how far their leaders have synced (R64). Under
+	// load a leader announces that with every fifth heartbeat, so a shorter interval gains little.
 	acknowledgedEveryTicks = 4
 )
 
@@ -177,16 +181,18 @@ const (
 const (
 	// recordOverhead is the memory of a record in a page or a Fetch, beside its key and value.
 	recordOverhead = 160
-	// reservationGrowth is the factor by which a read asks for more after its reservation was too small. All its
-	// earlier attempts then cost a third of the last.
+	// reservationGrowth is the factor by which a read enlarges its reservation of reply memory when it starts over.
+	// With this factor, all earlier attempts together cost a third of the last attempt.
 	reservationGrowth = 4
-	// opSizeLifetimeMs bounds how long an op on a collection that has shrunk can wait among large ones.
+	// opSizeLifetimeMs is how long the store remembers that an op needed a large reply. If the collection has shrunk,
+	// the op queues with the large replies for at most this long.
 	opSizeLifetimeMs = 10_000
 )
 
 // For scan_shards.go.
 const (
-	// maxOthers bounds the iterators of a reader. Routers name fewer shards.
+	// maxOthers bounds the additional shards in one scan request, each of which needs an iterator. Routers stay below
+	// this limit.
 	maxOthers = 512
 	// shardOverhead is the memory of one shard in a merged page.
 	shardOverhead = 80
@@ -215,15 +221,15 @@ const (
 
 // For txn_drain.go.
 const (
-	// After a drain, a shard accepts transactions for restFactor times as long as it has refused them. So drains
-	// take at most one second in five.
+	// A drain is a period in which a shard refuses to prepare transactions. Afterwards the shard accepts them for
+	// restFactor times as long. So drains take at most one second in five.
 	restFactor = 4
 )
 
 // For response_sync.go and response_unsynced.go.
 const (
-	// unsyncedSlots is the size of an applier's table of unsynced keys, 128 KiB. With 500 of them, 3 % of
-	// the reads of other keys wait for a sync too.
+	// unsyncedSlots is the size of an applier's hash table of unsynced keys, 128 KiB. With 500 unsynced keys,
+	// collisions make 3 % of the reads of other keys wait for a sync too.
 	unsyncedSlots = 16 << 10
 	// maxBackgroundWaitMs bounds how long a TxnFinish waits for a sync that has another cause. It is above
 	// defaultSyncEvery, and far below the age at which a transaction counts as abandoned (X9).
@@ -249,7 +255,8 @@ const (
 	// shortageReportedMs is how long a lack of disk space is reported after the last offer of a snapshot. It is well
 	// above the pause between two offers.
 	shortageReportedMs = 60_000
-	// shortageRetryMs is when a snapshot is tried again, in case that it is smaller than estimated.
+	// shortageRetryMs is the time after which a snapshot that did not fit the disk is tried again, in case it is
+	// smaller than estimated.
 	shortageRetryMs = 600_000
 	// A snapshot may exceed its estimate by one part in snapshotErrorParts.
 	snapshotErrorParts = 4
@@ -266,13 +273,15 @@ const (
 
 // For spill.go and spiller.go.
 const (
-	// spillBlocksPerRead is how many blocks of TurnBytes a follower gets for each round trip. They
-	// make an append as large as a full entry, and reach the default rate up to a round trip of 15 ms.
+	// spillBlocksPerRead is how many blocks of spilled entries, of TurnBytes each, a follower gets per round trip.
+	// The append is then as large as a full entry. That sustains the default transfer rate for round trips of up to
+	// 15 ms.
 	spillBlocksPerRead = 4
 	// spillReviewTicks is the interval at which a worker looks at the spills of all its replicas.
 	spillReviewTicks = 20
-	// A spill may grow to spillLimitPerShardByte times the size of its shard, which is compressed
-	// while a snapshot is not. That size is a rough estimate for a small shard, hence the minimum.
+	// A spill may grow to spillLimitPerShardByte times the stored size of its shard. The factor allows for the stored
+	// data being compressed, whereas a snapshot is not. There is a minimum, because the size of a small shard is only
+	// a rough estimate.
 	spillLimitPerShardByte = 2
 	minSpillLimitBytes     = 64 << 20
 )
@@ -281,7 +290,7 @@ const (
 const (
 	// rebuildRequestTicks is how long a frozen replica asks for a snapshot before it goes on with its old copy.
 	rebuildRequestTicks = 40
-	// maxRepairPauseTicks bounds the pause between two such attempts.
+	// maxRepairPauseTicks bounds the pause between two attempts to rebuild a suspended replica.
 	maxRepairPauseTicks = 200
 	// minFrozenEntries is how far a frozen replica's log may be ahead of its state, whatever the size of the entries.
 	minFrozenEntries = 8

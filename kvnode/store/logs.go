@@ -13,17 +13,17 @@ import (
 // logs holds a worker's segment files and the writes pending for them.
 type logs struct {
 	writer *segment.Writer
-	// stuck is set while frames cannot be published. The replicas are paused meanwhile.
+	// stuck is set while writes to the log files fail. The replicas are paused meanwhile.
 	stuck bool
 	// admitted counts the bytes accepted in this turn.
 	admitted int64
-	// slackBytes may be written before the logs can exceed their budget. Until then a turn skips
-	// compaction, which would visit every replica.
+	// slackBytes is how much more can be written before the logs may exceed their budget. While it is positive, a
+	// turn skips compaction, which would visit every replica.
 	slackBytes int
 	// overLimit is set while the logs exceed their memory and cannot be compacted.
 	overLimit bool
-	// disk is set if frames count only once synced. Then syncing marks a sync in progress, and
-	// afterSync waits for the next one.
+	// disk is set for a log on disk, whose writes count only once they are synced. syncing says that a sync is in
+	// progress. afterSync holds the events that wait for the next sync.
 	disk      bool
 	syncing   bool
 	afterSync []event
@@ -47,7 +47,8 @@ func (l *logs) write(frames []raftlog.Frame) error {
 	return l.writer.Write(frames)
 }
 
-// admit accepts bytes unless the log needs its room for entries already accepted.
+// admit reports whether the log can accept this many more bytes. It keeps minRoomBytes free for entries that are
+// already accepted.
 func (l *logs) admit(bytes int) bool {
 	if l.overLimit || l.writer.Room()-l.admitted < minRoomBytes {
 		return false
@@ -72,8 +73,8 @@ func (l *logs) close() {
 	}
 }
 
-// maintainLogs bounds the logs: in memory it compacts the largest, and in the segments it
-// moves replicas out of the oldest file.
+// maintainLogs bounds the size of the Raft logs. It compacts the largest logs in memory, and rewrites the logs that
+// keep the oldest segment file from being removed.
 func (w *worker) maintainLogs() {
 	w.compact()
 	w.writeTombstones()
@@ -124,9 +125,9 @@ func (w *worker) compact() {
 		limit += reserved
 		total = w.compactLargest(total, limit, (*shard.Replica).CompactUnreserved)
 	}
-	// Only durably applied entries can be compacted (R28), so new entries are refused until a
-	// sync. Uncommitted entries alone must not cause appends to be dropped, or they would never
-	// commit.
+	// Only durably applied entries can be compacted (R28). So if the logs are too large and a sync would help, new
+	// entries are refused until that sync. If only uncommitted entries fill the logs, appends must still be accepted,
+	// or those entries would never commit.
 	w.logs.overLimit = total > limit+max(share/4, minRoomBytes) &&
 		slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.AwaitsSync() })
 	w.logs.slackBytes = share - total
@@ -135,8 +136,8 @@ func (w *worker) compact() {
 	}
 }
 
-// compactMatched drops entries that no follower waits for. It spares small logs, which free
-// little and may save a snapshot for a member that has lost its own.
+// compactMatched drops entries that no follower waits for. It leaves small logs alone. Compacting them would free
+// little, and their entries may spare a snapshot for a member that has lost its log.
 func (w *worker) compactMatched(r *shard.Replica, keep int) {
 	r.CompactMatched(max(keep, w.logBudget()/4/len(w.byShard)))
 }
@@ -215,7 +216,7 @@ func (w *worker) freeOldest() {
 		}
 		image := h.raft.Image()
 		if err := w.logs.write([]raftlog.Frame{image}); err != nil {
-			return // full: the next turn tries again
+			return // the files are full; the next turn tries again
 		}
 		moved += image.Bytes()
 		if moved >= w.store.config.TurnBytes {
@@ -224,10 +225,10 @@ func (w *worker) freeOldest() {
 	}
 }
 
-// trimHolder compacts the part of a large log that is in the oldest file: only followers far
-// behind need it, and copying it would stall the worker. It reports whether the log must still
-// be copied now. Entries that cannot be compacted are copied whatever their size, unless a
-// sync would free them.
+// trimHolder compacts the part of a large log that is in the oldest segment file. Only followers far behind need that
+// part, and copying it to a newer file would stall the worker. trimHolder reports whether the log must still be
+// copied now. Entries that cannot be compacted are copied whatever their size, unless a sync would make them
+// compactable.
 func (w *worker) trimHolder(h *replicaHandle, holder segment.Holder) bool {
 	perishable := h.raft.Shed(w.store.config.TurnBytes, holder.Last)
 	w.logs.writer.Compacted(holder.Peer, h.raft.LogBase())
@@ -297,7 +298,7 @@ func (e stateSynced) handle(w *worker) {
 	for h, index := range e {
 		news := h.quiescence.quiesced && h.raft.Perishable()
 		h.raft.Durable(index)
-		if news { // a quiesced replica gets no tick that would publish it
+		if news { // a quiesced replica gets no tick that would publish its new status
 			h.publishStatus()
 		}
 	}

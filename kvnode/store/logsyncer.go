@@ -19,7 +19,7 @@ type logSyncer struct {
 	store  *Store
 	worker *worker
 	jobs   mailbox[*logSync]
-	// syncing starts when the worker requests the sync.
+	// syncing times the current sync, from the moment when the worker requests it.
 	syncing inFlightTimer
 }
 

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// responseOf reports the outcome of a command. Three refusals carry what only the store knows.
+// responseOf converts the outcome of a command to a response. For three kinds of refusal, it adds details that only
+// the store knows.
 func responseOf(r *Request, c *command.Command, out *effect.Outcome) *kvpb.Response {
 	if out.Refusal == effect.AboveLevel {
 		return kvpb.ErrorResponse(aboveLevel(r.replica, c.Level()))

@@ -46,8 +46,8 @@ func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkSyncLag refuses a write while the followers are too far behind with their syncs. That bounds
-// what this store's disk alone holds (R52).
+// checkSyncLag refuses a write while the followers are too far behind with their syncs. That bounds the acknowledged
+// writes that are durable only on this store's disk (R52).
 func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.ErrorDetail {
 	s := w.store
 	if !s.Durability.rules.Load().boundsLag || r.isRead() {
@@ -56,21 +56,22 @@ func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.
 	if !h.raft.SyncLag().Exceeds(uint64(s.config.MaxSyncLag.Milliseconds()), nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
 		return nil
 	}
-	w.touch(h) // it may have quiesced before the lag was bounded
+	w.touch(h) // the leader may have quiesced before the limit on the lag took effect
 	s.metrics.syncLagRefusals.Inc()
 	return busy(h.shard, 20, "most replicas of shard %v have not synced its writes for %v; it accepts writes again when their disks have caught up",
 		h.shard, s.config.MaxSyncLag)
 }
 
-// awaitsFollowerSyncs keeps a leader awake, because only the responses to its heartbeats report them.
-// Likewise, only its heartbeats report its own (R64).
+// awaitsFollowerSyncs reports whether a leader must not quiesce yet, because it has sync progress to learn or to
+// announce. Followers report their syncs only in heartbeat responses, and the leader announces its own syncs only in
+// heartbeats (R64).
 func (w *worker) awaitsFollowerSyncs(h *replicaHandle) bool {
 	return w.store.Durability.rules.Load().boundsLag && (h.raft.SyncLag().Pending() || h.raft.SyncLag().Unannounced())
 }
 
-// useReserve reports whether a request may pass a bound that refuses others. The steps that end a
-// transaction may (X8): the requests that wait for its locks can fill every queue, and only these
-// steps free them.
+// useReserve reports whether a request may exceed a queue limit. Only the steps that end a transaction may do so
+// (X8). The requests that wait for the transaction's locks can fill every queue, and only these steps release the
+// locks.
 func (r *Request) useReserve() bool {
 	if r.reserved {
 		return true

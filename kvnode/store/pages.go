@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// errUndecided says that the shard's time has yet to pass a record's expiry.
+// errUndecided says that a record has expired by the leader's clock, but not yet by the shard's replicated time.
 var errUndecided = errors.New("a record may have expired")
 
 func (r *Request) scanPage() {
@@ -27,8 +27,8 @@ func (r *Request) scanPage() {
 	finishReads([]*Request{r})
 }
 
-// readPage reads one page with one iterator, and so at one point in time. For that reason from may also be a
-// live view.
+// readPage reads one page. It uses a single iterator, which sees one point in time, so the source may be a live view
+// as well as a snapshot.
 func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
 	it, err := from.Iterate(keys.DataBounds(ask.Start, ask.End))
 	if err != nil {

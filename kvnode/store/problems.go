@@ -48,8 +48,8 @@ func (w *worker) checkLogs() {
 		l.lowRoomTicks++
 	}
 	if l.lowRoomTicks >= backpressureTicks {
-		// A file that grew to the limit while no other could be created is freed only
-		// after a rotation, and no write is admitted that would cause one.
+		// Rotate now. The current file may have grown to the limit while no next file could be created. Only a
+		// rotation lets it be freed, but the writes that usually trigger a rotation are being refused.
 		l.writer.RotateIfDue()
 		l.errors.set(admitEntries, fmt.Errorf("%w: its files have reached their size limit", segment.ErrFull))
 	}
@@ -65,8 +65,8 @@ func (w *worker) checkLogs() {
 	}
 }
 
-// noteMissingFiles logs when the writer finds files missing, and when the log is in new ones (R29b).
-// Missing files are a problem only if that fails or takes long.
+// noteMissingFiles logs a message when segment files are found missing, and another when the Raft logs have been
+// rewritten to new files (R29b). Missing files count as a problem only if the rewrite fails or takes long.
 func (w *worker) noteMissingFiles() {
 	l := &w.logs
 	if l.rewriting == l.writer.Missing() {

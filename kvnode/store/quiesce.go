@@ -24,9 +24,9 @@ type quiescence struct {
 	notified bool
 	// ticking is set while the replica is in liveness.ticking.
 	ticking bool
-	leader  ident.StoreID   // it wakes if this store times out
-	dead    []ident.StoreID // it wakes if one of these returns
-	due     uint64          // the tick that wakes it, because records expire
+	leader  ident.StoreID   // the replica wakes if this store times out
+	dead    []ident.StoreID // the replica wakes if one of these stores returns
+	due     uint64          // the tick at which the replica wakes to remove expired records
 }
 
 // peerStore is a store that this one shares groups with.
@@ -36,7 +36,7 @@ type peerStore struct {
 	silent int // ticks since its last heartbeat
 	clock  clockSamples
 	disk   peerpb.DiskState // the warning of its watchdog, from its last heartbeat
-	// checksTerms is set if its release answers term checks.
+	// checksTerms is set if the peer's release can confirm the Raft terms of many shards at once (scan_terms.go).
 	checksTerms bool
 	room        peerpb.DiskRoom
 }
@@ -100,7 +100,8 @@ func (w *worker) wakeIf(reason func(*quiescence) bool) {
 	}
 }
 
-// expiryTick estimates when a quiesced leader has records to reap. Late ticks delay it.
+// expiryTick estimates the tick at which a quiesced leader will have expired records to remove. If ticks run late,
+// the leader wakes late too.
 func (w *worker) expiryTick(h *replicaHandle) uint64 {
 	due := h.nextDue.Load()
 	if due == fsm.NoneDue || !h.raft.Leads() {
@@ -110,7 +111,7 @@ func (w *worker) expiryTick(h *replicaHandle) uint64 {
 	return w.ticks + 1 + (due-min(due, now))/uint64(max(1, w.store.config.TickEvery.Milliseconds()))
 }
 
-// wakeForExpiry wakes the leaders that have something to reap.
+// wakeForExpiry wakes the leaders that have expired records to remove.
 func (w *worker) wakeForExpiry() {
 	w.liveness.due = fsm.NoneDue
 	w.wakeIf(func(s *quiescence) bool {
@@ -172,8 +173,8 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 	return true
 }
 
-// wakeLeader asks for heartbeats for a follower that is awake while its leader may not be.
-// Otherwise it would time out, and vote for a replica that merely cannot reach the leader.
+// wakeLeader asks a leader that may be quiesced to resume its heartbeats, on behalf of a follower that is awake.
+// Otherwise the follower would time out, and vote for a replica that merely cannot reach the leader.
 func (w *worker) wakeLeader(h *replicaHandle) {
 	m, ok := h.raft.LeaderWakeUp()
 	if !ok {

@@ -33,7 +33,7 @@ import (
 // and takes no lock that a worker needs (R83).
 type LocalReads struct {
 	store *Store
-	// wanted is set by the first read. Until then the workers publish nothing.
+	// wanted is set by the first local read. Until then the workers publish no leaderRecord.
 	wanted  atomic.Bool
 	leaders leaderRecords
 	// slots bound the reads in progress, with their memory, and show them to the watchdog.
@@ -93,7 +93,7 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 	if l == nil {
 		return nil
 	}
-	if !leader.tryRetain() { // only while holding the slot, so that close waits until the view is released
+	if !leader.tryRetain() { // retain only while holding the slot, so that close waits until the view is released
 		l.inUse.Unlock()
 		return nil
 	}

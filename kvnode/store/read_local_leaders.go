@@ -11,10 +11,10 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// leaderRecord is what a local read needs of the state that a worker owns. Only its atomic fields change.
+// leaderRecord holds the part of a leader's state that a local read needs. Only its atomic fields change.
 //
-// Safety does not depend on when it is withdrawn. A replica ends its lease before it gets another
-// term, view or table of locks, and before it is retired.
+// An outdated record is harmless, because its lease has ended. A replica ends its lease before it gets another term,
+// view or table of locks, and before it is removed from its worker.
 type leaderRecord struct {
 	replica *replicaHandle
 	lease   *shard.Lease
@@ -55,8 +55,9 @@ func (v *cachedView) GetMany(keys [][]byte, found func(int, []byte, bool)) error
 // Iterate implements engine.View.
 func (*cachedView) Iterate(_, _ []byte) (engine.Iterator, error) { return nil, engine.ErrNotCached }
 
-// leaderRecords has a record for each leader that is being read. A submitted read publishes it, local
-// reads keep its lease renewed, and it is withdrawn when the lease has ended. So an idle shard costs nothing.
+// leaderRecords has a record for each leader that is being read. A read that goes through the worker creates the
+// record. Local reads keep the leader's lease renewed, and the record is removed when the lease has ended. So an idle
+// shard costs nothing.
 type leaderRecords struct {
 	// byShard maps an ident.ShardID to its *leaderRecord. A lookup takes no lock.
 	byShard sync.Map
@@ -70,8 +71,8 @@ func (t *leaderRecords) find(id ident.ShardID) *leaderRecord {
 	return record
 }
 
-// publish makes a leader with a lease available to local reads. It runs on the worker, which must touch the
-// replica afterwards. If the record of an earlier lease still exists, it stays until the next tick.
+// publish makes a leader with a lease available to local reads. It runs on the worker, which must call w.touch for
+// the replica afterwards. If the record of an earlier lease still exists, that record stays until the next tick.
 func (t *leaderRecords) publish(w *worker, h *replicaHandle) {
 	if h.leader != nil {
 		return
@@ -87,7 +88,7 @@ func (t *leaderRecords) publish(w *worker, h *replicaHandle) {
 	t.byWorker[w.index] = append(t.byWorker[w.index], h)
 }
 
-// tick renews the worker's leases that are in use, and withdraws the records of those that do not hold.
+// tick renews the worker's leases that are in use, and removes the records whose leases have ended.
 func (t *leaderRecords) tick(w *worker) {
 	if len(t.byWorker[w.index]) == 0 {
 		return
@@ -107,7 +108,7 @@ func (t *leaderRecords) tick(w *worker) {
 }
 
 func (t *leaderRecords) withdraw(h *replicaHandle) {
-	t.byShard.CompareAndDelete(h.shard, h.leader) // a successor may have published its own
+	t.byShard.CompareAndDelete(h.shard, h.leader) // a newer handle of the shard may have published its own record
 	h.leader.release()
 	h.leader = nil
 }

@@ -7,15 +7,16 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// A view shows the writes that are applied while a confirmed read waits for a reader. After a change of
-// the leader, these can be writes that the new leader has not applied. A recovery without this store
-// would lose them (R22), so the read must not show them (R12b).
+// A view is not a snapshot: a confirmed read also sees the writes that are applied while it waits for a reader
+// goroutine. After a leader change, these can be writes that the new leader has not applied. A recovery without this
+// store would lose them (R22), so the read must not show them (R12b).
 
 // publishTerm shows the replica's term to readers. The worker must call it before it passes entries or a
 // snapshot to the applier.
 func (h *replicaHandle) publishTerm() { h.term.Store(h.raft.Term()) }
 
-// endReads fails the reads of a retired replica, because its successor may write to the same space.
+// endReads fails the pending reads of a replica that its worker has removed, because the replica that replaces it may
+// write to the same space.
 func (h *replicaHandle) endReads() { h.term.Store(math.MaxUint64) }
 
 // showsState reports whether a response to a read depends on the data.

@@ -30,8 +30,8 @@ func (p *readers) run(ctx context.Context, step *watchdog.Step) {
 	}
 }
 
-// nextBatch moves the oldest reads into empty and signals another reader if some remain. It
-// adds at most one page, last: a page may take as long as thousands of gets.
+// nextBatch moves the oldest reads into the given buffer, and signals another reader if some remain. A batch has at
+// most one page read, at its end, because a page may take as long as thousands of gets.
 func (p *readers) nextBatch(empty []*Request) []*Request {
 	clear(empty)
 	taken, page := empty[:0], (*Request)(nil)
@@ -68,7 +68,7 @@ func (p *readers) serve(batch []*Request, step *watchdog.Step) {
 		n := 1
 		step.Begin()
 		batch[0].reader = step
-		batch[0].reservation.used = 0 // it may be starting over
+		batch[0].reservation.used = 0 // the read may be starting over
 		switch {
 		case batch[0].late():
 			batch[0].releaseView()
@@ -112,8 +112,8 @@ func sameSpace(a, b *Request) bool {
 	return isGet && len(get.Get.GetOp()) == 0 && a.read.View == b.read.View
 }
 
-// getMany answers gets, and returns how many bytes it has read. Only those whose
-// keys the engine cannot read fail.
+// getMany answers a batch of gets, and returns how many bytes it has read. If the engine cannot read some keys, only
+// the gets for those keys fail.
 func (p *readers) getMany(batch []*Request) (bytes int) {
 	view := batch[0].read.View
 	engineKeys := make([][]byte, len(batch))
@@ -181,8 +181,8 @@ func (r *Request) addShardState(response *kvpb.GetResponse) {
 	response.NowMs, response.Level = r.at.leader, uint32(r.replica.level.load())
 }
 
-// fill sets all that a get returns of a record. Only routers get the head of a collection (C23).
-// It returns false if the reply budget has no memory for the value.
+// fill copies a record into the response to a get. Only routers get the head record of a collection (C23). fill
+// returns false if the reply budget has no memory for the value.
 func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) bool {
 	r.describe(record, response)
 	if record.Type == collection.String {
@@ -211,7 +211,7 @@ func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 }
 
 // readFault is the response when the engine cannot read. If the data is damaged, the replica is suspended, and the
-// router tries again at its successor.
+// router retries at the next leader.
 func readFault(r *Request, err error) *kvpb.ErrorDetail {
 	r.store.noteDamagedSpace(r.readSpace(), err)
 	if errors.Is(err, engine.ErrDamaged) && r.pin != nil {
@@ -234,5 +234,5 @@ func (r *Request) readSpace() engine.Space {
 	case r.read.View != nil:
 		return r.read.View.Space()
 	}
-	return engine.Local // of no replica
+	return engine.Local // a space that belongs to no replica
 }

@@ -121,7 +121,7 @@ func (w *worker) recordSpan(span segment.Span) {
 	})
 }
 
-// spanWritten reports that the frames that a span needs are persisted.
+// spanWritten reports that the log writes are persisted on which a new range of segment files depends.
 type spanWritten struct{ span segment.Span }
 
 func (e spanWritten) handle(w *worker) { w.recordSpan(e.span) }

@@ -76,8 +76,8 @@ func newReplyBudget(c *Config) *replyBudget {
 	return b
 }
 
-// tryGrow enlarges a reservation to so many bytes, and reports whether they were free. It uses the small pool if it
-// can.
+// tryGrow enlarges a reservation to the given size, and reports whether enough memory was free. It uses the small
+// pool if it can.
 func (b *replyBudget) tryGrow(r *replyReservation, bytes int) bool {
 	if r.local && bytes > largeValueBytes {
 		return false
@@ -89,8 +89,8 @@ func (b *replyBudget) tryGrow(r *replyReservation, bytes int) bool {
 	return !r.local && b.tryGrowLarge(r, min(bytes, b.maxLarge), b.maxLarge)
 }
 
-// tryGrowLarge enlarges a reservation to so many bytes of the large pool. It fails if the pool's usage would then
-// exceed limit, or if the reservation is new to the pool while other requests wait.
+// tryGrowLarge enlarges a reservation in the large pool to the given size. It fails if the pool's usage would then
+// exceed the limit, or if the reservation is new to the pool while other requests wait.
 func (b *replyBudget) tryGrowLarge(r *replyReservation, bytes, limit int) bool {
 	if bytes <= r.large {
 		return true
@@ -106,8 +106,8 @@ func (b *replyBudget) tryGrowLarge(r *replyReservation, bytes, limit int) bool {
 	return true
 }
 
-// resize sets a reservation to so many bytes, even if that overdraws the budget. Memory that it frees goes to waiting
-// requests.
+// resize sets a reservation to the given size, even if that overdraws the budget. Memory that it frees goes to
+// waiting requests.
 func (b *replyBudget) resize(r *replyReservation, bytes int) {
 	small, large := bytes, 0
 	if r.large > 0 || bytes > smallReplyBytes {
@@ -125,8 +125,8 @@ func (b *replyBudget) resize(r *replyReservation, bytes int) {
 	b.grant()
 }
 
-// wait queues a request until the target of its reservation is free. It refuses the request if the queue is full. A
-// read keeps its view of the engine while it waits.
+// wait queues a request until the memory that it needs for its reply is free. It refuses the request if the queue is
+// full. A read keeps its view of the engine while it waits.
 func (b *replyBudget) wait(r *Request) {
 	if r.reservation.untilMs == 0 {
 		now := r.store.config.Raft.Elapsed()

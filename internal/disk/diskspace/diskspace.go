@@ -34,5 +34,5 @@ func fromStatfs(fs *unix.Statfs_t) Space {
 	return Space{CapacityBytes: (fs.Blocks - min(reserved, fs.Blocks)) * unit, FreeBytes: fs.Bavail * unit}
 }
 
-// Below reports whether fewer than that many bytes are known to be free.
+// Below reports whether the free space is known and is less than the given number of bytes.
 func (s Space) Below(bytes uint64) bool { return s.CapacityBytes > 0 && s.FreeBytes < bytes }

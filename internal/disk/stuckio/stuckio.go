@@ -22,7 +22,7 @@ const threadsDir = "/proc/self/task/"
 // Detector watches the files below some directories.
 type Detector struct {
 	dirs []string
-	// waits has the threads that slept on a watched file at the last look, by their IDs.
+	// waits holds, by thread ID, the threads that were blocked on a watched file when last inspected.
 	waits map[string]Wait
 }
 
@@ -69,7 +69,7 @@ func (d *Detector) Scan() {
 	}
 }
 
-// Check forgets the waits that have ended, and returns the longest other one, or zero. It looks only at
+// Check forgets the waits that have ended, and returns the longest remaining wait, or the zero Wait. It inspects only
 // the threads that Scan has found, so it usually costs nothing.
 func (d *Detector) Check() (longest Wait) {
 	for thread, w := range d.waits {
@@ -113,7 +113,8 @@ func (d *Detector) watches(file string) bool {
 // sleepsIn returns the call on a file descriptor in which a thread sleeps, or "". For a thread that runs
 // or waits for a core, the kernel shows only the word "running".
 func sleepsIn(thread string) (call string, fd uint64) {
-	file, err := unix.Open(threadsDir+thread+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0) // an os.File takes twice the calls
+	// An os.File would need twice as many system calls.
+	file, err := unix.Open(threadsDir+thread+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return "", 0
 	}

@@ -10,13 +10,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Keyspace translates between the plain and the full keys of one database. It is immutable.
+// Keyspace translates between the plain keys that a client sees and the full keys that stores see, which have the
+// prefix of a database. It is immutable.
 //
-// A nil Keyspace belongs to a client that has selected nothing, and changes no key.
+// A nil Keyspace changes no key. It is used for a client that has selected no namespace or database.
 type Keyspace struct {
 	prefix []byte
-	// hidesReserved is set for the root's database 0. It has no prefix, and consists of the keys between
-	// those of all other databases.
+	// hidesReserved is set for database 0 of the root namespace. That database has no prefix, so the keys with the
+	// reserved prefixes of other databases must be hidden from it.
 	hidesReserved bool
 }
 
@@ -26,10 +27,10 @@ func New(k keyspace.Keyspace, prefixesReserved bool) *Keyspace {
 	return &Keyspace{prefix: k.Prefix(), hidesReserved: prefixesReserved && k == keyspace.Keyspace{}}
 }
 
-// Confirmation is the value of PrefixHeader. It is quoted, so that it is never empty.
+// Confirmation returns the value for PrefixHeader: the key prefix, quoted so that the value is never empty.
 func (k *Keyspace) Confirmation() string { return strconv.Quote(string(k.prefix)) }
 
-// FullKey adds the prefix. An empty key stays empty, so that the usual check refuses it.
+// FullKey adds the database's prefix to a key. An empty key stays empty, so that request validation still refuses it.
 func (k *Keyspace) FullKey(plain []byte) ([]byte, *kvpb.ErrorDetail) {
 	switch {
 	case k == nil:
@@ -72,7 +73,7 @@ func (k *Keyspace) prefixed(plain []byte) []byte {
 	return slices.Concat(k.prefix, plain)
 }
 
-// AddToRequest replaces the keys of a client's request by full ones. The request may be invalid.
+// AddToRequest adds the database's prefix to each key of a client's request. The request need not be valid.
 func (k *Keyspace) AddToRequest(r *kvpb.Request) *kvpb.ErrorDetail {
 	if k == nil {
 		return nil
@@ -141,7 +142,7 @@ func keyOfWrite(w writeRequest) *[]byte {
 	return nil
 }
 
-// RemoveFromResponse replaces the keys of a response, which may be nil, by plain ones.
+// RemoveFromResponse removes the database's prefix from each key of a response. The response may be nil.
 func (k *Keyspace) RemoveFromResponse(r *kvpb.Response) {
 	if k == nil {
 		return
@@ -191,8 +192,8 @@ func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *
 	return full, d
 }
 
-// PlainChanges gives changes of this database their plain keys. It reuses the slice, but copies
-// each change, because all watches of a key share it.
+// PlainChanges removes the database's prefix from the keys of the changes. It reuses the slice but copies each
+// change, because all watches of a key share the same Change value.
 func (k *Keyspace) PlainChanges(changes []*kvpb.Change) []*kvpb.Change {
 	if k == nil || len(k.prefix) == 0 {
 		return changes

@@ -29,7 +29,7 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 		}
 		return send(m)
 	})
-	if d := kvpb.DetailOf(err); d.GetWrongType() { // it quotes the key of a collection
+	if d := kvpb.DetailOf(err); d.GetWrongType() { // this error quotes the full key of a collection
 		d.Message = strings.Replace(d.Message, `"`+string(k.prefix), `"`, 1)
 	}
 	return err
@@ -50,8 +50,8 @@ func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.Del
 	return remove(r, report)
 }
 
-// fullBounds closes the open ends of a range at those of the database. A range with both a prefix and
-// bounds keeps both, so that the usual check refuses it.
+// fullBounds converts a range to full keys. An open bound becomes the start or end of the database. An invalid range
+// with both a prefix and bounds keeps both, so that request validation still refuses it.
 func (k *Keyspace) fullBounds(prefix, start, end []byte) (fullPrefix, fullStart, fullEnd []byte) {
 	switch {
 	case len(prefix) > 0:
@@ -177,7 +177,8 @@ func splitToken(token []byte, parts int) (part int, partToken []byte, err error)
 	return int(token[0]), token[1:], nil
 }
 
-// joinToken continues with the next part if this one has ended.
+// joinToken builds a page token from the index of a part of the range (see Divide) and that part's own token. If the
+// part is finished, the result points to the next part.
 func joinToken(part int, partToken []byte, parts int) []byte {
 	switch {
 	case len(partToken) > 0:

@@ -26,18 +26,21 @@ import (
 const (
 	NamespaceHeader = "miruvor-namespace"
 	DatabaseHeader  = "miruvor-database"
-	// PrefixHeader confirms a selection in the response to an empty BatchGet. A client sends it back with
-	// its later calls, which the router refuses if the selection has come to mean other keys.
+	// PrefixHeader tells a client the key prefix of its selected database, in the response to an empty BatchGet. The
+	// client sends the header back with later calls. The router refuses such a call if the selection now maps to a
+	// different prefix.
 	PrefixHeader = "miruvor-prefix"
 )
 
-// Service is a second name of the KV service, under which a call must have a selection. A router of
-// release 0.4 would ignore the metadata and run the call in the root, but it refuses an unknown service.
+// Service is an alias of the KV service for calls that select a namespace or database. Such calls must carry the
+// selection in their metadata. Under the usual name, a router of release 0.4 would ignore that metadata and run the
+// call in the root namespace. It refuses the alias as an unknown service.
 const Service = "miruvor.kv.v1.PlainKV"
 
 const kvPath, plainPath = "/miruvor.kv.v1.KV/", "/" + Service + "/"
 
-// PlainMethod returns the name in Service of a full gRPC method, and whether that belongs to KV.
+// PlainMethod converts the full name of a method of the KV service to its name under the alias Service. isKV is false
+// for the methods of other services.
 func PlainMethod(fullMethod string) (plain string, isKV bool) {
 	if name, ok := strings.CutPrefix(fullMethod, kvPath); ok {
 		return plainPath + name, true
@@ -55,7 +58,8 @@ func KVMethod(fullMethod string) string {
 
 // Selection is the keyspace that a client asks for.
 type Selection struct {
-	// Namespace is empty for that of the caller's user or token, which is the root if these have none.
+	// Namespace may be empty, which selects the namespace of the caller's user or token, or the root if the user or
+	// token has none.
 	Namespace string
 	Database  int
 	// Confirmed is the Keyspace.Confirmation that the client has got earlier, or empty.

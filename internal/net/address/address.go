@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// Form checks an address for one use. Each form accepts what the library that
-// receives the address accepts.
+// Form checks the syntax of one kind of address, such as an address to listen on. Each Form accepts the same
+// addresses as the library that will use them.
 type Form func(addr string) error
 
 // Error is an address that can never work.
@@ -25,7 +25,7 @@ type Error struct {
 
 func (e *Error) Error() string { return fmt.Sprintf("%s %q: %v", e.Source, e.Addr, e.Cause) }
 
-// Check returns an *Error if the address does not have the form.
+// Check returns an *Error if f rejects the address.
 func (f Form) Check(source, addr string) error {
 	if err := f(addr); err != nil {
 		return &Error{source, addr, err}
@@ -33,9 +33,9 @@ func (f Form) Check(source, addr string) error {
 	return nil
 }
 
-// Usable returns the entries of a list of alternatives that have the form,
-// without surrounding spaces. One good entry is enough to work with, so bad ones
-// go to warn. If all are bad, the result is an error.
+// Usable returns the addresses in a list of alternatives that f accepts, without surrounding spaces. One valid
+// address is enough, so invalid ones are only reported to the warn function. If all are invalid, Usable returns an
+// error.
 func Usable(f Form, source string, list []string, warn func(error)) ([]string, error) {
 	var good []string
 	var bad []error
@@ -61,13 +61,13 @@ func Usable(f Form, source string, list []string, warn func(error)) ([]string, e
 	return good, nil
 }
 
-// Listen is host:port to listen on. Port 0 or an empty port selects a free one.
+// Listen checks a host:port to listen on. Port 0 or an empty port selects a free port.
 func Listen(addr string) error {
 	_, _, err := split(addr)
 	return err
 }
 
-// Dial is host:port to connect to.
+// Dial checks a host:port to connect to.
 func Dial(addr string) error {
 	_, port, err := split(addr)
 	if err == nil && port == 0 {
@@ -76,7 +76,7 @@ func Dial(addr string) error {
 	return err
 }
 
-// GRPC is Dial, or unix:PATH.
+// GRPC checks a gRPC target: host:port or unix:PATH.
 func GRPC(addr string) error {
 	if strings.HasPrefix(addr, "unix:") {
 		return nil
@@ -84,7 +84,7 @@ func GRPC(addr string) error {
 	return Dial(addr)
 }
 
-// Router is Dial, or a host alone, for which the Go client uses port 443.
+// Router checks a router's address: host:port, or a host alone, for which the Go client uses port 443.
 func Router(addr string) error {
 	if validHost(strings.Trim(addr, "[]")) {
 		return nil
@@ -92,7 +92,7 @@ func Router(addr string) error {
 	return Dial(addr)
 }
 
-// Etcd is GRPC, unixs:PATH, or an HTTP or HTTPS URL with a port.
+// Etcd checks an etcd endpoint: host:port, unix:PATH, unixs:PATH, or an HTTP or HTTPS URL with a port.
 func Etcd(addr string) error {
 	if strings.HasPrefix(addr, "unixs:") {
 		return nil
@@ -103,7 +103,7 @@ func Etcd(addr string) error {
 	return GRPC(addr)
 }
 
-// Members is name=host:port,... An address may have a scheme.
+// Members checks a comma-separated list of name=host:port entries. An address may have a URL scheme.
 func Members(list string) error {
 	for member := range strings.SplitSeq(list, ",") {
 		name, addr, ok := strings.Cut(strings.TrimSpace(member), "=")
@@ -150,7 +150,8 @@ func split(addr string) (host string, port int, err error) {
 	return host, port, nil
 }
 
-// validHost is lenient about names, because /etc/hosts is.
+// validHost reports whether host is an IP address or a possible host name. It is lenient, because /etc/hosts allows
+// unusual names.
 func validHost(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// Collector is the gRPC port of an OpenTelemetry collector: Dial, http://host:port or https://host[:port].
+// Collector checks the gRPC address of an OpenTelemetry collector: host:port, http://host:port or
+// https://host[:port].
 func Collector(addr string) error {
 	_, _, err := SplitCollector(addr)
 	return err

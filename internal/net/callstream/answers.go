@@ -26,8 +26,8 @@ type Answers struct {
 	bytes  int
 	slots  backlog
 	ready  []answer
-	ended  bool // the caller sends no more
-	closed bool // nothing is sent any more
+	ended  bool // the caller will send no more calls
+	closed bool // the server will send no more answers
 	err    error
 
 	// Owned by the writer.
@@ -39,7 +39,7 @@ type Answers struct {
 type answer struct {
 	response *kvpb.Response
 	slots    int     // 1, or 0 for a GoAway or another notice
-	bytes    int     // of the call and the answer
+	bytes    int     // the size of the call plus that of the answer
 	account  Account // may be nil
 }
 
@@ -60,8 +60,8 @@ func newAnswers(ctx context.Context, s *Serving) *Answers {
 	return a
 }
 
-// reserve takes slots for a prefix of calls, waiting for at least one. It returns how many, or
-// 0 if the stream has ended.
+// reserve takes an in-flight slot for as many of the calls as fit, in order, and waits until at least one fits. It
+// returns the number of slots taken, or 0 if the stream has ended.
 func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -202,7 +202,8 @@ func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
 			}
 			a.release(rest[:n])
 			tellAccounts(rest[:n])
-			clear(message.Responses) // no budget counts them any more
+			// Drop the references to the responses, because no budget accounts for their memory any more.
+			clear(message.Responses)
 			clear(rest[:n])
 			rest = rest[n:]
 		}
@@ -234,7 +235,7 @@ func (a *Answers) release(sent []answer) {
 	a.room.Signal()
 }
 
-// end notes that the caller sends no more, and why.
+// end records that the caller will send no more calls, and why.
 func (a *Answers) end(err error) {
 	a.mu.Lock()
 	a.ended, a.err = true, err
@@ -242,7 +243,7 @@ func (a *Answers) end(err error) {
 	a.signal()
 }
 
-// drained reports whether the caller sends no more and has all its answers.
+// drained reports whether the caller has stopped sending calls and all its calls have been answered.
 func (a *Answers) drained() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

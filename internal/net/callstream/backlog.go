@@ -3,16 +3,18 @@ package callstream
 import "github.com/miruvor/miruvor/internal/budget"
 
 const (
-	// backlogStep is how many slots a stream gets for free. Further slots are charged in steps of the same size.
+	// backlogStep is how many unanswered calls (slots) a stream may have without a charge to the budget. Further
+	// slots are charged in steps of the same size.
 	backlogStep = 64
-	// slotBytes covers a call and the largest response that has no Serving.Cost.
+	// slotBytes is the charge for one unanswered call. It covers the call and the largest response for which
+	// Serving.Cost is zero.
 	slotBytes = 2560
 )
 
 // backlog charges a budget for the slots of one stream. Each call takes a slot until its answer is sent. A slot
 // holds little memory, but a caller that does not read fills thousands. Answers.mu guards the backlog.
 type backlog struct {
-	budget *budget.Budget // nil if slots are free
+	budget *budget.Budget // nil if slots are not charged
 	paid   int
 }
 
@@ -36,7 +38,7 @@ func (b *backlog) shrink(slots int) {
 	b.paid = needed
 }
 
-// close releases everything for good. The stream's reader may still ask for slots.
+// close releases the whole charge. It also detaches the budget, because the stream's reader may still call grow.
 func (b *backlog) close() {
 	b.shrink(0)
 	b.budget = nil

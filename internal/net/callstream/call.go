@@ -27,7 +27,7 @@ type Owner interface{ Settled(*Call) }
 // Call is one attempt of a request. A retry needs a new Call, because the old one may still be
 // in a message that is being written.
 type Call struct {
-	// The stream sets the ID and timeout of Request, the owner all else.
+	// The stream sets the ID and the timeout of Request. The call's owner sets the rest.
 	Request  kvpb.Request
 	Deadline time.Time
 	Owner    Owner
@@ -37,11 +37,11 @@ type Call struct {
 	// Parked marks a call that the server holds until something happens. It is exempt from the same limits as an
 	// Urgent one, and takes no slot from other calls. The caller bounds such calls.
 	Parked bool
-	// Delay, if positive, leaves the call in the queue until Flush or the next call without one. The caller
-	// must flush within that time. A call with a near deadline leaves at once.
+	// Delay, if positive, leaves the call in the queue until Flush is called or a call without a Delay is sent. The
+	// caller must call Flush within that time. A call with a near deadline is sent at once.
 	Delay time.Duration
 
-	// Set before Settled.
+	// The stream sets these fields before it calls Owner.Settled.
 	Fate       Fate
 	Response   *kvpb.Response // if Answered
 	AnsweredAt time.Time      // if Answered

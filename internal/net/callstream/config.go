@@ -37,13 +37,12 @@ type Conn interface {
 
 // Config says where calls go and how many may be under way.
 type Config struct {
-	// Open makes a new wire that lives until ctx ends.
+	// Open opens a new Wire, the underlying RPC stream, which lives until ctx ends.
 	Open func(ctx context.Context) (Wire, error)
-	// Alive checks the health of the open wire's server when calls get no response.
-	// Nil: the wire detects failures itself.
+	// Alive checks the server's health when calls get no response. Leave it nil if the Wire detects failures itself.
 	Alive func(ctx context.Context) error
-	// Conn, if not nil, is the connection that wires are opened on. When it is back
-	// from an outage a wire is opened at once.
+	// Conn, if not nil, is the connection that Open uses. When the connection recovers from an outage, the Stream
+	// calls Open at once.
 	Conn Conn
 	// ConnectWait bounds how long calls wait for the first connection. Then they are
 	// refused, so that they can go elsewhere, while connecting continues. Default 3 s.
@@ -53,9 +52,8 @@ type Config struct {
 	MaxInflight int
 	// MaxInflightBytes bounds the bytes of unanswered calls. Default 64 MiB.
 	MaxInflightBytes int
-	// MaxQueueDelay bounds how long calls wait to be sent while the other side is
-	// connected: while the oldest has waited longer, further ones are refused with
-	// ErrSlow. Default 0: there is no bound.
+	// MaxQueueDelay bounds how long calls wait to be sent to a connected server. While the oldest queued call has
+	// waited longer than this, new calls are refused with ErrSlow. The default, 0, means no bound.
 	MaxQueueDelay time.Duration
 	// MaxBatch bounds the calls of one message. Default 1,024.
 	MaxBatch int
@@ -100,8 +98,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// MaxRedial bounds the reconnect backoff, and so how late a restarted server is noticed. It
-// may lead shards by then.
+// MaxRedial bounds the reconnect backoff. It is short because a restarted server may already lead shards before the
+// caller reconnects.
 const MaxRedial = 200 * time.Millisecond
 
 // Flow-control windows of a stream and a connection. They are static, because gRPC's dynamic
@@ -144,7 +142,8 @@ func ServerOptions() []grpc.ServerOption {
 const (
 	// probeAfter is how long calls wait in silence before a health check.
 	probeAfter = time.Second
-	// probeTicks is the number of steps in which that time is measured. The check is up to one step late.
+	// probeTicks is the number of timer ticks into which probeAfter is divided. The health check is up to one tick
+	// late.
 	probeTicks = 4
 	// aliveTimeout bounds the check, which may queue behind a large response on a slow link.
 	aliveTimeout = 3 * time.Second
@@ -162,8 +161,9 @@ const (
 
 // For gather.go.
 const (
-	// maxYields bounds the delay of a message. Go's scheduler runs about 60 goroutines before it returns
-	// to one that has yielded, and one poll of the network wakes up to 128.
+	// maxYields bounds how often Gather yields before a message is sent. Several yields are needed: one network poll
+	// wakes up to 128 goroutines, but Go's scheduler runs only about 60 before it resumes a goroutine that has
+	// yielded.
 	maxYields = 4
 )
 
@@ -176,7 +176,7 @@ const (
 
 // For stream.go.
 const (
-	// minSweepGap bounds the work that many different deadlines can cause; a call
-	// may overstay its deadline by as much.
+	// minSweepGap is the minimum time between two scans for expired calls. It bounds the work that many different
+	// deadlines can cause. A call may therefore fail this much later than its deadline.
 	minSweepGap = 5 * time.Millisecond
 )

@@ -24,7 +24,7 @@ func (s *Stream) run(ctx context.Context) {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval = 10 * time.Millisecond
 	pause.MaxInterval = s.config.MaxBackoff
-	var since time.Time // of the present outage, zero if there is none
+	var since time.Time // when the present outage began; zero if there is none
 	for ctx.Err() == nil {
 		received, err := s.connect(ctx, since.IsZero())
 		if ctx.Err() != nil {
@@ -43,8 +43,8 @@ func (s *Stream) run(ctx context.Context) {
 	}
 }
 
-// connect serves one wire until it breaks. received reports whether any message arrived, the
-// only proof that the server was healthy.
+// connect opens a Wire and uses it until it breaks. received reports whether any message arrived, which is the only
+// proof that the server was healthy.
 func (s *Stream) connect(ctx context.Context, first bool) (received bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -71,14 +71,14 @@ func (s *Stream) connect(ctx context.Context, first bool) (received bool, err er
 	}
 	received, err = s.read(ctx, wire)
 	cancel(nil)
-	others.Wait() // after it, no call is in a message that is being written
+	others.Wait() // After this wait, the writer no longer uses any call.
 	return received, err
 }
 
 var errConnecting = errors.New("still connecting")
 
-// open opens a wire. Calls queue only during the first attempt: later ones follow
-// a failure, which refuses them.
+// open opens a Wire. Calls wait in the queue only during the first attempt to connect. Every later attempt follows a
+// failure, and the Stream refuses calls meanwhile.
 func (s *Stream) open(ctx context.Context, first bool) (Wire, error) {
 	if first {
 		down, refused := &DownError{Since: time.Now(), Cause: errConnecting}, make(chan struct{})
@@ -108,7 +108,7 @@ func (s *Stream) read(ctx context.Context, wire Wire) (received bool, err error)
 		received = true
 		s.received.Store(true)
 		calls = s.match(message, calls[:0])
-		s.passNotices(message) // before the owners, who may change their responses
+		s.passNotices(message) // Do this before notifying the calls' owners, which may change their responses.
 		notifyOwners(calls)
 		clear(calls)
 	}

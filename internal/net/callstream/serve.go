@@ -37,9 +37,9 @@ type Serving struct {
 	Opened func(answers *Answers) (closed func())
 }
 
-// Serve serves one stream. One goroutine reads and starts calls, this one
-// writes. A caller that sends more than its share, or does not read its
-// answers, is not read from until there is room again: nothing grows.
+// Serve serves one stream. A new goroutine reads and starts the calls, and the calling goroutine writes the answers.
+// If the client exceeds its limits or does not read its answers, Serve pauses reading, which keeps the memory
+// bounded.
 func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()

@@ -32,10 +32,10 @@ type Stream struct {
 	// refusal is why calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while
 	// connected, and during the first attempt to connect, when calls queue.
 	refusal error
-	// connected says that a wire is there to send on.
+	// connected says that a Wire is open.
 	connected bool
-	// queue holds the calls that wait for the next message, oldest first. The writer skips
-	// completed ones. Invariant: deadBytes is their memory.
+	// queue holds the calls that wait for the next message, oldest first. It may also hold calls that have already
+	// completed, which the writer skips. Invariant: deadBytes is the memory of those completed calls.
 	queue     []*Call
 	deadBytes int
 	// pending holds every incomplete call by ID. Invariant: bytes is their total size, and parked
@@ -49,7 +49,7 @@ type Stream struct {
 	sweepAt time.Time // zero while no sweep is due
 }
 
-// New starts connecting. Close it.
+// New returns a Stream and starts connecting. The caller must close the Stream.
 func New(c Config) (*Stream, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -101,7 +101,7 @@ func (s *Stream) Send(c *Call) error {
 	s.queue = append(s.queue, c)
 	s.sweepBy(c.Deadline)
 	if c.Delay > 0 {
-		c.queuedAt = c.queuedAt.Add(c.Delay) // that wait is no sign of overload
+		c.queuedAt = c.queuedAt.Add(c.Delay) // a requested delay is no sign of overload
 		s.delayed.Store(true)
 		return nil
 	}
@@ -141,7 +141,7 @@ func (s *Stream) admit(c *Call) error {
 	if len(s.pending)-s.parked >= s.config.MaxInflight {
 		return ErrBusy
 	}
-	// A call larger than the bound may still go alone.
+	// A call larger than MaxInflightBytes is accepted if no other call is in flight.
 	if s.bytes > 0 && s.bytes+c.bytes > s.config.MaxInflightBytes {
 		return ErrBusy
 	}
@@ -243,8 +243,8 @@ func notifyOwners(calls []*Call) {
 	}
 }
 
-// sweepBy schedules a sweep soon after the deadline. One timer serves all calls: almost every call is answered
-// long before. The lock is held.
+// sweepBy makes sure that sweep, which fails expired calls, runs soon after the deadline. One timer serves all calls,
+// because almost every call is answered long before its deadline. The caller holds the lock.
 func (s *Stream) sweepBy(deadline time.Time) {
 	if !s.sweepAt.IsZero() && !deadline.Before(s.sweepAt) {
 		return

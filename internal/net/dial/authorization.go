@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Authorization sends a token, or else a user and password, with every call. Without any it
-// does nothing.
+// Authorization returns an option that sends a token, or else a user and password, with every call. Without
+// credentials the option does nothing.
 func Authorization(user, password, token string) grpc.DialOption {
 	header := Header(user, password, token)
 	if header == "" {

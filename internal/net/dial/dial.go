@@ -34,7 +34,8 @@ func GRPC(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient(target, append([]grpc.DialOption{grpc.WithDisableServiceConfig()}, options...)...)
 }
 
-// Reconnect gives each attempt Timeout, with pauses that grow from first to most.
+// Reconnect returns an option that limits each connection attempt to Timeout. The pause between attempts grows; first
+// is its initial length and most is its maximum.
 func Reconnect(first, most time.Duration) grpc.DialOption {
 	return grpc.WithConnectParams(grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: first, Multiplier: 1.6, Jitter: 0.2, MaxDelay: most},

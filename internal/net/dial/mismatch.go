@@ -41,8 +41,8 @@ var mismatches = []struct {
 	},
 }
 
-// Explain adds the likely cause to the message of a failed connection, and names the flags that
-// mend it. It replaces a hint of ExplainOptions.
+// Explain adds the likely cause to the message of a failed connection, and names the flags that fix it. If
+// ExplainOptions has already added a hint, Explain replaces that hint.
 func Explain(message string) string {
 	if strings.Contains(message, "--tls-") { // explained already
 		return message

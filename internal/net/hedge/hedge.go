@@ -1,6 +1,7 @@
-// Package hedge connects to an address that may be a load balancer's. After a machine has died, its
-// connections stay open and silent, and the balancer sends new ones there until it notices. gRPC makes
-// one attempt at a time, so each of those would cost it dial.Timeout.
+// Package hedge connects to an address that may be a load balancer's. After a machine has died, its connections stay
+// open and silent, and the balancer sends new connections there until it notices. gRPC makes one attempt at a time,
+// so each attempt that reaches the dead machine would delay the client by dial.Timeout. This package makes
+// overlapping attempts instead.
 //
 // A Conn owns its gRPC channels. The package imports no protocol.
 package hedge
@@ -20,19 +21,21 @@ import (
 )
 
 const (
-	// Before it opens the next spare channel, a search waits as long as it has already run, within these bounds. So
-	// it opens at most seven, after 0.25, 0.5, 1, 2, 4, 6 and 8 s, and a server that is only slow gets few.
+	// These bound the pause before Conn.search opens another spare gRPC channel. Within the bounds, the pause equals
+	// the time that the search has run. A search thus opens at most seven channels, after 0.25, 0.5, 1, 2, 4, 6 and 8
+	// s, and a server that is merely slow gets few extra connections.
 	minPause = 250 * time.Millisecond
 	maxPause = 2 * time.Second
-	// connectWait bounds Acquire, whose caller may have another address to try. The search goes on.
+	// connectWait bounds the wait in Acquire, whose caller may have another address to try. Connecting continues in
+	// the background.
 	connectWait = 3 * time.Second
 )
 
-// Conn is a gRPC connection that replaces its channel with one that works.
+// Conn is a gRPC connection that replaces its channel (a grpc.ClientConn) when the channel does not work.
 //
-// New calls use the current channel. While that is not ready, a search opens spare ones beside it, and
-// the first that is ready wins. No attempt is given up for a later one, so a slow server is still
-// reached. A call is sent on one channel only, and keeps it open after it has been replaced.
+// New calls use the current channel. While that channel is not ready, the search method opens spare channels, and the
+// first that is ready wins. Earlier attempts continue meanwhile, so a slow server is still reached. A call is sent on
+// one channel only. A replaced channel stays open until its calls have ended.
 type Conn struct {
 	open     func() (*grpc.ClientConn, error)
 	searches sync.WaitGroup
@@ -74,7 +77,7 @@ func (c *Conn) Acquire(ctx context.Context) (*grpc.ClientConn, error) {
 	return c.acquire(ctx, waiting)
 }
 
-// acquire waits for a channel until waiting ends.
+// acquire returns a channel that stays open until ctx ends. The second context bounds only the wait for that channel.
 func (c *Conn) acquire(ctx, waiting context.Context) (*grpc.ClientConn, error) {
 	for {
 		ch := c.use()
@@ -93,8 +96,8 @@ func (c *Conn) acquire(ctx, waiting context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// Report takes the result of a call that the server should have answered in time. After a timeout, new
-// calls get another channel.
+// Report tells the Conn the result of a call that a healthy server would have answered in time. If the call timed
+// out, new calls get another channel.
 func (c *Conn) Report(used *grpc.ClientConn, result error) {
 	if status.Code(result) != codes.DeadlineExceeded || used.GetState() != connectivity.Ready {
 		return
@@ -104,7 +107,7 @@ func (c *Conn) Report(used *grpc.ClientConn, result error) {
 	}
 }
 
-// Invoke implements grpc.ClientConnInterface, and reports the result. Like gRPC, it waits for a slow
+// Invoke implements grpc.ClientConnInterface, and passes the result to Report. Like gRPC, it waits for a slow
 // connection as long as ctx allows.
 func (c *Conn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -149,7 +152,7 @@ func (c *Conn) WaitForStateChange(ctx context.Context, from connectivity.State) 
 	return ctx.Err() == nil
 }
 
-// Connect starts a search, unless one is running.
+// Connect starts a search for a working channel, unless a search is already running.
 func (c *Conn) Connect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -222,7 +225,7 @@ func connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
 	}
 }
 
-// replace makes next the current channel if old still is, and otherwise closes it.
+// replace makes next the current channel, provided that old is still the current channel. Otherwise it closes next.
 func (c *Conn) replace(old, next *grpc.ClientConn) {
 	c.mu.Lock()
 	ch := c.current
@@ -261,6 +264,6 @@ func (c *Conn) release(ch *channel) {
 	}
 	c.mu.Unlock()
 	if unused {
-		go ch.Close() // it can wait seconds to say goodbye to a silent server
+		go ch.Close() // Close can block for seconds if the server is unresponsive
 	}
 }

@@ -39,8 +39,8 @@ const clusterKey = "cluster"
 
 var _ grpc.ClientConnInterface = Caller{}
 
-// NewStream connects, begins a stream and returns once the other side serves it.
-// Connection and stream end with ctx, and when an error has been received.
+// NewStream connects, opens a stream and returns once the server serves it. The connection and the stream close when
+// ctx ends or an error is received.
 func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	connection, err := c.connect(ctx)
 	if err != nil {

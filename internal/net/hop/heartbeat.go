@@ -59,8 +59,8 @@ func sendHeartbeats(s drpc.Stream) {
 	}
 }
 
-// watchedConn is a connection that expects heartbeats. It counts ticks, not time, so that a
-// process that was paused itself first reads what arrived meanwhile.
+// watchedConn is a connection that expects heartbeats. It measures silence in ticks rather than elapsed time. If this
+// process is paused, it therefore reads what has arrived meanwhile before it declares the server down.
 type watchedConn struct {
 	net.Conn
 

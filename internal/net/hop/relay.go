@@ -19,7 +19,7 @@ import (
 // target's store ID. The relay connects to the target and answers with relayHeader, or closes the
 // connection. A store of release 0.2 takes the 24 bytes for a wrong HTTP/2 preface, and closes too.
 const (
-	relayHeader = "RELAY!!1" // as long as DRPC's header
+	relayHeader = "RELAY!!1" // the same length as DRPC's header
 	// maxRelayed bounds a server's relayed connections, each of which has about 100 KiB of buffers.
 	// A router needs one for each store that it cannot reach.
 	maxRelayed = 128
@@ -95,7 +95,7 @@ func (s *Server) relay(caller net.Conn) {
 	if _, err := io.WriteString(caller, relayHeader); err != nil {
 		return
 	}
-	// An error of a copy is the end of a connection, which both ends notice themselves.
+	// The errors of io.Copy are ignored. They mean that a connection has ended, which both ends notice themselves.
 	s.served.Go(func() {
 		defer cancel()
 		_, _ = io.Copy(target, caller)

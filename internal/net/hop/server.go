@@ -19,8 +19,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Server serves the streams of the services that are registered with it, on
-// connections that a gRPC server accepts. Close it.
+// Server serves the streams of its registered services, on connections that a gRPC server accepts. The caller must
+// close it.
 type Server struct {
 	// Cluster, if not zero, makes the server refuse callers that name another
 	// cluster. Set it before the first connection.
@@ -134,7 +134,7 @@ func (s *Server) serve(c net.Conn, handle func(net.Conn)) {
 }
 
 func (s *Server) serveStreams(c net.Conn) {
-	_ = s.drpc.ServeOne(s.ctx, c) // its error is the end of the connection
+	_ = s.drpc.ServeOne(s.ctx, c) // the error only says that the connection has ended
 }
 
 // Close cuts all connections and waits until no stream is served.

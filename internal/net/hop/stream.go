@@ -16,8 +16,7 @@ import (
 // while another receives.
 type stream struct{ drpc.Stream }
 
-// SendMsg returns io.EOF when the other side has ended the stream: RecvMsg knows
-// why.
+// SendMsg returns io.EOF when the other side has ended the stream. RecvMsg then returns the cause.
 func (s stream) SendMsg(m any) error {
 	err := s.MsgSend(m, encoding{})
 	if err == nil || errors.Is(err, io.EOF) {

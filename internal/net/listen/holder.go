@@ -16,9 +16,8 @@ type holder struct {
 	pid  int
 }
 
-// holderOf finds who listens on the port of addr, through /proc: the socket's
-// inode by port, then the process that has it open. It finds nothing on a
-// system without /proc, or if the process belongs to somebody else.
+// holderOf finds the process that listens on the port of addr. It looks up the socket's inode in /proc, and then the
+// process that has that inode open. It finds nothing without /proc, or if the process belongs to another user.
 func holderOf(addr string) (holder, bool) {
 	_, text, err := net.SplitHostPort(addr)
 	if err != nil {

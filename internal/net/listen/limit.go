@@ -17,14 +17,15 @@ type Limited struct {
 	surplus, rejected atomic.Int64
 }
 
-// Limit bounds the connections of a listener. The server identifies each through SlotOf.
+// Limit bounds the connections of a listener. The server can get the Slot of each connection from SlotOf.
 func Limit(l net.Listener, shares *Shares) *Limited { return &Limited{Listener: l, shares: shares} }
 
-// Open counts the open connections, Rejected all that exceeded the limit.
+// Open returns the number of open connections. Rejected returns how many connections have exceeded the limit.
 func (c *Limited) Open() int64     { return int64(c.shares.Open()) + c.surplus.Load() }
 func (c *Limited) Rejected() int64 { return c.rejected.Load() }
 
-// Accept returns the next connection. The caller must refuse a Surplus one.
+// Accept returns the next connection. The caller must refuse the connection if Surplus reports that it is over the
+// limit.
 func (c *Limited) Accept() (net.Conn, error) {
 	for {
 		nc, err := c.Listener.Accept()
@@ -98,7 +99,7 @@ type remoteAddr struct {
 	slot *Slot // nil for a surplus connection
 }
 
-// Surplus reports whether a connection from this address is one too many.
+// Surplus reports whether the connection with this remote address exceeds the connection limit.
 func Surplus(a net.Addr) bool {
 	remote, limited := a.(*remoteAddr)
 	return limited && remote.slot == nil

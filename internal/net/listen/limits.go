@@ -6,7 +6,7 @@ import "time"
 const (
 	// maxSurplus bounds the connections above the limit.
 	maxSurplus = 64
-	// surplusTimeout is how long each stays open.
+	// surplusTimeout is how long a connection above the limit stays open.
 	surplusTimeout = 2 * time.Second
 )
 

@@ -25,7 +25,7 @@ func TCP(addr, flag string) (net.Listener, error) {
 // Func listens on a simulated network. Nil means TCP.
 type Func func(addr string) (net.Listener, error)
 
-// On listens on addr. flag is as for TCP.
+// On listens on addr. flag names the flag that addr came from, for the error.
 func (f Func) On(addr, flag string) (net.Listener, error) {
 	if f == nil {
 		return TCP(addr, flag)
@@ -33,7 +33,7 @@ func (f Func) On(addr, flag string) (net.Listener, error) {
 	return f(addr)
 }
 
-// Check reports, as TCP would, whether addr can be listened on now.
+// Check tests whether addr can be listened on now. It returns the same errors as the function TCP.
 func Check(addr, flag string) error {
 	l, err := TCP(addr, flag)
 	if err != nil {
@@ -52,7 +52,7 @@ func CheckAdvertised(addr, advertised string) error {
 	host, _, err := net.SplitHostPort(advertised)
 	switch {
 	case err != nil && own:
-		return nil // listening will name the flag
+		return nil // the later attempt to listen reports this error with the flag's name
 	case err != nil:
 		return fmt.Errorf("cannot advertise %s: set --advertise-addr to the host:port at which peers reach this process: %w", advertised, err)
 	}

@@ -13,12 +13,12 @@ var reservations struct {
 	sockets []net.PacketConn
 }
 
-// Reserve takes all of these loopback ports, or none if one is in use. It keeps other callers from them, also
-// those in other processes. So a server that starts late, or starts again, finds its port free. A program that
-// does not call Reserve may still take one; the server's listener then reports it.
+// Reserve reserves all the given loopback ports, or none if one is in use. Other callers of Reserve cannot get these
+// ports, even in other processes. A server that starts late or restarts therefore finds its port free. A program that
+// does not call Reserve may still take a port, which the server then reports when it tries to listen.
 //
-// A reservation is a UDP socket with the port's number, which is never read and leaves the TCP port free. It
-// lasts until the process ends, or has made maxReservations newer ones.
+// A reservation is a UDP socket with the port's number, which is never read and leaves the TCP port free. It lasts
+// until the process ends, or has made maxReservations further reservations.
 func Reserve(ports ...int) bool {
 	var sockets []net.PacketConn
 	for _, port := range ports {
@@ -38,7 +38,8 @@ func Reserve(ports ...int) bool {
 	return true
 }
 
-// reserveOne binds UDP first, so that it never probes a port on which another caller is about to listen.
+// reserveOne reserves a port by binding it for UDP, and then checks that the TCP port is free. In this order, the
+// check never occupies a port that another caller has reserved and is about to listen on.
 func reserveOne(port int) (net.PacketConn, error) {
 	addr := fmt.Sprintf("127.0.0.1:%d", port)
 	socket, err := net.ListenPacket("udp", addr)

@@ -10,26 +10,27 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Shares bounds the connections of a port, and keeps one tenant from taking them all. It is safe for
-// concurrent use.
+// Shares bounds the connections of a port, and keeps one tenant from taking them all. It is safe for concurrent use.
 //
-// A connection gets a Slot when it is accepted, and claims it once its tenant is known:
+// A connection gets a Slot when it is accepted. Once its tenant is known, Slot.Claim counts the slot towards that
+// tenant's share:
 //
-//   - A few slots are kept for administrators. Their further connections count for their tenant.
-//   - A tenant without neighbours may take all other slots. One with neighbours gets seven eighths of
-//     what they leave, so the rule needs no list of tenants, and no connection is ever taken away.
-//   - Slots that are not claimed lower no share. Instead, a full port closes the oldest such connection
-//     to admit a new one.
-//   - Under a memory ceiling, a port is also full when its account cannot grow. A tenant then leaves
-//     an eighth to the others in the same way.
+//   - A few slots are reserved for administrators. Their further connections count for their tenant.
+//   - If no other tenant may connect, a tenant may take all remaining slots. Otherwise it gets seven eighths of what
+//     the other tenants leave. This rule needs no list of tenants, and never takes a connection away.
+//   - Unclaimed slots reduce no tenant's share. Instead, a full port closes the oldest unclaimed connection to admit
+//     a new one.
+//   - Under a memory ceiling, a port is also full when the ceiling grants it no more memory. A tenant must leave an
+//     eighth of that memory to the other tenants too.
 type Shares struct {
 	// Max is constant, as are the next three fields.
 	Max int
 	// Flag is the name of the flag that sets Max, for error messages.
 	Flag string
-	// MayEvict reports whether clients are expected to claim their slots. Nil means never.
+	// MayEvict reports whether a full port may close connections whose tenant is still unknown. It should return true
+	// if clients are expected to identify themselves. Nil means false.
 	MayEvict func() bool
-	// OnEvict is required with MayEvict.
+	// OnEvict is called for each evicted connection. It is required if MayEvict is set.
 	OnEvict func()
 
 	account *budget.Account // nil without a ceiling
@@ -63,7 +64,7 @@ type Tenant struct {
 	HasNeighbours bool
 }
 
-// Slot is the place of one connection.
+// Slot represents one connection that counts towards the limit of a port.
 type Slot struct {
 	shares  *Shares
 	conn    io.Closer
@@ -124,8 +125,8 @@ func (t *Slot) Released() bool {
 	return t.released
 }
 
-// Claim counts the connection for a tenant. If the tenant has its share already, the slot is left
-// unclaimed, and held says how many connections the tenant has. A tenant keeps a slot that it has.
+// Claim counts the connection towards a tenant's share. If that share is used up, the slot is left unclaimed, and
+// held is the tenant's number of connections. A slot that already counts for this tenant stays claimed.
 func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
 	s := t.shares
 	s.mu.Lock()
@@ -185,13 +186,14 @@ func (s *Shares) share(tenant Tenant) int {
 	return room
 }
 
-// sparesMemory reports whether the ceiling has room for others if a tenant claims one more slot.
+// sparesMemory reports whether the memory ceiling would still have room for other tenants if this tenant got one more
+// connection.
 func (s *Shares) sparesMemory(tenant claimant) bool {
 	claimed := int64(s.Open() - s.unclaimed.Len())
 	return s.account.Allows(claimed + 1 + budget.Spare(int64(s.held[tenant]+1)))
 }
 
-// evict releases the oldest unclaimed slot, if its client has had time to log in.
+// evict releases the slot of the oldest connection that counts for no tenant, if its client has had time to log in.
 func (s *Shares) evict() *Slot {
 	if s.unclaimed.Len() == 0 || s.MayEvict == nil || !s.MayEvict() {
 		return nil
@@ -217,7 +219,7 @@ func (s *Shares) unclaim(t *Slot) {
 	}
 	s.count(t.claimant, -1)
 	t.claimed.Store(false)
-	t.opened = time.Now() // the list stays in order
+	t.opened = time.Now() // keeps the unclaimed list sorted by this time
 	t.waiting = s.unclaimed.PushBack(t)
 }
 

@@ -35,12 +35,12 @@ type call struct {
 	ctx          context.Context
 	stream       transport
 	trust        Trust
-	lasting      bool // a stream in either direction
+	lasting      bool // true for a streaming call, in either direction
 	manyMessages bool // the client may send many messages
 
 	header   [5]byte
 	message  mem.Buffer // nil between messages
-	rest     []byte     // of message, not decoded yet
+	rest     []byte     // the part of message that is not decoded yet
 	overhead int        // bytes charged for decoding message
 	received int        // bytes of all messages
 
@@ -67,7 +67,7 @@ func (c *charge) release() {
 func newCall(g *Gate) *call {
 	c := &call{gate: g}
 	c.receiveUnary = func(request any) error {
-		defer c.releaseMessage() // the server's own admission takes over
+		defer c.releaseMessage() // from here on, the server's own admission control applies
 		return c.receive(request)
 	}
 	c.timer = time.AfterFunc(time.Hour, c.expire)
@@ -75,7 +75,7 @@ func newCall(g *Gate) *call {
 	return c
 }
 
-// open admits a call by its headers.
+// open decides from a call's headers whether to admit the call.
 func (c *call) open(ctx context.Context, trust Trust) error {
 	stream, ok := grpc.ServerTransportStreamFromContext(ctx).(transport)
 	if !ok {
@@ -156,13 +156,13 @@ func (c *call) stopTimer() {
 	}
 }
 
-// expire runs on the timer's goroutine.
+// expire handles the call's timeout. It runs on the timer's goroutine.
 func (c *call) expire() {
 	timeout := c.gate.config.Timeout
 	switch {
 	case !c.idle.Load():
 		c.abort(c.refusal(kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the rest of the request did not come within %v: send it again", timeout)))
-	case c.gate.config.Trust(c.ctx) == Unknown: // a starting router knows no caller at first
+	case c.gate.config.Trust(c.ctx) == Unknown: // a router that is starting cannot identify callers yet
 		c.abort(status.Errorf(codes.Unauthenticated, "a stream without valid credentials was idle for %v: authenticate", timeout))
 	}
 }
@@ -184,8 +184,8 @@ func (c *call) busy(cause string) error {
 	return c.refusal(d)
 }
 
-// refusal leaves the detail out on a stream of many messages. A detail promises that the call had
-// no effect, but the earlier messages may have had one.
+// refusal returns the error for a refused call. It omits the ErrorDetail if the client may send many messages. A
+// detail promises that the call had no effect, but earlier messages may have taken effect.
 func (c *call) refusal(d *kvpb.ErrorDetail) error {
 	err := kvpb.Error(d)
 	if c.manyMessages {

@@ -39,7 +39,7 @@ type Config struct {
 	Trust func(context.Context) Trust
 	// AdmitUnknown may refuse the call of an unknown caller before any message is read.
 	AdmitUnknown func(ctx context.Context, fullMethod string) error
-	// AdmitUser may refuse the call of a user in the same way.
+	// AdmitUser may refuse the call of a caller whose Trust is User, as AdmitUnknown does for unknown callers.
 	AdmitUser func(ctx context.Context, fullMethod string) error
 	// MaxCalls bounds the open calls of users, and MaxBytes their messages that are being received.
 	MaxCalls, MaxBytes int64
@@ -57,7 +57,8 @@ type Gate struct {
 	unaryCalls     sync.Pool // of *call, so that a unary call allocates nothing here
 }
 
-// budgets are separate, so that large messages leave room for small calls.
+// budgets has separate budgets for open calls and for their messages, so that large messages leave room for small
+// calls.
 type budgets struct{ calls, messages budget.Budget }
 
 // NewGate returns a Gate for one server.
@@ -83,8 +84,8 @@ func (g *Gate) Used() int64 {
 	return g.users.calls.Used() + g.users.messages.Used() + g.unknown.calls.Used() + g.unknown.messages.Used()
 }
 
-// Registrar returns what registers services with a server. An interceptor cannot guard unary
-// calls, because it runs after their message is decoded.
+// Registrar returns a wrapper of server that guards each service that is registered through it. An interceptor cannot
+// guard unary calls, because it runs after their message is decoded.
 func (g *Gate) Registrar(server *grpc.Server) grpc.ServiceRegistrar { return registrar{g, server} }
 
 type registrar struct {

@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// measure returns how many bytes of wire to decode next, and the overhead: how much more memory they take once
-// decoded. The overhead of malformed bytes exceeds maxOverhead.
+// measure returns how many of the encoded bytes to decode next, and their overhead: the additional memory that they
+// take once decoded. For malformed bytes the overhead exceeds maxOverhead.
 //
-// The requests in a message of KV.Stream are independent, and may validly be so many that they
-// only fit in parts.
+// A valid message of KV.Stream may hold too many requests to decode at once. Its requests are independent, so it is
+// decoded in parts.
 func measure(wire []byte, into proto.Message) (length, overhead int) {
 	of := into.ProtoReflect().Descriptor()
 	if _, divisible := into.(*kvpb.Requests); !divisible {
@@ -29,8 +29,8 @@ func measure(wire []byte, into proto.Message) (length, overhead int) {
 	return length, overhead
 }
 
-// roomAfter subtracts the overhead of a message from room. The result is negative if the message
-// does not fit or is malformed.
+// roomAfter returns room minus the additional memory that decoding a message takes. The result is negative if the
+// message does not fit or is malformed.
 func roomAfter(wire []byte, of protoreflect.MessageDescriptor, room int) int {
 	for len(wire) > 0 && room >= 0 {
 		number, kind, size := protowire.ConsumeField(wire)

@@ -92,8 +92,8 @@ func (c *call) nextOfMany() error {
 	return nil
 }
 
-// readMessage reads what the header announces. Bytes are charged as they arrive, so a message
-// that is announced and not sent blocks no other.
+// readMessage reads a message of the size that its header announces. Bytes are charged as they arrive, so a message
+// that is announced but never sent does not block other messages.
 func (c *call) readMessage() error {
 	size := int(binary.BigEndian.Uint32(c.header[1:]))
 	if size > callstream.MaxMessageBytes {
@@ -199,7 +199,7 @@ func (c *call) decode(request proto.Message) error {
 		if overhead > maxOverhead {
 			return c.refusal(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the request is malformed or has too many fields: send less at once"))
 		}
-		overhead = max(overhead, c.overhead) // a part replaces the one before
+		overhead = max(overhead, c.overhead) // each part reuses the charge of the previous part
 		if err := c.grow(budget.Cost(overhead)-budget.Cost(c.overhead), size); err != nil {
 			return err
 		}

@@ -39,10 +39,10 @@ func (c *Charged) marshal() (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(b, pool)}, nil
 }
 
-// releasingPool releases a charge when gRPC returns its one buffer. gRPC does not
-// return the buffers queued on a broken connection, so a cleanup releases those. Any
-// other connection can delay one cleanup until it reads its next message: its framer
-// still points to its last buffer, which gRPC has reused.
+// releasingPool releases a message's charge when gRPC returns the message's buffer. gRPC does not return the buffers
+// that are queued on a broken connection, so a garbage collection cleanup releases their charges. Any other
+// connection can delay one such cleanup until it reads its next message, because its framer still points to its last
+// buffer, which gRPC has reused.
 type releasingPool struct {
 	mem.BufferPool
 

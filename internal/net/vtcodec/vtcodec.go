@@ -18,14 +18,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Buffers holds encoded messages, each in at most twice its size. gRPC's default pool gives
-// 1 MiB to a message of 33 KiB, which no budget would see.
+// Buffers is a pool of buffers for encoded messages. A buffer is at most twice as large as its message. gRPC's
+// default pool gives 1 MiB to a message of 33 KiB, and no budget would count the excess.
 var Buffers = newBuffers()
 
 func newBuffers() mem.BufferPool {
 	var sizes []int
 	for size := 1 << 10; size <= 16<<20; size *= 2 {
-		sizes = append(sizes, size+min(size/8, 8<<10)) // values are often a power of two, and have a key
+		// The size of a value is often a power of two, so leave some space for its key.
+		sizes = append(sizes, size+min(size/8, 8<<10))
 	}
 	return mem.NewTieredBufferPool(sizes...)
 }
@@ -43,8 +44,7 @@ func New() encoding.CodecV2 { return codec{other: encoding.GetCodecV2("proto")} 
 
 type codec struct{ other encoding.CodecV2 }
 
-// Message is what protoc-gen-go-vtproto gives a message with the features
-// marshal and size.
+// Message has the methods that protoc-gen-go-vtproto generates with its features "marshal" and "size".
 type Message interface {
 	SizeVT() int
 	MarshalToSizedBufferVT(to []byte) (int, error)
@@ -80,8 +80,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(pooled, Buffers)}, nil
 }
 
-// fill writes m into to, which is exactly as long as m said it would be. A
-// message that changed in between would be sent with garbage in front.
+// fill encodes m into a buffer of exactly the size that m has reported. It fails if the size has changed since then,
+// because the message would be sent with garbage in front.
 func fill(m Message, to []byte) error {
 	n, err := m.MarshalToSizedBufferVT(to)
 	if err != nil {

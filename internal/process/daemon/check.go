@@ -62,8 +62,8 @@ func (o *instance) check() error {
 	})
 }
 
-// dryRun is --print-config. It may run on another machine, as another user, or without the flags
-// of a systemd unit. So what is merely absent causes a warning, and what is wrong an error.
+// dryRun implements --print-config. It may run on another machine, as another user, or without the flags of a systemd
+// unit. So anything that is merely missing causes only a warning. An invalid value causes an error.
 func (o *instance) dryRun(out io.Writer) error {
 	var text bytes.Buffer
 	if err := o.each(func(i *instance) error { return i.config.Print(&text) }); err != nil { // before check fills in the budgets

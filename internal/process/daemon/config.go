@@ -8,7 +8,8 @@ const (
 	defaultTimerSlack = 5 * time.Millisecond
 	// maxTimerSlack is well below a Raft tick.
 	maxTimerSlack = 10 * time.Millisecond
-	// maxCores is the most that Linux supports. Go allocates memory for each.
+	// maxCores is the largest number of cores that Linux supports. A limit is needed because Go allocates memory for
+	// each core.
 	maxCores = 8192
 	// embeddedMemoryDivisor gives a router a quarter of the memory that it shares with a store.
 	embeddedMemoryDivisor = 4

@@ -43,9 +43,9 @@ import (
 type Daemon struct {
 	Name  string // of the binary
 	Short string // what it does, in a line
-	// Formats are those that it writes, for --version.
+	// Formats are the data formats that the daemon writes, for --version.
 	Formats []version.Format
-	// Linked names a library that it is linked with, for --version.
+	// Linked names a library that the daemon is linked with, for --version.
 	Linked string
 	// Flags adds the daemon's own flags.
 	Flags func(*pflag.FlagSet)
@@ -54,7 +54,7 @@ type Daemon struct {
 	Essential, Obsolete []string
 	// Addresses are checked before Start.
 	Addresses Addresses
-	// Memory is divided before Start.
+	// Memory says how to divide --memory among the daemon's budgets. The division happens before Start.
 	Memory Memory
 	// Required names the string flags that Check demands and that --print-config can do without.
 	Required []string
@@ -71,11 +71,12 @@ type Daemon struct {
 type Common struct {
 	Log *slog.Logger
 	TLS tlsconfig.Files
-	// Insecure silences the warnings about an open cluster.
+	// Insecure silences the warnings about an unsecured cluster.
 	Insecure bool
 	// MetricsReach says from where metrics and profiles can be read.
 	MetricsReach telemetry.Reach
-	// HostHeap is the part of Go's limit that the host of an embedded daemon has planned for itself.
+	// HostHeap is set for a daemon that is embedded in another daemon's process. It is the part of Go's memory limit
+	// that the other daemon has planned for itself.
 	HostHeap memory.Size
 }
 
@@ -109,7 +110,7 @@ type instance struct {
 	tlsClientAuth       string
 	pidFile             string
 	memory              input.Memory
-	share               memory.Share // what follows from memory
+	share               memory.Share // derived from the memory field
 	cores               uint
 	logLevel, logFormat string
 	timerSlack          time.Duration
@@ -189,7 +190,7 @@ func (o *instance) run(ctx context.Context, out io.Writer) error {
 	if err := o.check(); err != nil {
 		return err
 	}
-	// After tune: a signal caught before the program is re-executed would be lost.
+	// Catch signals only after o.tune, which may re-execute the program. A signal caught before that would be lost.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // later signals have their usual effect
 	if err := o.each(func(i *instance) error { return i.start(ctx) }); err != nil {

@@ -89,7 +89,8 @@ func (o *instance) checkHostPorts() error {
 	return nil
 }
 
-// checkHostTLS catches certificates on the host's command line that were meant for both daemons.
+// checkHostTLS fails if the host daemon uses TLS but the embedded daemon has no certificate. The certificates on the
+// host's command line do not apply to the embedded daemon.
 func (o *instance) checkHostTLS() error {
 	if o.host.common.TLS.Enabled() && !o.common.TLS.Enabled() {
 		return fmt.Errorf("it has no certificate, but %s uses TLS: set tls-cert, tls-key and tls-ca in %s", o.host.daemon.Name, o.value("config"))
@@ -97,8 +98,8 @@ func (o *instance) checkHostTLS() error {
 	return nil
 }
 
-// shareMemory divides the host's --memory, which is that of the process, between both daemons. Each
-// reports its own part, so that the parts of a machine add up as they do for separate processes.
+// shareMemory divides the host daemon's --memory, which covers the whole process, between the host and the embedded
+// daemon. Each reports only its own part, so that the sum for a machine is the same as with separate processes.
 func (o *instance) shareMemory() error {
 	e := o.embedded
 	both := Memory{Min: o.daemon.Memory.Min + e.daemon.Memory.Min}

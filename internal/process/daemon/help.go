@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// These flags of all daemons join those of Daemon.Essential and Daemon.Obsolete.
+// These common flags are added to each daemon's Essential and Obsolete lists.
 var (
 	commonEssential = []string{
 		"memory", "config", "print-config", "tls-cert", "tls-key", "tls-ca", "tls-require-role", "insecure", "log-level", "version", "help",

@@ -44,7 +44,7 @@ func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger)
 	plan := m.Divide(divided)
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(plan.Go))
-	} else if limit := debug.SetMemoryLimit(-1); limit < 1<<60 { // else it is "off"
+	} else if limit := debug.SetMemoryLimit(-1); limit < 1<<60 { // a larger value means that the limit is "off"
 		plan.Go = memory.Size(limit)
 	}
 	line := []any{"memory", total, "from", from, "cores", runtime.GOMAXPROCS(0), "planned", plan.Total(), "go_limit", plan.Go}

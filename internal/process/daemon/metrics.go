@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/net/address"
 )
 
-// placeMetrics applies the default of --metrics-addr: the host of --addr, and 127.0.0.1 too.
-// It moves the flag to that host, and reports whether to add 127.0.0.1.
+// placeMetrics applies the default of --metrics-addr, which is to listen both on the host of --addr and on 127.0.0.1.
+// It sets the flag to that host, and reports whether to listen on 127.0.0.1 too.
 func (a Addresses) placeMetrics(flags *pflag.FlagSet) (alsoLoopback bool) {
 	metrics := flags.Lookup("metrics-addr")
 	if metrics == nil || metrics.Changed && metrics.Value.String() != "" {

@@ -14,9 +14,9 @@ import (
 
 // Addresses names the flags of a daemon that hold addresses.
 type Addresses struct {
-	// Listen are the flags of its listeners, Optional of those that may be "off".
+	// Listen names the flags of the daemon's listeners. Optional names the flags of listeners that may be "off".
 	Listen, Optional []string
-	// Dial are the flags of addresses that it or others connect to.
+	// Dial has the flags of addresses that this daemon or other processes connect to, each with its syntax check.
 	Dial map[string]address.Form
 }
 

@@ -72,8 +72,8 @@ func (l *Loader) apply(e input.Entry) error {
 	return l.checkUnitDir(f, e.Where(), strings.Join(values, ","))
 }
 
-// arguments converts an entry to arguments of its flag. A flag that can be repeated takes a
-// list. One whose help shows name=value takes a list or a mapping.
+// arguments converts an entry of the configuration file to arguments for its flag. A flag that can be repeated takes
+// a list. A flag whose help shows name=value takes a list or a mapping.
 func arguments(f *pflag.Flag, e input.Entry) (values []string, err error) {
 	placeholder, _ := pflag.UnquoteUsage(f)
 	pairs := strings.Contains(placeholder, "=")

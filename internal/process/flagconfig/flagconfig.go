@@ -49,7 +49,8 @@ type Loader struct {
 	others []string
 	// unitDir is the directory that systemd gives the daemon for its data, if it runs as a unit.
 	unitDir string
-	// host is set by Embed, and gives its values to the inherited flags.
+	// host is the Loader of the daemon in whose process this daemon runs (see Embed). The flags named in inherited
+	// default to the host's values.
 	host      *Loader
 	inherited []string
 }
@@ -91,8 +92,8 @@ func (l *Loader) Load(environ []string) error {
 	return nil
 }
 
-// Locate turns the result of a check into an *Error. A line that names a flag gets the place where
-// that flag was set.
+// Locate wraps a validation error in an *Error. To each line of the message that names a flag, it adds where that
+// flag was set.
 func (l *Loader) Locate(err error) error {
 	if err == nil {
 		return nil
@@ -197,7 +198,7 @@ func (l *Loader) keys() (keys []*pflag.Flag) {
 	return keys
 }
 
-// set acts like the flag given once for each value.
+// set sets a flag as if it had appeared on the command line once for each value.
 func (l *Loader) set(f *pflag.Flag, source string, values ...string) error {
 	for _, value := range values {
 		if f.Value.Type() == "bool" {

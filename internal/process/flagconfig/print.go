@@ -17,8 +17,8 @@ var (
 	urlUserinfo = regexp.MustCompile(`://[^/]*@`)
 )
 
-// Print writes the configuration as a file for --config, with the source of each value.
-// Defaults are comments, because some follow other flags only while they are not set.
+// Print writes the configuration as a file for --config, with the source of each value. Default values are commented
+// out: some are derived from other flags, and setting them explicitly would stop that.
 func (l *Loader) Print(w io.Writer) error {
 	var set, defaults strings.Builder
 	for _, f := range l.keys() {

@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/internal/text/input"
 )
 
-// checkUnitDir refuses a directory that the command line of the systemd unit overrides. The user has
-// not seen that command line, and the daemon would begin to store data on another disk than intended.
+// checkUnitDir fails if the user has configured a directory, but the command line of the systemd unit overrides it.
+// The user has not seen that command line, and the daemon would store data on an unintended disk.
 //
-// A daemon that already has data in the unit's directory keeps starting, so that no restart ends in an outage.
+// The check passes if the unit's directory already holds data, so that a restart never causes an outage.
 func (l *Loader) checkUnitDir(f *pflag.Flag, source, overridden string) error {
 	if l.unitDir == "" || l.sources[f.Name] != commandLine || f.Value.String() != l.unitDir {
 		return nil
@@ -32,6 +32,6 @@ func sameDir(a, b string) bool {
 }
 
 func hasData(dir string) bool {
-	used, _ := diskspace.HoldsFiles(dir) // a directory that cannot be read has nothing to start from
+	used, _ := diskspace.HoldsFiles(dir) // an unreadable directory counts as unused
 	return used
 }

@@ -15,7 +15,8 @@ func Live() Size {
 // NextCollection returns a channel that is closed after the next garbage collection.
 func NextCollection() <-chan struct{} {
 	collected := make(chan struct{})
-	// The object holds a pointer, because the runtime packs tiny ones without pointers together.
+	// The object holds a pointer so that it gets an allocation of its own. The runtime packs tiny objects without
+	// pointers together, which could delay the cleanup.
 	runtime.AddCleanup(new(*byte), func(c chan struct{}) { close(c) }, collected)
 	return collected
 }

@@ -31,7 +31,7 @@ func (s Size) String() string {
 	return fmt.Sprintf("%dMiB", s/MiB)
 }
 
-// The sources of Available.
+// The values of the source result of Available.
 const (
 	Machine = "machine"
 	Cgroup  = "cgroup"

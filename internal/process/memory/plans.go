@@ -12,7 +12,7 @@ const (
 	MinDriver Size = 128 * MiB
 )
 
-// Plan is what a process will use at most.
+// Plan lists the most memory that a process will use, by purpose.
 type Plan struct {
 	// Go is the soft limit of the Go runtime.
 	Go Size
@@ -38,8 +38,8 @@ func (p Plan) Total() Size {
 	return total
 }
 
-// Plus adds the plan of a second daemon in the same process, which has divided the given size. Its
-// parts get its name as a prefix.
+// Plus adds the plan of a second daemon in the same process. size is that daemon's memory. The names of its parts are
+// prefixed with the daemon's name.
 func (p Plan) Plus(name string, size Size, other Plan) Plan {
 	named := func(parts ...Part) (renamed []Part) {
 		for _, part := range parts {
@@ -54,7 +54,7 @@ func (p Plan) Plus(name string, size Size, other Plan) Plan {
 	}
 }
 
-// program covers code, thread stacks, sockets and the buffers of compactions.
+// program is the memory that is set aside for code, thread stacks, sockets and the buffers of compactions.
 const program = 48 * MiB
 
 // Store holds the budgets of a store.
@@ -66,15 +66,15 @@ type Store struct {
 	MinLog Size
 	// Requests bounds unanswered requests, and separately replies until they are sent.
 	Requests Size
-	// Collections bounds the heads and nodes that the appliers keep.
+	// Collections bounds the appliers' caches of collection data: head records and tree nodes.
 	Collections Size
 	// Recency is the size of the table that tracks recently used keys for eviction. Most stores never allocate it,
 	// so it does not raise Go's limit, and comes out of the garbage collector's headroom.
 	Recency Size
 }
 
-// Divide sets the budgets that are zero. The memtables and then the block cache shrink to make
-// room for those that are set already.
+// Divide derives each budget that is still zero from the total memory. To make room for explicitly set budgets, it
+// shrinks first the memtables and then the block cache.
 func (s *Store) Divide(total Size) Plan {
 	s.ValueCache = cmp.Or(s.ValueCache, fraction(total, 16, 32, 64))
 	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
@@ -82,7 +82,7 @@ func (s *Store) Divide(total Size) Plan {
 	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // the workers divide it
 	s.Recency = cmp.Or(s.Recency, fraction(total, 128, 4, 256))
 	p := Plan{
-		// A log may exceed its budget during a snapshot, and the collector needs room.
+		// A Raft log may exceed its budget during a snapshot, and the garbage collector needs headroom.
 		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections),
 		Outside: []Part{
 			{"program", program},
@@ -98,8 +98,8 @@ func (s *Store) Divide(total Size) Plan {
 		},
 	}
 	pageCache := total / 16
-	// Larger memtables make writes cheaper, and a start after a crash slower. They count twice,
-	// for their indexes and for those that wait for a flush.
+	// Larger memtables make writes cheaper, but slow down a start after a crash. The plan counts their size twice, to
+	// cover their indexes and the memtables that wait for a flush.
 	spare := total - p.Total() - pageCache - cmp.Or(s.BlockCache, total/4)
 	s.Memtables = cmp.Or(s.Memtables, fraction(min(spare, total/4), 2, 32, 1024))
 	p.Outside = append(p.Outside, Part{"memtables", 2 * s.Memtables})

@@ -14,7 +14,7 @@ import (
 //	ceiling = the reserves of all budgets + room that goes to the budgets that ask first
 type Router struct {
 	Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size
-	// These are counts. Scans has no default here.
+	// These limits are counts, not bytes. Divide sets no default for Scans.
 	GRPCClients, RedisClients, HTTPClients, Watches, Scans int
 	// StoreHeap is the part of Go's limit that a store in the same process has planned.
 	StoreHeap Size
@@ -30,7 +30,7 @@ const (
 	jobBytes        = 2 << 10  // with a small command and its reply
 )
 
-// Divide sets the budgets that are zero.
+// Divide derives each budget that is still zero from the total memory.
 func (r *Router) Divide(total Size) Plan {
 	var buffers, largest Size
 	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
@@ -50,7 +50,8 @@ func (r *Router) Divide(total Size) Plan {
 	r.total, r.goLimit = total, p.Go
 	caches := RedisCachesOf(int64(r.Redis)).total()
 	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing)
-	// A budget that a flag has raised must be able to fill. The plan then shows what does not fit.
+	// The ceiling must be high enough for the largest budget to fill, even if a flag has raised that budget. The plan
+	// shows any excess over the available memory as "overcommitted".
 	r.ceiling = max(room, r.reserved()+largest)
 	if r.ceiling > room {
 		p.Outside = append(p.Outside, Part{"overcommitted", r.ceiling - room})
@@ -69,8 +70,9 @@ func (r *Router) Divide(total Size) Plan {
 	return p
 }
 
-// MaxLive is the size of the live heap above which the router freezes its ceiling. The rest of Go's limit is
-// for the reserves, and for what arrives before the next collection measures the heap again.
+// MaxLive is the size of the live heap above which the router stops granting more memory to its budgets. The rest of
+// Go's limit is for the budgets' reserves, and for allocations until the next garbage collection measures the heap
+// again.
 func (r *Router) MaxLive() Size { return wholeMiB((r.goLimit + r.StoreHeap) / 5 * 4) }
 
 // Accounts has the account of each budget of a router. The zero value stands for a router without a ceiling.
@@ -99,9 +101,11 @@ type accountRow struct {
 	reserve, unit Size
 }
 
-// table lists the budgets under the ceiling. The tests of package router fail for one that is missing.
+// table lists the budgets that share the memory ceiling. The tests of package router fail if a budget is missing
+// here.
 func (r *Router) table(a *Accounts) []accountRow {
-	// From 512 MiB on, a large reserve holds the largest batch, and a medium one the largest value.
+	// These are the sizes of the budgets' guaranteed reserves. With at least 512 MiB of memory, a large reserve holds
+	// the largest batch, and a medium reserve holds the largest value.
 	large := min(r.total/32, 64*MiB)
 	medium, small, tiny := large/2, large/4, large/16
 	return []accountRow{
@@ -134,9 +138,9 @@ func (r *Router) table(a *Accounts) []accountRow {
 	}
 }
 
-// unit returns the bytes to charge for one item, such as a connection, if count items are allowed. That is
-// normally size. If count items would not fit in a quarter of the memory, the administrator evidently expects
-// smaller ones, and each is charged an equal part of that quarter.
+// unit returns the bytes to charge for one item, such as a connection. size is an item's usual size, and count is the
+// allowed number of items. If that many items would not fit in a quarter of the memory, the administrator evidently
+// expects smaller items, and each is charged an equal part of that quarter.
 func (r *Router) unit(size Size, count int) Size {
 	return max(1, min(size, r.total/4/Size(max(1, count))))
 }

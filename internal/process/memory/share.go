@@ -21,7 +21,7 @@ type Share struct {
 	Cgroup      string
 }
 
-// ShareOf describes this process, which may use the given size.
+// ShareOf returns the Share of this process, given the memory that it may use.
 func ShareOf(size Size) Share {
 	machine, _ := memlimit.FromSystem()
 	share := Share{Size: size, Machine: Size(machine)}
@@ -69,7 +69,7 @@ func WithShare(ctx context.Context, share Share) context.Context {
 	return context.WithValue(ctx, shareKey{}, share)
 }
 
-// ShareFrom returns the share of WithShare, or zero.
+// ShareFrom returns the Share that WithShare has attached to ctx, or the zero Share.
 func ShareFrom(ctx context.Context) Share {
 	share, _ := ctx.Value(shareKey{}).(Share)
 	return share

@@ -17,7 +17,7 @@ import (
 var procs struct {
 	sync.Mutex
 
-	fixed bool // by SetProcs
+	fixed bool // true once SetProcs has been called
 	extra int  // the sum of AddProcs
 }
 
@@ -43,8 +43,8 @@ func AddProcs(n int) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + n)
 }
 
-// SetTimerSlack locks the goroutine to its thread and lets the kernel wake that thread
-// up to slack late, until restore is called. It ignores a kernel that refuses.
+// SetTimerSlack locks the goroutine to its thread and sets that thread's timer slack: how late the kernel may wake
+// it. Both last until restore is called. Errors from the kernel are ignored.
 func SetTimerSlack(slack time.Duration) (restore func()) {
 	runtime.LockOSThread()
 	before, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)

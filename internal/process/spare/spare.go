@@ -1,7 +1,7 @@
 // Package spare reuses the memory of a slice between the iterations of a loop.
 package spare
 
-// small is the capacity that is always kept.
+// small is the capacity up to which Reset always reuses a slice.
 const small = 1 << 10
 
 // Reset empties a slice for reuse. It drops a large one of which less than an eighth was used,

@@ -8,7 +8,7 @@ import (
 
 // Reach says from where a Server can be used, and what it reveals.
 type Reach struct {
-	// AlsoLoopback opens the same port on 127.0.0.1 too. One of the two is enough to start.
+	// AlsoLoopback opens the same port on 127.0.0.1 too. The server starts if either listener can be opened.
 	AlsoLoopback bool
 	// RemoteProfiles serves /debug/pprof/ to all clients, not only to those on loopback.
 	RemoteProfiles bool

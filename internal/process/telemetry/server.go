@@ -34,7 +34,8 @@ type Options struct {
 	// Log receives connection errors. Nil discards them.
 	Log   *slog.Logger
 	Reach Reach
-	// TLS are the files whose expiry is reported, and say which callers Pages admits. This port has no TLS.
+	// TLS names the process's certificate files. The server reports their expiry, and Pages uses them to decide which
+	// callers to admit. The metrics port itself has no TLS.
 	TLS tlsconfig.Files
 	// Listen replaces TCP.
 	Listen listen.Func
@@ -86,7 +87,7 @@ func Listen(addr string, o Options) (*Server, error) {
 // the address asked for port 0.
 func (s *Server) Addr() string { return s.listeners[0].Addr().String() }
 
-// Pages returns the service that has the same pages on the main port of the process.
+// Pages returns a gRPC service that serves this server's pages on the main port of the process.
 func (s *Server) Pages() *Pages { return s.pages }
 
 // Serve answers until Close, and then returns nil.
@@ -105,7 +106,7 @@ func (s *Server) Serve() error {
 // Close lets requests under way finish until ctx ends, then cuts them off.
 func (s *Server) Close(ctx context.Context) error {
 	if err := s.http.Shutdown(ctx); err == nil {
-		// A server that never served does not know its listeners yet.
+		// Close the listeners here, because http.Server does not know them if Serve was never called.
 		for _, l := range s.listeners {
 			_ = l.Close()
 		}

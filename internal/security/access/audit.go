@@ -55,7 +55,8 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 	return a, nil
 }
 
-// Record writes an event, at any log level. A later line counts the refusals and repeats that were omitted.
+// Record writes an event, whatever the log level. It omits refusals and repeated events that exceed their rate
+// limits. A later line says how many were omitted.
 func (a *Audit) Record(e Event) {
 	repeated, ok := a.repeats.admit(e, time.Now())
 	if !ok {
@@ -90,7 +91,7 @@ func (a *Audit) Record(e Event) {
 		}
 		line.Add("audit_log_error", err)
 	}
-	_ = a.log.Handler().Handle(context.Background(), line) // there is no third place to report to
+	_ = a.log.Handler().Handle(context.Background(), line) // if this fallback fails too, there is nowhere to report it
 }
 
 // printable quotes text that could drive a terminal or reorder a line. JSON's escapes are not

@@ -19,8 +19,9 @@ var routineActions = map[string]bool{
 // remotePort matches the ports in "HOST:PORT" and "HOST:PORT via HOST:PORT", which change with each connection.
 var remotePort = regexp.MustCompile(`:\d+( |$)`)
 
-// repeats keeps routine actions from burying all other lines of the audit log. Events form a series if they
-// differ only in their ports, so another user or machine always gets lines of its own.
+// repeats limits the rate of routine actions, so that they do not flood the audit log. The limit applies to each
+// series: the events that differ only in their remote ports. Another user or machine therefore always gets lines of
+// its own.
 type repeats struct {
 	mu     sync.Mutex
 	series map[Event]*series
@@ -31,7 +32,7 @@ type series struct {
 	omitted uint64
 }
 
-// admit reports whether an event gets a line, and how many of its series were omitted since the last one.
+// admit reports whether to log an event, and how many repeats of that event were omitted since it was last logged.
 func (r *repeats) admit(e Event, now time.Time) (omitted uint64, ok bool) {
 	if e.Outcome != Done || !routineActions[e.Action] {
 		return 0, true
@@ -48,7 +49,8 @@ func (r *repeats) admit(e Event, now time.Time) (omitted uint64, ok bool) {
 	return omitted, true
 }
 
-// seriesOf does not store a new series if too many are active. All its events then get a line.
+// seriesOf returns the rate-limiting state for the repeats of an event. If too many series are active, a new series
+// is not stored, and all its events are logged.
 func (r *repeats) seriesOf(e Event, now time.Time) *series {
 	if s := r.series[e]; s != nil {
 		return s

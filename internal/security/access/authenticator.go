@@ -14,8 +14,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Authenticator checks credentials. It hashes a correct password once, and uses at most a
-// quarter of the cores, or one, for hashes. It outlives policies and is safe for concurrent use.
+// Authenticator checks credentials. It caches correct passwords, so each is hashed only once. Hashing uses at most a
+// quarter of the cores, but at least one core. The same Authenticator serves successive policies, and is safe for
+// concurrent use.
 type Authenticator struct {
 	slots   chan struct{}
 	waiting atomic.Int32
@@ -40,7 +41,8 @@ func NewAuthenticator() *Authenticator {
 	}
 }
 
-// Authenticate returns an identity that p resolves, ErrBadCredentials or ErrBusy.
+// Authenticate checks credentials against a policy. It returns an Identity that p.Resolve accepts, or else
+// ErrBadCredentials or ErrBusy.
 func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentials, now time.Time) (id Identity, err error) {
 	if c.Secret == "" || len(c.Secret) > MaxPasswordBytes || len(p.users) == 0 {
 		return Identity{}, ErrBadCredentials
@@ -49,7 +51,7 @@ func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentia
 	// Redis clients send DefaultUser if they are given only a secret.
 	id, ok := p.token(c.Secret)
 	if !ok && name == DefaultUser && strings.HasPrefix(c.Secret, tokenPrefix) && len(Find(p.record.Users, name).GetPasswords()) == 0 {
-		return Identity{}, ErrBadCredentials // a revoked token must not wait for a hash
+		return Identity{}, ErrBadCredentials // Refuse a revoked token at once, instead of queueing it for a password hash.
 	}
 	if !ok || name != id.User && name != DefaultUser {
 		if id, err = a.checkPassword(ctx, p, name, c.Secret); err != nil {
@@ -74,7 +76,7 @@ func (a *Authenticator) checkPassword(ctx context.Context, p *Policy, name, pass
 	if id, ok := a.cached(p, key); ok { // a caller ahead in the queue may have cached it
 		return id, nil
 	}
-	// An unknown user takes as long as a wrong password.
+	// For an unknown user, hash against a dummy secret, so that the refusal takes as long as for a wrong password.
 	secrets := []*pdpb.Secret{{Salt: []byte(a.pepper), Iterations: Iterations}}
 	if u := p.User(name); u != nil && len(u.record.Passwords) > 0 {
 		secrets = u.record.Passwords
@@ -99,7 +101,7 @@ func (a *Authenticator) cached(p *Policy, key cacheKey) (Identity, bool) {
 	return id, ok && p.identities[id] != nil
 }
 
-// Hash is HashPassword within the bound on concurrent hashes.
+// Hash calls HashPassword, subject to the limit on concurrent hashes.
 func (a *Authenticator) Hash(ctx context.Context, password string) (*pdpb.Secret, error) {
 	if err := a.acquire(ctx); err != nil {
 		return nil, err

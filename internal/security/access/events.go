@@ -11,7 +11,7 @@ import (
 // EventLetters are the classes of Redis's notify-keyspace-events, apart from the alias A.
 const EventLetters = "g$lshzxetdnKEm"
 
-// CheckKeyspaceEvents returns why a text is no value of notify-keyspace-events, or nil.
+// CheckKeyspaceEvents returns an error if the text is not a valid value of notify-keyspace-events.
 func CheckKeyspaceEvents(classes string) error {
 	const letters = "A" + EventLetters
 	if len(classes) > len(letters) || strings.Trim(classes, letters) != "" {

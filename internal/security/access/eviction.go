@@ -42,11 +42,12 @@ func HasCache(record *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return Evicts(n.Quota) })
 }
 
-// KeepEviction copies the stored eviction policies into next, which comes from an older release that drops them.
-// It skips a namespace whose limits next has removed.
+// KeepEviction copies the stored eviction settings into a new policy. That policy comes from an older release, which
+// drops these settings. A namespace is skipped if the new policy has removed its limits.
 func KeepEviction(next, stored *pdpb.AccessPolicy) {
 	for _, n := range next.Namespaces {
-		// n may be the stored record itself, which others are reading. Then it is never written.
+		// n may be the stored record itself, which other goroutines are reading. In that case the condition is false,
+		// so the record is not written.
 		if old := Find(stored.Namespaces, n.Name).GetQuota(); Evicts(old) && !Evicts(n.Quota) && limitsData(n.Quota) {
 			n.Quota.Eviction = old.Eviction
 		}

@@ -30,9 +30,8 @@ func ReadSecretFile(path string) (string, error) {
 	return ReadSecret(f, path)
 }
 
-// ReadSecret reads one line, without its byte order mark and line ends. Spaces and quotes are
-// part of a password; spaces around a token are dropped. Errors name the source and never
-// quote it.
+// ReadSecret reads one line, without its byte order mark and line ends. Spaces and quotes are part of a password;
+// spaces around a token are dropped. Errors name the source but never include its content.
 func ReadSecret(r io.Reader, source string) (string, error) {
 	text, err := io.ReadAll(io.LimitReader(r, 2*MaxPasswordBytes))
 	if err != nil {

@@ -21,8 +21,8 @@ const (
 
 // For authenticator.go.
 const (
-	// maxWaiting and maxWait bound the queue for hashes. The queue holds a large connection pool
-	// that starts at once, which needs only one hash.
+	// maxWaiting and maxWait bound the queue for password hashes. The queue is long enough for all logins of a large
+	// connection pool that starts at once. Those logins share a password, so they need only one hash.
 	maxWaiting = 4096
 	maxWait    = 10 * time.Second
 	// maxCached holds all passwords of the largest policy.

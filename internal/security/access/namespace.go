@@ -23,8 +23,8 @@ func (p *Policy) HasKeyspaces() bool {
 	return p.record.Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
 }
 
-// Members returns the users that are limited to a namespace, and the tokens of other users that
-// are, as "user/token".
+// Members returns the users that are limited to a namespace. It also returns, as "user/token", the tokens that are
+// limited to the namespace but belong to other users.
 func Members(record *pdpb.AccessPolicy, namespace string) (users, tokens []string) {
 	for _, u := range record.Users {
 		if u.Namespace == namespace {
@@ -39,8 +39,8 @@ func Members(record *pdpb.AccessPolicy, namespace string) (users, tokens []strin
 	return users, tokens
 }
 
-// KeepNamespaces copies the stored namespaces, and those of users and tokens, into next. It is for a policy from
-// a client that is too old to know these fields, and may have dropped them.
+// KeepNamespaces copies the stored namespaces, and the namespace of each user and token, into a new policy. Use it
+// for a policy from a client that is too old to know these fields, and may have dropped them.
 func KeepNamespaces(next, stored *pdpb.AccessPolicy) {
 	next.Namespaces = stored.Namespaces
 	for _, u := range next.Users {
@@ -57,8 +57,9 @@ func KeepNamespaces(next, stored *pdpb.AccessPolicy) {
 	}
 }
 
-// ValidateChange returns why the namespaces of next cannot follow the stored ones, or nil. A namespace must be
-// marked as Removing before its record is deleted, so that none disappears while its keys stay.
+// ValidateChange returns an error if a new policy changes the stored namespaces in a way that is not allowed. A
+// namespace must be marked as Removing before its record is deleted, so that no namespace disappears while its keys
+// remain.
 func ValidateChange(next, stored *pdpb.AccessPolicy) error {
 	for _, old := range stored.Namespaces {
 		switch n := Find(next.Namespaces, old.Name); {

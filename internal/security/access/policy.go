@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// DefaultUser is the user of a password without a name, as in Redis.
+	// DefaultUser is the user that is assumed when a client sends a password without a user name, as in Redis.
 	DefaultUser = "default"
 	// FirstAdministrator is the user with which a protected cluster starts.
 	FirstAdministrator = "admin"
@@ -56,7 +56,8 @@ type Policy struct {
 	namespaces   map[string]*pdpb.Namespace // without those that are being removed
 }
 
-// Compile indexes a record, which must not change afterwards. Nil is the policy of an open cluster.
+// Compile builds a Policy from a stored record, which must not change afterwards. A nil record gives the policy of a
+// cluster without authentication.
 func Compile(record *pdpb.AccessPolicy) *Policy {
 	if record == nil {
 		record = &pdpb.AccessPolicy{}
@@ -115,10 +116,11 @@ func identityOf(user string, m Method, s *pdpb.Secret) Identity {
 	return Identity{User: user, Method: m, ExpiresAtMs: s.ExpiresAtMs, proof: string(s.Hash)}
 }
 
-// Enabled reports whether callers must authenticate. No other method depends on it.
+// Enabled reports whether callers must authenticate. The other methods of Policy ignore this setting.
 func (p *Policy) Enabled() bool { return p.record.Enabled }
 
-// Record returns what was compiled, with hashes. It must not be changed.
+// Record returns the record that was passed to Compile, including the hashes of secrets. The caller must not change
+// it.
 func (p *Policy) Record() *pdpb.AccessPolicy { return p.record }
 
 // User returns a user, also a disabled one, or nil.
@@ -137,8 +139,9 @@ func (p *Policy) Resolve(id Identity, now time.Time) (*User, error) {
 	return u, nil
 }
 
-// Certificate returns the identity of a verified client certificate: the user of its common name,
-// else one that lists a name of it. It is the zero Identity if cert is nil or belongs to no user.
+// Certificate returns the identity of a verified client certificate. That is the user named by the certificate's
+// common name, or else a user that lists one of the certificate's names. It is the zero Identity if cert is nil or
+// belongs to no user.
 func (p *Policy) Certificate(cert *x509.Certificate) Identity {
 	if cert == nil || cert.Subject.CommonName == tlsconfig.NodeName {
 		return Identity{}

@@ -29,7 +29,7 @@ func Redact(record *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 	return record
 }
 
-// Unredact completes the redacted secrets of next from the stored record.
+// Unredact restores the secrets that Redact has removed from a policy, by copying them from the stored policy.
 func Unredact(next, stored *pdpb.AccessPolicy) error {
 	for _, u := range next.Users {
 		old := Find(stored.Users, u.Name)

@@ -66,7 +66,7 @@ type User struct {
 	grants [][]*pdpb.Grant // its own, and those of each role
 
 	namespace    *pdpb.Namespace // in which the grants apply; nil is the root
-	confined     bool            // it has no rights outside, and none on the cluster
+	confined     bool            // confined says that the user has no rights outside its namespace, and none on the cluster.
 	hasKeyspaces bool            // see Policy.HasKeyspaces
 }
 

@@ -5,19 +5,23 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Checks get full keys, and grants name the keys that a Redis client sends (internal/keyspace). A
-// grant therefore applies in each database of the user's namespace, and nowhere else. Two kinds of
-// grants reach further, unless the user is confined: one on all keys, and one that spells out a
-// reserved prefix. A prefix such as "_" does neither.
+// Permission checks receive full keys, with their namespace and database prefix. Grants name keys without that
+// prefix, as a Redis client sends them (internal/keyspace). A grant therefore applies in each database of the user's
+// namespace, and nowhere else.
+//
+// Two kinds of grants reach further, unless the user is confined to its namespace: a grant on all keys, and a grant
+// that spells out a reserved prefix. A grant on a prefix such as "_", which is only the start of a reserved prefix,
+// does not.
 
 // Namespace returns where the user's grants apply. Nil is the root.
 func (u *User) Namespace() *pdpb.Namespace { return u.namespace }
 
-// ConfinedByToken reports whether the user has more rights under other credentials.
+// ConfinedByToken reports whether only the token in use limits the user to a namespace. With other credentials the
+// user has more rights.
 func (u *User) ConfinedByToken() bool { return u.confined && u.record.Namespace == "" }
 
-// In returns a copy of a root user whose grants apply in the given namespace. The copy keeps any rights to view
-// or administer the cluster.
+// In takes a user of the root namespace, and returns a copy whose grants apply in the given namespace instead. The
+// copy keeps any rights to view or administer the cluster.
 func (u *User) In(namespace *pdpb.Namespace) *User {
 	moved := *u
 	moved.namespace = namespace

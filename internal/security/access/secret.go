@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Iterations of PBKDF2 for new passwords. Unlike Argon2 it needs no memory, so logins do
-	// not count towards a process's limit.
+	// Iterations is the number of PBKDF2 iterations for new passwords. Unlike Argon2, PBKDF2 needs almost no memory,
+	// so logins do not count towards a process's memory limit.
 	Iterations = 600_000
 	// MaxPasswordBytes bounds passwords and tokens.
 	MaxPasswordBytes = 1024

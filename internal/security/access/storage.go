@@ -2,7 +2,8 @@ package access
 
 import "github.com/miruvor/miruvor/proto/pdpb"
 
-// Older releases do not know quotas of storage. These functions keep them from dropping one.
+// Older releases do not know storage quotas. These functions keep such a release from dropping a quota when it
+// changes the policy.
 
 // StorageQuotas returns the limits of storage that are set, by user. The limit of the whole cluster has the
 // empty name.
@@ -16,7 +17,7 @@ func StorageQuotas(record *pdpb.AccessPolicy) map[string]uint64 {
 	return limits
 }
 
-// KeepStorageQuotas gives next the stored limits of storage that it lacks.
+// KeepStorageQuotas copies into a new policy the stored storage limits that it lacks.
 func KeepStorageQuotas(next, stored *pdpb.AccessPolicy) {
 	limits := StorageQuotas(stored)
 	keep := func(name string, q *pdpb.Quota) *pdpb.Quota {
@@ -35,7 +36,8 @@ func KeepStorageQuotas(next, stored *pdpb.AccessPolicy) {
 	}
 }
 
-// AddsStorageQuota reports whether next limits the storage of a user, or the cluster, that had no such limit.
+// AddsStorageQuota reports whether a new policy sets a storage limit, for a user or for the cluster, where the stored
+// policy has none.
 func AddsStorageQuota(next, stored *pdpb.AccessPolicy) bool {
 	before := StorageQuotas(stored)
 	for name := range StorageQuotas(next) {

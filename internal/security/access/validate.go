@@ -80,7 +80,8 @@ func validateUser(u *pdpb.User, roles names) error {
 	return validateGrants(u.Grants)
 }
 
-// validateCredentials adds the user's tokens and certificates to taken: each identifies one user.
+// validateCredentials checks a user's credentials. A token or certificate name must identify only one user, so the
+// function records them in the taken set to detect duplicates.
 func validateCredentials(u *pdpb.User, taken names) error {
 	passwords, tokens := names{}, names{}
 	for _, s := range u.Passwords {

@@ -25,7 +25,7 @@ type Dir string
 // Validity is the time in which a certificate is valid.
 type Validity struct{ From, Until time.Time }
 
-// Days returns a validity that began an hour ago, for peers whose clocks are behind.
+// Days returns a validity that ends in n days. It begins an hour ago, to allow for peers whose clocks are behind.
 func Days(n int) Validity {
 	now := time.Now()
 	return Validity{now.Add(-time.Hour), now.AddDate(0, 0, n)}
@@ -54,8 +54,7 @@ func (d Dir) Init(v Validity) error {
 	return d.create(v, nil)
 }
 
-// Rotate adds an authority that signs from now on. The former ones stay trusted. It works without
-// their keys.
+// Rotate creates a new CA that signs from now on. The former CAs stay trusted. Rotate does not need their keys.
 func (d Dir) Rotate(v Validity) error {
 	trusted, err := d.prepareRotation()
 	if err != nil {
@@ -64,7 +63,7 @@ func (d Dir) Rotate(v Validity) error {
 	return d.create(v, trusted)
 }
 
-// RotateTo is Rotate with the authority that signs in another directory.
+// RotateTo is like Rotate, but adopts the signing CA of another directory instead of creating a CA.
 func (d Dir) RotateTo(other Dir) error {
 	signer, err := other.Signer()
 	if err != nil {
@@ -123,7 +122,7 @@ func (d Dir) DropOld() error {
 
 func (d Dir) create(v Validity, former []*x509.Certificate) error {
 	cert, key, err := sign(&x509.Certificate{
-		// Some clients find an authority by its name alone, so each has its own.
+		// Some clients look up a CA by its name alone, so each CA gets a unique name.
 		Subject:   pkix.Name{CommonName: "Miruvor CA " + rand.Text()[:8]},
 		NotBefore: v.From, NotAfter: v.Until,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -135,7 +134,8 @@ func (d Dir) create(v Validity, former []*x509.Certificate) error {
 }
 
 func (d Dir) save(cert *x509.Certificate, key []byte, former []*x509.Certificate) error {
-	// The key comes last: after a crash in between, the former key still has its certificate.
+	// Write the certificates before the new key. After a crash between the two writes, the former key still has its
+	// certificate in the file.
 	if err := durable.WriteFile(d.CA(), append(Encode(cert), Encode(former...)...), 0o644); err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// Ancestry describes the CAs on which a certificate depends. It does not depend on the time, so it
-// also names a CA that has expired.
+// Ancestry describes the CAs on which a certificate depends. It ignores the current time, so it includes CAs that
+// have expired.
 type Ancestry struct {
 	// Authority is the first CA to expire in the longest-lived chain; nil if unknown. The chain goes
 	// on past a trusted intermediate, because clients may trust only its root.
@@ -19,7 +19,8 @@ type Ancestry struct {
 	ChainIDs, TrustedIDs []uint64
 }
 
-// ancestryOf takes the certificates of Cert, the leaf first, and those of CA.
+// ancestryOf computes the Ancestry of a certificate. presented holds the certificates of Files.Cert, the leaf first.
+// trusted holds those of Files.CA.
 func ancestryOf(presented, trusted []*x509.Certificate) (a Ancestry) {
 	for _, ca := range trusted {
 		a.TrustedIDs = append(a.TrustedIDs, idOf(ca.RawSubject, ca.SubjectKeyId))

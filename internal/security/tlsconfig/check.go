@@ -14,10 +14,10 @@ type Severity int
 const (
 	// Expiring means that peers accept the certificate, but not for long.
 	Expiring Severity = iota + 1
-	// Doubtful means that peers with the same settings refuse it. Other peers may accept it, so a
-	// daemon starts.
+	// Doubtful means that peers with the same TLS settings as this process refuse the certificate. Other peers may
+	// accept it, so a daemon still starts.
 	Doubtful
-	// Unusable means that no peer accepts it.
+	// Unusable means that no peer accepts the certificate.
 	Unusable
 )
 
@@ -50,7 +50,8 @@ func (r Report) Expires() time.Time {
 	return r.Cert.NotAfter
 }
 
-// endsWithAuthority reports whether a renewal by the same CA would gain no time.
+// endsWithAuthority reports whether the CA expires no later than the certificate. Renewing the certificate with that
+// CA would then gain no time.
 func (r Report) endsWithAuthority() bool {
 	return r.Authority != nil && !r.Authority.NotAfter.After(r.Cert.NotAfter)
 }
@@ -63,9 +64,9 @@ func (r Report) Worst() Issue {
 	return r.Issues[0]
 }
 
-// worseThan returns an error if r has an issue that peers would object to, and that is new and at least as
-// severe as all previous ones. It identifies issues by their remedies, because some causes contain the current
-// time.
+// worseThan returns an error if r has a new issue that peers would object to, and that is at least as severe as every
+// issue of the previous report. Issues are compared by their remedy text, because the text of a cause may contain the
+// current time.
 func (r Report) worseThan(previous Report) error {
 	known := map[string]int{}
 	for _, i := range previous.Issues {
@@ -155,8 +156,8 @@ func (c *contents) verify(now time.Time) error {
 	return err
 }
 
-// expiresSoon is true in the last 30 days, or the last quarter of a shorter life. Automatic issuers
-// renew when a third is left, so they cause no issue while they work.
+// expiresSoon reports whether a certificate is in its last 30 days, or in the last quarter of its lifetime if that is
+// shorter. Automatic issuers renew when a third is left, so a working issuer never triggers this warning.
 func expiresSoon(cert *x509.Certificate, now time.Time) bool {
 	left := cert.NotAfter.Sub(now)
 	return left >= 0 && left < min(30*24*time.Hour, cert.NotAfter.Sub(cert.NotBefore)/4)

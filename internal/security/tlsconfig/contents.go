@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// texts are the files as they were read; empty for one that is not named.
+// texts holds the raw contents of the TLS files. A field is empty if its file is not configured.
 type texts struct{ cert, key, ca string }
 
 // contents are the parsed files. They are immutable.
@@ -84,8 +84,8 @@ func (f Files) load() (*contents, error) {
 
 var errEncoding = errors.New("has a byte order mark or is UTF-16: save it as ASCII, or as UTF-8 without the mark")
 
-// ReadPEM returns an error with the text if encoding/pem would silently skip a block. It
-// does not repair the text, because etcd reads the same files by itself.
+// ReadPEM reads a PEM file. If encoding/pem would silently skip one of its blocks, ReadPEM returns both the text and
+// an error. It does not repair the text, because etcd reads the same files by itself.
 func ReadPEM(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {

@@ -10,7 +10,7 @@ const (
 
 // For contents.go.
 const (
-	// maxFileBytes is many times a bundle of all public authorities.
+	// maxFileBytes bounds a PEM file. It is many times the size of a bundle of all public CAs.
 	maxFileBytes = 4 << 20
 )
 

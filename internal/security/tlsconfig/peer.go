@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// NodeName is the common name of the cluster's own processes. The role is in this field because
-// every issuer can set it and etcd can check it.
+// NodeName is the common name in the certificates of the cluster's own processes. The common name carries this role
+// because every issuer can set it and etcd can check it.
 const NodeName = "miruvor-node"
 
 // Peer is what a certificate proves about the other end of a connection. It is zero without one.

@@ -11,11 +11,12 @@ import (
 // files, which costs far less than the handshake and works however the files are replaced.
 type reloader struct {
 	files Files
-	use   Use  // a server checks new contents for it
+	use   Use  // what a server's reloaded certificate must be valid for
 	once  bool // a file is a pipe and cannot be read again
 
 	current atomic.Pointer[contents]
-	// reading is set while a handshake reads the files, so that a stalled disk delays only one.
+	// reading is set while a handshake reads the files. Other handshakes skip the read, so a stalled disk delays only
+	// one handshake.
 	reading atomic.Bool
 	report  atomic.Pointer[Report] // written by Open, then by Watch
 }
@@ -45,14 +46,14 @@ func (f Files) reloader() (*reloader, error) {
 // latest returns the contents for a handshake.
 func (r *reloader) latest() *contents {
 	if r.reading.CompareAndSwap(false, true) {
-		_ = r.reload() // Watch reports it
+		_ = r.reload() // Watch reports the error
 		r.reading.Store(false)
 	}
 	return r.current.Load()
 }
 
-// reload adopts changed files, or returns why the previous contents stay in use. That is normal
-// for a moment, because the files are replaced one at a time.
+// reload loads the files if they have changed. After an error the previous contents stay in use. A brief error is
+// normal, because the files are replaced one at a time.
 func (r *reloader) reload() error {
 	if r.once {
 		return nil

@@ -71,7 +71,8 @@ func (f Files) ServerConfig(protocols ...string) (*tls.Config, error) {
 
 var errNoCertificate = errors.New("tls: a server needs a certificate: set --tls-cert and --tls-key")
 
-// serverConfig completes base with the current files at each handshake.
+// serverConfig returns a TLS config that, at each handshake, combines the base config with the current contents of
+// the files.
 func (f Files) serverConfig(base *tls.Config) (*tls.Config, error) {
 	switch {
 	case !f.Enabled():
@@ -119,7 +120,8 @@ func (f Files) ClientConfig() (*tls.Config, error) {
 	return c.clientConfig(f.verifyRole), nil
 }
 
-// clientCredentials builds a tls.Config for each connection, because RootCAs has no callback.
+// clientCredentials builds a new tls.Config for each connection. That is how it picks up a changed CA file, because
+// tls.Config has no callback for RootCAs.
 type clientCredentials struct {
 	credentials.TransportCredentials
 

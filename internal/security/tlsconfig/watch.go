@@ -59,7 +59,7 @@ func (f Files) Watch(ctx context.Context, log *slog.Logger) {
 				"expires", date(report.Cert.NotAfter), "authorities", len(Certificates([]byte(c.ca))))
 		}
 		for _, issue := range report.Issues {
-			// The remedy identifies an issue: some causes contain the current time.
+			// Compare issues by their remedy text, because the text of a cause may contain the current time.
 			if !slices.ContainsFunc(known, func(k Issue) bool { return k.Severity == issue.Severity && k.Todo == issue.Todo }) {
 				log.Warn("certificate issue", "what", issue.What, "todo", issue.Todo)
 			}
@@ -81,8 +81,8 @@ func (f Files) Report() Report {
 	return *f.shared.report.Load()
 }
 
-// Authorities returns the text of CA that is in use, for a component that reads the files by
-// itself. It also returns an error while the files on disk are not those in use.
+// Authorities returns the contents of the CA file that are in use, for a component that reads the files by itself. It
+// also returns an error while the files on disk differ from the contents in use.
 func (f Files) Authorities() (string, error) {
 	r, err := f.reloader()
 	if err != nil {

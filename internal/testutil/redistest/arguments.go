@@ -92,7 +92,7 @@ func mixed(r *rand.Rand, word string) string {
 	return word
 }
 
-// some returns between 1 and most results of f.
+// some returns the results of a random number of calls of f. The number is in the range [1, most].
 func some(r *rand.Rand, most int, f func(*rand.Rand) string) []string {
 	var all []string
 	for range 1 + r.IntN(most) {

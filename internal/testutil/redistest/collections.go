@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// ThreeWays draws n commands, among them some that work on any key. It returns steps that run them
-// from an empty database three times: one by one, in transactions, and in scripts. The scripts leave
-// out the commands notInScripts.
+// ThreeWays draws n random commands, including some that work on keys of any type. It returns steps that run them
+// from an empty database three times: one by one, in transactions, and in scripts. The scripts omit the commands that
+// are listed in notInScripts.
 func ThreeWays(seed uint64, n int, keys []string, draw func(*rand.Rand) []string, notInScripts ...string) (steps []Step) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	var groups [][]Step
@@ -62,7 +62,7 @@ func inScript(group []Step) []Step {
 	return []Step{s}
 }
 
-// Succeeded returns the commands of a step to which its answer gives no error.
+// Succeeded returns those commands of a step that succeeded according to the step's reply.
 func (s Step) Succeeded(answer string) (commands [][]string) {
 	if strings.HasPrefix(answer, "-") || answer == "+QUEUED\r\n" {
 		return nil

@@ -37,7 +37,7 @@ func Differ(args []string, redis, ours string) string {
 		if redis == "-ERR increment would produce NaN or Infinity\r\n" && ours == "-ERR value is not a valid float\r\n" {
 			return ""
 		}
-	case "dbsize": // Redis counts what has expired until it looks at it
+	case "dbsize": // Redis counts expired keys until it notices their expiry
 		if atMost(ours, redis) {
 			return ""
 		}
@@ -53,7 +53,8 @@ func Differ(args []string, redis, ours string) string {
 	return fmt.Sprintf("redis answers %.200q, this one %.200q", redis, ours)
 }
 
-// withoutCachedCounts removes the eight bytes of each HyperLogLog that PFCOUNT writes only in Redis.
+// withoutCachedCounts removes the cached count, eight bytes, from each HyperLogLog in a reply. PFCOUNT updates that
+// count in Redis, but not in Miruvor.
 func withoutCachedCounts(answer string) string {
 	parts := strings.Split(answer, "\r\nHYLL\x01\x00\x00\x00")
 	for i := 1; i < len(parts); i++ {
@@ -73,8 +74,8 @@ func integer(answer string) (int64, bool) {
 	return n, err == nil
 }
 
-// endOfTime is the time above which all expiries count as equal. It is in seconds, so it also
-// covers milliseconds.
+// endOfTime is the time above which all expiries count as equal. It is in seconds. The same times in milliseconds are
+// larger numbers, so they exceed it too.
 const endOfTime = (1<<62 - 1<<42) / 1000
 
 // near compares two times with a tolerance.

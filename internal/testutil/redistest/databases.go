@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// InDatabase returns steps that name another database wherever these name database 0.
+// InDatabase returns a copy of the steps in which db replaces each mention of database 0.
 func InDatabase(db int, steps []Step) (changed []Step) {
 	for _, s := range steps {
 		s.Args = slices.Clone(s.Args)

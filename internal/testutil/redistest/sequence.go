@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// Step is one command of a sequence. After a step with Pause the sequence
-// waits until what was to expire at once has expired.
+// Step is one command of a sequence. Pause marks a command that sets a very short TTL. The sequence waits after such
+// a step until the key has expired.
 type Step struct {
 	Args  []string
 	Pause bool
-	Inner []Step // the commands that an EXEC or a script answers
+	Inner []Step // Inner holds the commands whose replies are nested in the reply of an EXEC or a script.
 }
 
 // Sequence makes n steps from a seed.
@@ -106,7 +106,7 @@ var makers = []maker{
 	}},
 }
 
-// step makes a command, or one whose key expires at once.
+// step draws a random command. Occasionally that command makes a key expire almost at once.
 func step(r *rand.Rand) Step {
 	if r.IntN(60) == 0 {
 		return Step{Args: brief(r), Pause: true}
@@ -232,7 +232,7 @@ func Run(t testing.TB, theirs, ours *Conn, steps []Step) (answers []string) {
 		}
 		answers = append(answers, got)
 		if s.Pause {
-			time.Sleep(pause) // what expires is not announced
+			time.Sleep(pause) // there is no expiry event to wait for
 		}
 	}
 	return answers

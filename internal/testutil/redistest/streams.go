@@ -10,7 +10,8 @@ import (
 
 // isRedis70 reports whether the installed redis-server is version 7.0.
 var isRedis70 = sync.OnceValue(func() bool {
-	version, _ := exec.Command("redis-server", "--version").Output() // it has run before
+	// redis-server has already run, so no error is expected
+	version, _ := exec.Command("redis-server", "--version").Output()
 	return strings.Contains(string(version), " v=7.0.")
 })
 
@@ -39,14 +40,14 @@ func (n node) equal(other node) bool {
 	return n.text == other.text && slices.EqualFunc(n.items, other.items, node.equal)
 }
 
-// name is the text of a bulk.
+// name returns the content of a bulk string.
 func (n node) name() string {
 	_, name, _ := strings.Cut(strings.TrimSuffix(n.text, "\r\n"), "\r\n")
 	return name
 }
 
-// sameStreamReplies ignores times, the fields about the radix tree, and what Redis 7.0 does otherwise
-// than 7.2.
+// sameStreamReplies compares two replies to a stream command. It ignores times, the fields about Redis's radix tree,
+// and the differences between Redis 7.0 and 7.2.
 func sameStreamReplies(name, redis, ours string) bool {
 	const unbalanced = "-ERR Unbalanced "
 	theirs, mine := parseNode(redis), parseNode(ours)
@@ -71,8 +72,8 @@ func withoutTimes(list node) node {
 	return list
 }
 
-// comparableInfo reduces a reply of XINFO. old is set for Redis 7.0, which has no active times, creates
-// no consumer that gets nothing, and miscounts a group's entries after deletions.
+// comparableInfo strips an XINFO reply of the parts that may differ. old is set for Redis 7.0, which has no active
+// times, does not create a consumer whose read returns nothing, and miscounts a group's entries after deletions.
 func comparableInfo(n node, old bool) node {
 	reduced := node{text: n.text}
 	if len(n.items) == 0 || n.items[0].name() != "name" && n.items[0].name() != "length" {

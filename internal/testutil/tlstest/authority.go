@@ -10,7 +10,7 @@ import (
 // Authority issues certificate files. Asking for the same ones again renews them in place.
 type Authority struct{ authority.Dir }
 
-// NewAuthority creates one in a temporary directory.
+// NewAuthority creates a certificate authority in a temporary directory.
 func NewAuthority(t testing.TB) Authority {
 	t.Helper()
 	a := Authority{authority.Dir(t.TempDir())}
@@ -23,7 +23,7 @@ func NewAuthority(t testing.TB) Authority {
 // Node returns the files of a daemon on loopback.
 func (a Authority) Node(t testing.TB) tlsconfig.Files {
 	t.Helper()
-	template, _ := authority.Node() // only a host can be wrong
+	template, _ := authority.Node() // Node fails only for an invalid host
 	files, err := a.Issue("node", template, authority.Days(365))
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Certificate makes one for 127.0.0.1 that both sides present and trust.
+// Certificate returns a TLS config with a certificate for 127.0.0.1, which both client and server present and trust.
 func Certificate(t testing.TB) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

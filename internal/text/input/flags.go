@@ -16,7 +16,7 @@ var (
 	pathPlaceholders = []string{"file", "directory", "binary", "program"}
 )
 
-// Command applies Flags to a command and all below it. Warnings go to its standard error.
+// Command applies Flags to a command and all its subcommands. Warnings go to the command's standard error.
 func Command(cmd *cobra.Command) {
 	warn := func(flag, warning string) { cmd.PrintErrf("%s: warning: --%s: %s\n", cmd.Root().Name(), flag, warning) }
 	Flags(cmd.PersistentFlags(), warn)
@@ -26,8 +26,8 @@ func Command(cmd *cobra.Command) {
 	}
 }
 
-// Flags gives each flag the reader that its help promises: one that shows `bytes` takes units, one
-// that shows `file` or `directory` is a Path, and all integers are decimal.
+// Flags chooses a parser for each flag by the placeholder in its help text. A flag that shows `bytes` accepts units.
+// A flag that shows `file` or `directory` is expanded by Path. All integers are read as decimal.
 func Flags(flags *pflag.FlagSet, warn func(flag, warning string)) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		_, done := f.Value.(*value)
@@ -58,7 +58,7 @@ func readerOf(f *pflag.Flag) reader {
 	return nil
 }
 
-// value puts a reader in front of a flag's own value.
+// value wraps a flag's pflag.Value, and passes the user's text through a reader function first.
 type value struct {
 	pflag.Value
 

@@ -19,7 +19,7 @@ type Memory struct {
 	Percent float64
 }
 
-// Of returns the size, or 0 if none was given.
+// Of returns the configured memory in bytes, or 0 if none was given. A percentage refers to the available memory.
 func (m Memory) Of(available memory.Size) memory.Size {
 	if m.Percent == 0 {
 		return m.Size

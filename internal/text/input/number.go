@@ -24,7 +24,8 @@ func Size(text string) (uint64, error) {
 		return 0, errors.New("write a size without a comma, such as 512MiB or 1.5GiB")
 	case err != nil:
 		return 0, errors.New("give a size such as 512MiB or 1.5GiB")
-	case n == 0 && strings.ContainsAny(text, "123456789"): // 0 often means no limit
+	// A tiny size must not round down to 0, which often means no limit.
+	case n == 0 && strings.ContainsAny(text, "123456789"):
 		return 0, errors.New("this is less than one byte: add a unit such as MiB")
 	}
 	return n, nil

@@ -9,14 +9,15 @@ import (
 )
 
 var (
-	// expandable needs braces within a path, where a dollar sign may be part of a name.
+	// expandable matches the parts of a path that Path expands. Except at the start, a variable needs braces, because
+	// a dollar sign may be part of a file name.
 	expandable = regexp.MustCompile(`^~(/|$)|^\$[A-Za-z_]\w*|\$\{[A-Za-z_]\w*\}`)
 	// placeholder matches what shells, Kubernetes and template engines replace.
 	placeholder = regexp.MustCompile(`^~\w*|\$[A-Za-z_]\w*|\$\{[^}]*\}|\$\([^)]*\)|\{\{[^}]*\}\}`)
 )
 
-// Path expands ${NAME}, and a leading ~ or $NAME. A path that exists under its literal name keeps
-// that name, because it may hold a daemon's data. So does a new file in such a directory.
+// Path expands ${NAME}, and a leading ~ or $NAME. A path that exists under its unexpanded name is left as it is,
+// because it may hold a daemon's data. The same goes for the path of a new file in such a directory.
 func Path(text string, warn func(string)) (string, error) {
 	expanded, err := expand(text)
 	if literal := literalPart(text); literal == text && text != "" || literal != "" && !exists(expanded) {
@@ -54,7 +55,8 @@ func expand(text string) (string, error) {
 	return expanded, nil
 }
 
-// literalPart returns the longest start of path that exists although it could be expanded, or "".
+// literalPart returns the longest prefix of path that contains ~ or a variable, yet exists on disk under that literal
+// name. It returns "" if there is none.
 func literalPart(path string) string {
 	for ; expandable.MatchString(path); path = filepath.Dir(path) {
 		if exists(path) {

@@ -100,7 +100,8 @@ func (e Entry) Items() []Entry {
 	return items
 }
 
-// Entries lists a mapping, with those that its merge key (<<) names. what names it in errors.
+// Entries returns the entries of a mapping, including those that a merge key (<<) brings in. The argument is the
+// mapping's name for error messages.
 func (e Entry) Entries(what string) ([]Entry, error) {
 	m := merger{keys: map[string]bool{}, visited: map[*yaml.Node]bool{}}
 	if err := m.add(e, what); err != nil {

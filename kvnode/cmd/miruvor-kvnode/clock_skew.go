@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// clockFlags lets miruchaos shift the store's wall clock. Go reads the time past the C library,
-// and time namespaces leave the wall clock alone, so this cannot be done from outside. It also lets a power
-// failure change the boot ID.
+// clockFlags adds flags with which miruchaos shifts the store's wall clock, and changes the OS boot ID to simulate a
+// power failure. The clock cannot be shifted from outside: Go bypasses the C library to read the time, and Linux time
+// namespaces do not affect the wall clock.
 func (o *options) clockFlags(f *pflag.FlagSet) {
 	var c shiftedClock
 	f.StringVar(&c.file, "clock-offset-file", "", "`file` with a duration that is added to the wall clock")
@@ -24,7 +24,8 @@ func (o *options) clockFlags(f *pflag.FlagSet) {
 	})
 }
 
-// shiftedClock follows the file with a short delay.
+// shiftedClock is the wall clock plus an offset that it reads from a file. A change of the file takes effect after a
+// short delay.
 type shiftedClock struct {
 	file string
 

@@ -46,7 +46,8 @@ func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.
 	return e, metrics.Register(e.Collector())
 }
 
-// openKeptEngine opens a second engine beside the store's own, with budgets for one scan.
+// openKeptEngine opens the database of a replaced store, so that its data can be read. It runs beside the store's own
+// engine, with only enough memory for one scan.
 func (o *options) openKeptEngine(dir string) (engine.Engine, error) {
 	if files, _ := os.ReadDir(dir); len(files) == 0 { // RocksDB would create a database
 		return nil, fmt.Errorf("%s is missing or empty", dir)

@@ -21,8 +21,8 @@ func (o *options) embeddedRouter() *daemon.Embedded {
 	return &daemon.Embedded{Daemon: d, ConfigFlag: "router-config"}
 }
 
-// leaveFilesToStore gives clients a third of the files that the process may open, because a store that
-// cannot open one must stop. RocksDB's tables take half, and the rest is for logs, snapshots and peers.
+// leaveFilesToStore limits the embedded router's clients to a third of the process's file descriptors, because a
+// store that cannot open a file must stop. RocksDB's tables take half, and the rest is for logs, snapshots and peers.
 func leaveFilesToStore(c *router.Config, log *slog.Logger) {
 	const divisor = 3
 	var limit syscall.Rlimit

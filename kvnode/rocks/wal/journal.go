@@ -18,7 +18,8 @@ import (
 const journalFormat = 1
 
 const (
-	// valueHeadBytes is more than a stored value has before the bytes of its command.
+	// valueHeadBytes is an upper bound on the header of a stored value: the part before the bytes that come from the
+	// command.
 	valueHeadBytes = 32
 	// The search for a value in a record uses probeBytes of that value.
 	probeBytes = 32
@@ -37,14 +38,15 @@ const (
 	tagDeleteRange         = 0xf
 )
 
-// AppendJournal appends the blob of a record that will directly follow operations in their batch.
-// It finds the values that they put in the order of the record, in linear time.
+// AppendJournal appends the encoding of a journal record to blob. operations is the part of the write batch that
+// directly precedes the record. Values that these operations put are encoded as references. The search for them
+// follows the order of the record, and takes linear time.
 func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte) []byte {
 	blob = append(blob, journalFormat)
 	for _, v := range [...]uint64{key.Shard, uint64(key.Generation), key.First, key.Last} {
 		blob = binary.AppendUvarint(blob, v)
 	}
-	budget := 4 * len(record) // for searches that fail
+	budget := 4 * len(record) // bounds the work of failed searches
 	for d := (decoder{rest: operations}); len(d.rest) > 0 && len(record) >= probeBytes && budget > 0; {
 		tag, value := d.operation()
 		if tag != tagPutInFamily || len(value) < valueHeadBytes+probeBytes {

@@ -14,14 +14,14 @@ import (
 type manifest struct {
 	minLog     uint64            // logs below it are obsolete
 	familyLogs map[uint64]uint64 // the oldest log that each column family needs
-	// flushedAt has the logs that a completed flush began. A flush syncs all
+	// flushedAt has the numbers of the logs that were started by a flush which has since completed. A flush syncs all
 	// earlier logs before it is recorded.
 	flushedAt map[uint64]bool
 	// flushedUpTo is the highest sequence number that a flush has written. All
 	// commits up to it were synced.
 	flushedUpTo uint64
-	// ingested has the sequence numbers that make up a whole table. Releases up to
-	// 0.2 ingest tables over deleted keys, which takes one without a log record.
+	// ingested has the sequence number of each table whose entries all share one number. Releases up to 0.2 ingest
+	// tables over deleted keys, which uses up a sequence number without a log record.
 	ingested map[uint64]bool
 	// summarized is the highest sequence number in the tables that are older than this MANIFEST. A MANIFEST begins
 	// with a summary of those tables, which does not say how they were created.
@@ -60,8 +60,7 @@ func (m *manifest) flushedAfter(log uint64) bool {
 	return false
 }
 
-// skipIngested returns the first sequence number from next on that no ingested
-// table accounts for.
+// skipIngested advances a sequence number past the numbers that ingested tables have used.
 func (m *manifest) skipIngested(next uint64) uint64 {
 	for m.ingested[next] {
 		next++

@@ -19,7 +19,7 @@ type Prefix struct {
 	Gap string
 
 	missing uint64 // the lowest sequence number known to be absent, 0 if unknown
-	flushed bool   // a flush had synced what the gap lost
+	flushed bool   // the commits lost in the gap had been synced by a flush
 	cuts    []cut  // oldest log first
 	logs    []*logFile
 }
@@ -96,15 +96,15 @@ func findPrefix(m *manifest, logs []*logFile) Prefix {
 		return p
 	}
 	for i, l := range logs {
-		// RocksDB never switches away from an empty log, so commits that follow
-		// only empty logs (missing is 0) lie behind a gap too.
+		// RocksDB never switches away from an empty log. So if all earlier logs are empty (p.missing is 0), they have
+		// lost commits, which is a gap too.
 		if i > 0 && l.first > p.missing && !m.mayBeIngested(logs[i-1], l) {
 			previous := logs[i-1]
 			p.Gap = fmt.Sprintf("commits are missing between %s and %s", filepath.Base(previous.path), filepath.Base(l.path))
 			p.missing = cmp.Or(p.missing, l.first-1)
 			p.flushed = m.flushedAfter(previous.number) || p.missing <= m.flushedUpTo
-			// RocksDB refuses a corrupt log that tables are ahead of. The files
-			// stay as they are for inspection.
+			// If a log is corrupt and the tables hold later commits, RocksDB refuses to open. In that case, leave the
+			// files as they are for inspection.
 			if !p.flushed || previous.ending != corrupt {
 				p.discard(logs[i:])
 			}
@@ -134,8 +134,8 @@ func (p *Prefix) endsBeforeTables(m *manifest) bool {
 	return p.missing < m.flushedUpTo
 }
 
-// discard plans to empty logs. They keep their names, so that RocksDB does not
-// use their numbers again.
+// discard schedules the logs for truncation to zero bytes. The files are not deleted, so that RocksDB does not use
+// their numbers again.
 func (p *Prefix) discard(logs []*logFile) {
 	for _, l := range logs {
 		p.cuts = append(p.cuts, cut{l.path, 0})

@@ -54,7 +54,7 @@ func readRecords(path string, visit func(record []byte) error) (int64, ending, e
 	return r.intact, end, err
 }
 
-// readFile reads whole blocks, from the one that holds r.intact until it has reached the offset to.
+// readFile reads whole blocks, from the block that contains the offset r.intact up to the given end offset.
 func (r *recordReader) readFile(path string, to int64) (ending, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -80,7 +80,7 @@ func (r *recordReader) readFile(path string, to int64) (ending, error) {
 
 func (r *recordReader) readBlock(block []byte, offset int64) (ending, error) {
 	at := int(max(r.intact-offset, 0))
-	for len(block)-at >= headerBytes { // fewer bytes pad a full block
+	for len(block)-at >= headerBytes { // a shorter remainder is padding
 		length, kind := int(binary.LittleEndian.Uint16(block[at+4:])), block[at+6]
 		next := at + headerBytes + length
 		switch {

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Host is the replica that takes part in cuts.
+// Host is a replica, as seen by this package when it takes a snapshot for a backup.
 type Host interface {
 	// Leads reports whether the replica still runs and is the leader.
 	Leads() bool
@@ -18,8 +18,9 @@ type Host interface {
 	Level() level.Level
 	// HoldHistory makes the shard keep its changes for the next delta of a backup.
 	HoldHistory()
-	// Drain refuses to prepare transactions until end is called. It calls done at most once, perhaps before it
-	// returns: with nil when no transaction is prepared any more, or with the reason why it has given up.
+	// Drain makes the shard refuse to prepare transactions until the returned function is called. It calls done at
+	// most once, possibly before Drain returns. The argument is nil once no prepared transaction remains, or else the
+	// reason why Drain has given up.
 	Drain(done func(why *kvpb.ErrorDetail)) (end func())
 	// PauseWrites keeps new entries out of the log until ResumeWrites.
 	PauseWrites()
@@ -30,7 +31,7 @@ type Host interface {
 	TakePin(needsHistory bool, done func(*Pin, error))
 }
 
-// Replica is one replica's part in cuts.
+// Replica holds one replica's state for cuts, the consistent snapshots from which backups read.
 type Replica struct {
 	service *Service
 	worker  *Worker
@@ -61,10 +62,10 @@ type attempt struct {
 	cut          uint64
 	replica      *Replica
 	stage        stage
-	holdsHistory bool    // a delta will follow this cut (B8)
+	holdsHistory bool    // holdsHistory says that the shard must keep its later changes for an incremental backup (B8).
 	endDrain     func()  // nil until Host.Drain has returned
-	waiting      Request // the step that is not answered yet
-	pin          *Pin    // set at the stage pinned
+	waiting      Request // the router's request that is not answered yet
+	pin          *Pin    // the shard's snapshot; set once the stage is pinned
 	// pausedMs is when the pause began, and untilMs when the attempt times out, both by Config.Elapsed.
 	pausedMs, untilMs uint64
 }
@@ -103,7 +104,7 @@ func (r *Replica) begin(request Request, ask *kvpb.CutStepRequest, now uint64) {
 	a.endDrain = r.host.Drain(a.completeDrain)
 }
 
-// admit refuses now what would fail later, so that no shard pauses in vain.
+// admit refuses an attempt that would fail at a later step, so that no shard pauses its writes in vain.
 func (r *Replica) admit(ask *kvpb.CutStepRequest, now uint64) *kvpb.ErrorDetail {
 	s, held := r.service, 0
 	for _, p := range r.worker.pins {
@@ -134,7 +135,8 @@ func (a *attempt) completeDrain(why *kvpb.ErrorDetail) {
 		a.stage = drained
 		a.takeWaiting().Respond(r.service.response(&kvpb.CutStepResponse{}))
 	case why.Reason == kvpb.Reason_REASON_BUSY && why.Lock == nil:
-		// After BUSY a router would repeat the step, and meanwhile all other shards would refuse transactions.
+		// Answer CUT_LOST rather than BUSY. After BUSY a router would repeat the step, and meanwhile all other shards
+		// would refuse transactions.
 		d := r.service.Lost(r.shard, "%s", why.Message)
 		d.RetryAfterMs = why.RetryAfterMs
 		a.end(d)
@@ -160,7 +162,8 @@ func (a *attempt) check(now uint64) *kvpb.ErrorDetail {
 	return nil
 }
 
-// pause keeps new entries out of the log. It times out one tick early, because only a tick notices the timeout.
+// pause keeps new entries out of the log. Its deadline is set one tick early, because the deadline is checked only at
+// ticks.
 func (a *attempt) pause(request Request, now uint64) {
 	c := &a.replica.service.config
 	a.stage, a.waiting = paused, request
@@ -202,9 +205,9 @@ func (a *attempt) completePin(p *Pin, err error) {
 	}
 }
 
-// confirm succeeds if the pin is the shard's state at this moment. The log shows that this replica has added
-// nothing. The ReadIndex round shows afterwards that no other replica was the leader at this moment, so writes
-// can resume before the round.
+// confirm succeeds if the snapshot is still the shard's current state. The log shows that this replica has added no
+// entry. A ReadIndex round then shows that no other replica was the leader at the time of that check. Writes can
+// resume without waiting for the round.
 func (a *attempt) confirm(request Request, now uint64) {
 	r := a.replica
 	if index, all := r.host.AppliedAll(); !all || index != a.pin.index {
@@ -218,7 +221,7 @@ func (a *attempt) confirm(request Request, now uint64) {
 	request.RespondIfLeader(r.service.response(&kvpb.CutStepResponse{PauseMs: uint32(now - a.pausedMs)}))
 }
 
-// end resumes writes and transactions. If a step is waiting, it is refused with why.
+// end resumes writes and transactions. If a request is waiting, it is refused with the given error.
 func (a *attempt) end(why *kvpb.ErrorDetail) {
 	r := a.replica
 	if r.attempt != a {
@@ -244,7 +247,8 @@ func (a *attempt) endPause() {
 	r, s := a.replica, a.replica.service
 	now := s.config.Elapsed()
 	s.metrics.pauses.Observe(float64(now-a.pausedMs) / 1000)
-	// A pause exceeds MaxPause only if the process has stalled, which must not delay the next cut for minutes.
+	// Cap the pause from which the cooldown is computed. A pause exceeds MaxPause only if the process has stalled,
+	// and that must not delay the next cut for minutes.
 	r.notBeforeMs = now + cooldownFactor*min(now-a.pausedMs, uint64(s.config.MaxPause.Milliseconds()))
 	r.host.ResumeWrites()
 }

@@ -18,7 +18,7 @@ import (
 type Pin struct {
 	cut      uint64
 	shard    ident.ShardID
-	row      *metapb.Shard // of the replica that took it
+	row      *metapb.Shard // the shard's record, from the replica that took the snapshot
 	space    engine.Space
 	snapshot engine.Snapshot
 	// These are the shard's applied index, time and history of changes in the snapshot.
@@ -28,14 +28,14 @@ type Pin struct {
 	untilMs uint64
 }
 
-// Take pins the state of a machine. It must run on the applier between two batches, where the machine's state and
-// locks are those of the engine.
+// Take takes a snapshot of a shard's state machine. It must run on the applier between two batches, when the
+// machine's state and locks match what the engine has stored.
 func Take(e engine.Engine, m *fsm.Machine, needsHistory bool) (*Pin, error) {
 	state, history := m.State(), m.History()
 	switch {
 	case m.Stopped() != nil:
 		return nil, m.Stopped()
-	case m.Configuration().End != nil: // its children may have newer values
+	case m.Configuration().End != nil: // the shard has split, and its children may have newer values
 		return nil, errors.New("the shard has split")
 	case m.Txns().Locked(): // another shard may have committed its part of the transaction
 		return nil, errors.New("a transaction is open")
@@ -58,13 +58,15 @@ func (p *Pin) Space() engine.Space { return p.space }
 // TimeMs is the shard's time in the snapshot. Reads judge expiry by it, so that all pages of a pin agree.
 func (p *Pin) TimeMs() uint64 { return p.timeMs }
 
-// ReadChanged returns a page of the records that were written after the position of an earlier cut (B9). The rules
-// for positions are those of watches (F5). room is asked for the bytes of each record, as in fsm.Pinned.ReadChanged.
+// ReadChanged returns a page of the records that were written after the position of an earlier cut (B9). Positions
+// follow the same rules as for watches (F5). The room callback decides whether each record's bytes fit, as in
+// fsm.Pinned.ReadChanged.
 func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
 	from, hashes := after.GetPosition(), after.GetRange()
 	switch own := p.row.GetRange(); {
 	case from == nil || hashes == nil || hashes.First > hashes.Last || own != nil && (hashes.First < own.First || hashes.Last > own.Last):
-		// An inherited history also has the keys of other shards, which would pass for deleted (S21).
+		// A history inherited in a split also lists keys of other shards. These keys are absent here, and would be
+		// reported as deleted (S21).
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the position is missing, or its hashes are not those of one shard in the cut")
 	case from.Generation < p.row.GetFormation().NewestLoss():
 		return nil, p.changesGone("was recovered, and may have lost writes that the backup has")
@@ -82,7 +84,7 @@ func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*
 	return page, err
 }
 
-// changesGone returns HISTORY_GONE. why continues a sentence about the shard.
+// changesGone returns a HISTORY_GONE error. The argument completes a sentence that begins with "shard N".
 func (p *Pin) changesGone(why string) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_HISTORY_GONE, "shard %v %s", p.shard, why)
 }

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// maxPinsPerShard bounds the old versions that a store keeps (B5). It allows two backups at once,
-	// beside the pins of two that were killed.
+	// maxPinsPerShard bounds the backup snapshots of a shard, and so the old data that a store keeps (B5). It allows
+	// two running backups, plus the leftover snapshots of two backups that were killed.
 	maxPinsPerShard = 4
-	// cooldownFactor is how much longer a shard takes writes than it has paused them: after the longest
-	// pause, 250 ms, the next may begin 5 s later (B5).
+	// cooldownFactor is the minimum ratio of the time that a shard accepts writes to the preceding write pause. The
+	// longest pause, 250 ms, can thus begin only once in 5 s (B5).
 	cooldownFactor = 19
 )
 

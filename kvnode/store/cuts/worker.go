@@ -9,9 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Request is a router's call for one step of a cut. It gets exactly one of the three kinds of response.
+// Request is a router's call for one step of a cut. It is answered by exactly one call of Respond, RespondIfLeader or
+// Refuse.
 type Request interface {
-	// Admit makes the store's checks of any request, and refuses unless a replica here leads the shard.
+	// Admit runs the checks that the store applies to every request. It returns an error unless a replica of this
+	// store leads the shard.
 	Admit() *kvpb.ErrorDetail
 	Respond(response *kvpb.Response)
 	// RespondIfLeader responds once a ReadIndex round has shown that the replica still leads, and refuses otherwise.
@@ -33,7 +35,8 @@ func (s *Service) NewWorker(release func(engine.Snapshot)) *Worker {
 	return &Worker{service: s, release: release}
 }
 
-// Step takes a step of a cut. r is nil if the shard has no replica here; its pins may still exist.
+// Step handles a router's request for one step of a cut. r is nil if the shard has no replica here; the shard's
+// snapshots may still exist.
 func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvpb.CutStepRequest) {
 	s, now := w.service, w.service.config.Elapsed()
 	switch step := ask.GetStep(); step {

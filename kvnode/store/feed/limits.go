@@ -9,7 +9,7 @@ const (
 	reviewTicks = 20
 	// maxStoreBytes bounds the histories of all shards that a store leads.
 	maxStoreBytes = 1 << 30
-	// trimSlack makes trims rare. A history may exceed its maximum age by one part in trimSlack before it is
-	// trimmed, and a trim leaves it by as much below its maximum size.
+	// trimSlack makes trims rare. A history may exceed its maximum age by 1/trimSlack before it is trimmed. A trim by
+	// size leaves the history 1/trimSlack below its maximum size.
 	trimSlack = 16
 )

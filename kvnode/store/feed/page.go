@@ -33,12 +33,13 @@ type Page struct {
 	replica   *Replica
 	request   Request
 	ask       *kvpb.FeedPageRequest
-	untilMs   uint64       // the end of its wait, by Config.Elapsed
-	confirmed bool         // a ReadIndex round has shown that the replica leads
-	history   *fsm.History // for the reader: what the replica had applied while it led
+	untilMs   uint64 // the end of its wait, by Config.Elapsed
+	confirmed bool   // a ReadIndex round has shown that the replica leads
+	// history is for the reader goroutine: the history that the replica had applied while it was the leader.
+	history *fsm.History
 }
 
-// NewPage takes a request. The caller then calls Serve.
+// NewPage creates the Page for a router's request. The caller must then call Serve.
 func (r *Replica) NewPage(request Request, ask *kvpb.FeedPageRequest) *Page {
 	r.askedMs = r.service.config.Elapsed()
 	return &Page{replica: r, request: request, ask: ask, untilMs: request.WaitUntil(min(ask.WaitMs, maxPageWaitMs))}
@@ -72,7 +73,7 @@ func (p *Page) Serve() {
 		p.request.Confirm()
 	case after == nil:
 		p.respondAt(history.Version)
-	case after.Generation > r.row.Generation: // the round has shown that no later generation serves
+	case after.Generation > r.row.Generation: // ReadIndex has shown that no later generation is serving
 		p.request.Refuse(p.gone("has not reached the generation of the watch's position, so the token is not of this history"))
 	case after.Version > history.Version:
 		p.request.Refuse(p.gone("has not reached the watch's position, so it has been rolled back"))
@@ -107,7 +108,7 @@ func (p *Page) check() *kvpb.ErrorDetail {
 	return nil
 }
 
-// Confirmed continues after the round that Request.Confirm has started.
+// Confirmed continues serving the page after the ReadIndex round that Request.Confirm has started.
 func (p *Page) Confirmed() {
 	p.confirmed = true
 	p.Serve()
@@ -160,7 +161,7 @@ func (p *Page) refuseTrimmed() {
 	p.request.Refuse(p.gone("no longer has the changes that the watch needs next; it keeps them for up to " + retain.String()))
 }
 
-// gone counts and returns HISTORY_GONE. why continues a sentence about the shard.
+// gone returns a HISTORY_GONE error and counts it. The argument completes a sentence about the shard.
 func (p *Page) gone(why string) *kvpb.ErrorDetail {
 	r := p.replica
 	r.service.metrics.gone.Inc()

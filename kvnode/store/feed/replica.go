@@ -37,7 +37,8 @@ type Replica struct {
 	history *fsm.History // as applied; nil until the state machine has applied an entry
 	waiting []*Page
 	listed  bool // in Worker.waiting
-	// askedMs is when, by Config.Elapsed, a router last asked for a page or the replica last did not lead.
+	// askedMs is when a router last asked for a page, by Config.Elapsed. It is also refreshed while the replica is
+	// not the leader.
 	askedMs uint64
 	// switching is set while a FeedSet command is proposed. Pages wait for its result.
 	switching bool
@@ -67,7 +68,8 @@ func (r *Replica) Hold() {
 	}
 }
 
-// stopIfUnused ends the recording if no backup holds it, and no router has asked for a page during Config.Retain.
+// stopIfUnused stops the recording of changes if no backup needs the history, and no router has asked for a page
+// during Config.Retain.
 func (r *Replica) stopIfUnused(now uint64) {
 	if !r.host.Leads() || r.askedMs == 0 {
 		r.askedMs = now
@@ -79,7 +81,8 @@ func (r *Replica) stopIfUnused(now uint64) {
 	}
 }
 
-// These are operands of FeedSet. A larger one is the time until which the history is held.
+// These operands of the FeedSet command turn recording off and on. A larger operand is the time until which the
+// history must be kept.
 const recordingOff, recordingOn = 0, 1
 
 func (r *Replica) proposeSet(operand int64) {
@@ -116,7 +119,7 @@ func (r *Replica) holdPage(p *Page) {
 	}
 }
 
-// servePages decides again on each waiting page.
+// servePages calls Serve again for each waiting page.
 func (r *Replica) servePages() {
 	for _, p := range r.takePages() {
 		p.Serve()

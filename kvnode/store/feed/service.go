@@ -46,8 +46,8 @@ func New(c Config) *Service {
 type Worker struct {
 	service  *Service
 	replicas iter.Seq[*Replica]
-	waiting  []*Replica // those that have had waiting pages since the last tick
-	// shardBytes is the size that the history of each shard that the worker leads may have.
+	waiting  []*Replica // the replicas that have had waiting pages since the last tick
+	// shardBytes is the current size limit of each history, for the shards that this worker leads.
 	shardBytes uint64
 	// recording and bytes are this worker's present contributions to the store's gauges.
 	recording, bytes float64

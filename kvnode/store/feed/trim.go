@@ -42,8 +42,8 @@ func (t *trim) Command() *command.Command {
 	return &command.Command{Kind: command.FeedTrim, Number: int64(t.plan.Below)}
 }
 
-// Done goes on at once if the trim has not reached a record that stays: a shard may record
-// more in a second than one command deletes.
+// Done asks for an immediate further trim if this trim has not reached the first record to keep. A shard may record
+// more changes in a second than one command deletes.
 func (t *trim) Done(p *fsm.Proposal) (again bool) {
 	if p.Failure == nil {
 		t.scheduleNext()
