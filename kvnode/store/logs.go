@@ -13,7 +13,7 @@ import (
 // logs holds a worker's segment files and the writes pending for them.
 type logs struct {
 	writer *segment.Writer
-	// stuck is set while writes to the log files fail. The replicas are paused meanwhile.
+	// stuck is set while frames cannot be written because the log is full. The replicas are paused meanwhile.
 	stuck bool
 	// admitted counts the bytes accepted in this turn.
 	admitted int64
