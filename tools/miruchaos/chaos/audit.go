@@ -58,7 +58,7 @@ func (c *cluster) writeOnce(ctx context.Context, prefix string) (acknowledged []
 		if _, err := c.kv.Put(ctx, []byte(key), nil); err == nil {
 			acknowledged = append(acknowledged, key)
 		}
-		time.Sleep(5 * time.Millisecond) // bounds the keys of a long run
+		time.Sleep(5 * time.Millisecond) // limits the number of keys in a long run
 	}
 	return acknowledged
 }
@@ -136,8 +136,8 @@ func scanKeys(ctx context.Context, addr string, route *pdpb.Route, prefix string
 	return found, err
 }
 
-// scanReplica reads one replica directly, without the router. It advances scan.Start, so a second call resumes
-// a failed one.
+// scanReplica reads one replica directly, without the router. It advances scan.Start, so that a call after a failure
+// resumes where the scan stopped.
 func scanReplica(ctx context.Context, addr string, route *pdpb.Route, scan *kvpb.ScanPageRequest, visit func(*kvpb.Record)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

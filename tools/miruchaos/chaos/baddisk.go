@@ -80,7 +80,7 @@ func RunBadDisks(ctx context.Context, c BadDisksConfig) error {
 type diskCase struct {
 	harm    harm
 	file    fileKind // zero if the harm is to the whole disk
-	stopped bool     // the store is down when it happens
+	stopped bool     // the store is down when the fault is injected
 	leader  bool
 	raftLog string
 }
@@ -105,7 +105,8 @@ func (c *BadDisksConfig) cases() (all []diskCase) {
 	for pass := range c.Passes {
 		r := rand.New(rand.NewPCG(c.Seed, 0))
 		faults := diskFaults()
-		r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] }) // spreads the expensive ones
+		// spreads the expensive faults over the run
+		r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 		for _, fault := range faults {
 			variants := slices.DeleteFunc(fault.variants(r), func(v diskCase) bool { return !only.MatchString(v.name()) })
 			if len(variants) > 0 {

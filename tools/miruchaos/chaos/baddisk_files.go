@@ -20,14 +20,15 @@ import (
 // fileKind is a kind of file in a store's directories.
 type fileKind struct {
 	name string
-	// pattern matches the path below the data directory. The Raft log counts as raft/.
+	// pattern matches a file's path relative to the data directory. Files of the Raft log are matched as if they were
+	// in raft/.
 	pattern string
 	harms   []harm
 	when    timing
 	// fits, if set, chooses among the files by their content.
 	fits func(t *diskTrial, content []byte) bool
-	// provoke, if set, makes the store create a file that it seldom has. The trial calls resume after it has
-	// damaged the file.
+	// provoke, if set, makes the store create a file that it seldom has. The trial calls the returned function after
+	// it has damaged the file.
 	provoke func(ctx context.Context, t *diskTrial) (resume func() error, _ error)
 	// changesAtStart says that the file changes when the store starts, so a copy of it is outdated only after a restart.
 	changesAtStart bool
@@ -61,7 +62,7 @@ func fileKinds() []fileKind {
 		{name: "options", pattern: `db/OPTIONS-\d+`, harms: damage, when: whileStopped},
 		{name: "identity", pattern: `db/IDENTITY`, harms: damage, when: whileStopped},
 		{name: "info-log", pattern: `db/LOG(\.old\.\d+)?`, harms: damage[1:3], when: whileStopped},
-		{name: "lock", pattern: `db/LOCK`, harms: damage[2:3]}, // it is empty
+		{name: "lock", pattern: `db/LOCK`, harms: damage[2:3]}, // the file is empty, so it is only deleted
 		{name: "store-id", pattern: `STORE`, harms: damage, when: whileStopped},
 		{name: "summary", pattern: `SUMMARY`, harms: damage, when: whileStopped},
 		{name: "journal", pattern: `db/archive/\d+\.log`, harms: damage, when: whileStopped},
@@ -107,7 +108,8 @@ func (p *process) files() (paths []string, err error) {
 	return paths, err
 }
 
-// unlessGone ignores that a running store has removed a file.
+// unlessGone returns the error, or nil if it says that a file does not exist. A running store may remove files at any
+// time.
 func unlessGone(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -154,8 +156,8 @@ func (t *diskTrial) chooseFile() (chosen string, content []byte, _ error) {
 	return chosen, content, nil
 }
 
-// provokeSpill makes the victim spill log entries to disk. It keeps another store down until the entries that
-// this store lacks have left memory.
+// provokeSpill makes the victim spill log entries to disk. It keeps a second store down until the entries that the
+// second store lacks have left the victim's memory.
 func provokeSpill(ctx context.Context, t *diskTrial) (func() error, error) {
 	away := t.bystander()
 	away.shutDown(ctx)

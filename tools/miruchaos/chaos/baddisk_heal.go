@@ -34,7 +34,7 @@ func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	}
 	readers := []func(context.Context) error{t.load.readAll, t.load.createCold, t.verify}
 	for _, i := range t.random.Perm(len(readers)) {
-		_ = readers[i](ctx) // it may fail while the damage is there; wrong data is recorded
+		_ = readers[i](ctx) // a read of damaged data may fail; wrong data is recorded separately
 	}
 	if withStop {
 		if err := t.cluster.stopIfAllowed(ctx, &t.said, t.bystander(), askDuringRepair); err != nil {

@@ -30,7 +30,7 @@ const (
 // reveals a return to an older state.
 type diskLoad struct {
 	kv *client.Client
-	// cold keys are in table files, and are not read before the fault.
+	// cold lists the keys that are in table files and are not read before the fault.
 	cold []string
 
 	// Only the method step uses these fields. The counter's value must lie between the two bounds.
@@ -77,7 +77,7 @@ func (l *diskLoad) step(ctx context.Context, counter string) {
 	l.mu.Lock()
 	l.acknowledged = append(l.acknowledged, key)
 	l.mu.Unlock()
-	_ = l.read(ctx, []string{key}) // it records a wrong value
+	_ = l.read(ctx, []string{key}) // l.read itself records a wrong value
 
 	l.mostCount++
 	count, err := l.kv.Increment(ctx, []byte(counter), 1)

@@ -24,7 +24,7 @@ type diskResult struct {
 	// after a restart, and keeps the longer time.
 	healing                    time.Duration
 	outage                     time.Duration // the longest time for which a probe failed
-	restarts                   int           // by the supervisor
+	restarts                   int           // how often the supervisor restarted the store
 	newStoreID, needsPerson    bool
 	writes                     int
 	stopsAllowed, stopsRefused int

@@ -23,8 +23,9 @@ import (
 //
 //  1. Cold data is written, and a restart moves it into table files and empties the caches.
 //  2. The victim is harmed under load. If the harm lasts, the cluster must serve all the same.
-//  3. Gets, writes and cluster verify meet the damage, in random order. The cluster must heal.
-//  4. The victim is killed, and step 3 repeats. Most files are read only by a start, and a repair must be durable.
+//  3. Gets, writes and cluster verify read the damaged data, in random order. The cluster must heal.
+//  4. The victim is killed, and step 3 repeats. This covers the many files that are read only at startup, and checks
+//     that a repair is durable.
 type diskTrial struct {
 	diskResult
 	cluster *cluster

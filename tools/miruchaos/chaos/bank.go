@@ -29,7 +29,7 @@ type bank struct {
 	vault *cluster
 
 	writes  counts
-	reads   map[string]int // by interface
+	reads   map[string]int // the number of reads through each client interface
 	backups int
 	// routed sums the routers' counters over the rounds in which no router restarted.
 	routed routerCounts
@@ -38,8 +38,8 @@ type bank struct {
 // capital is the sum of all balances. It is not zero, so that a read or a backup that finds nothing has a wrong sum.
 const capital = 1_000_000
 
-// Few accounts make transactions conflict. MSET and DEL cannot add to a balance, so they overwrite
-// a group of accounts of their own.
+// There are few accounts, so that transactions conflict. MSET and DEL cannot add to a balance, so they overwrite a
+// separate group of accounts.
 var (
 	transferAccounts = numbered("bank/account/", 12)
 	overwritten      = numbered("bank/overwritten/", 4)
@@ -124,7 +124,7 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 	return said, err
 }
 
-// checkBackups restores each backup into the vault, and adds up its accounts.
+// checkBackups restores each backup into the second cluster, and checks the sum of the restored accounts.
 func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 	for _, from := range restores {
 		balances, err := b.vault.restore(ctx, from)
@@ -211,7 +211,7 @@ func (b *bank) report(ctx context.Context) error {
 	return nil
 }
 
-// addTo adds the round's reads to a sum, and returns its writes.
+// addTo adds the round's numbers of reads to the given map, and returns the counts of the round's writes.
 func (g *tellerGroup) addTo(reads map[string]int) counts {
 	writes := counts{}
 	for _, t := range g.tellers {

@@ -31,7 +31,7 @@ func (c *cluster) padAccounts(ctx context.Context) error {
 	return nil
 }
 
-// backups takes the backups of one round, either single ones or a continuous one.
+// backups takes the backups of one round: either several separate backups, or one continuous backup.
 type backups interface {
 	// succeeded returns a check that a backup has succeeded since this call.
 	succeeded() func(context.Context) error
@@ -51,7 +51,7 @@ type backupGroup struct {
 
 	mu      sync.Mutex
 	made    []restore
-	failure error // the latest
+	failure error // the error of the latest failed backup
 }
 
 func startBackups(ctx context.Context, c *cluster) backups {

@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// tellerGroup runs the calls of one round of the bank: a teller for each interface of each router.
+// tellerGroup runs the calls of one round of the bank workload. It has one client (teller) for each interface of each
+// router.
 type tellerGroup struct {
 	cluster *cluster
 	tellers []*teller
@@ -32,11 +33,12 @@ type teller struct {
 	protocols.Teller
 	router  string
 	counter string // the key that its transfers increment
-	// ledger and reads belong to the teller's goroutine until the group has stopped.
+	// ledger counts the outcomes of the teller's writes, and the field reads counts its reads. Only the teller's
+	// goroutine may use these fields until the tellerGroup has stopped.
 	ledger verdict.Ledger
 	reads  int
 
-	failure  atomic.Pointer[error] // the latest
+	failure  atomic.Pointer[error] // the error of the latest failed call
 	finished atomic.Bool
 }
 
@@ -108,7 +110,7 @@ func (g *tellerGroup) call(ctx context.Context, t *teller, r *rand.Rand, do func
 	}
 	if err != nil {
 		t.failure.Store(&err)
-		sleepRandom(r, 10, 10) // a router that is down refuses at once
+		sleepRandom(r, 10, 10) // avoids a busy loop while a router is down
 	}
 	sleepRandom(r, 0, 10+min(500, int(time.Since(began).Milliseconds())))
 	return err == nil

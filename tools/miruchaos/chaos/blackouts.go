@@ -27,7 +27,7 @@ type BlackoutsConfig struct {
 	BinDir, ReportDir string
 	Words             string // the path of a word list
 	Rounds            int
-	DataBytes         uint64 // in each store
+	DataBytes         uint64 // the amount of data in each store
 	Out               io.Writer
 }
 

@@ -26,7 +26,7 @@ type callerGroup struct {
 	cluster *cluster
 	round   int
 	history *history.History
-	values  atomic.Int64 // every put writes another value
+	values  atomic.Int64 // a counter that gives every put a unique value
 
 	cancel  context.CancelFunc
 	calling sync.WaitGroup

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// How many keys of each kind a round has.
+// These are the numbers of register keys and of counter keys in a round.
 const (
 	registers = 6
 	counters  = 3

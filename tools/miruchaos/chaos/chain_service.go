@@ -11,7 +11,7 @@ type service struct {
 	cancel  context.CancelFunc
 	done    chan struct{}
 	running atomic.Pointer[context.CancelFunc]
-	failure atomic.Pointer[error] // of the last run that has ended by itself
+	failure atomic.Pointer[error] // the error of the last process that exited without being killed
 }
 
 func (c *cluster) startService(ctx context.Context, args ...string) *service {
@@ -49,7 +49,7 @@ func (s *service) lastFailure() error {
 	return nil
 }
 
-// stop ends the service and waits for it. It is safe to call more than once.
+// stop ends the service and waits until it has exited. Calling stop more than once is safe.
 func (s *service) stop() {
 	s.cancel()
 	<-s.done

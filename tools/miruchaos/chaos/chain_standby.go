@@ -11,10 +11,10 @@ import (
 // standby is a cluster that applies the primary's continuous backup. It has a different number of shards than the
 // primary.
 type standby struct {
-	config   Config // of the primary
+	config   Config // the primary cluster's configuration
 	location string
 
-	cluster *cluster // nil before replace
+	cluster *cluster // nil until the method replace is called
 	service *service
 }
 

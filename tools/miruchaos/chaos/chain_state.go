@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// state has the value of each key, and of each element as "key/element".
+// state maps each key of a cluster to its value. An element of a collection appears under the name "key/element".
 type state map[string]string
 
 func (c *cluster) state(ctx context.Context) (state, error) {

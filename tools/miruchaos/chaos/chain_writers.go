@@ -22,8 +22,8 @@ const (
 	itemsPerRange = 10
 )
 
-// itemWriter creates and removes the items "key/1", "key/2" and so on, of one kind. Its goroutine owns it while
-// a round runs.
+// itemWriter creates and removes the items "key/1", "key/2" and so on. The items are either keys or elements of one
+// collection. While a round runs, only the writer's own goroutine uses this state.
 type itemWriter struct {
 	key string
 	// create and remove return the Redis command that creates or removes item n. If remove is nil, a range deletion
@@ -32,7 +32,7 @@ type itemWriter struct {
 	isCollection   bool
 
 	items []verdict.Lifetime // item n is at index n-1
-	live  []int              // the numbers of those that are created and not being removed
+	live  []int              // the numbers of the items that exist and are not being removed
 }
 
 func newItemWriters() []*itemWriter {
@@ -112,8 +112,8 @@ func (w *itemWriter) doubt(from time.Time) {
 	}
 }
 
-// startWriters starts the item writers, and two writers of transfers. They run until stop is called, which is
-// safe to repeat.
+// startWriters starts the item writers, and two writers of transfers. They run until the returned function is called.
+// Calling that function again is safe.
 func (b *chainRun) startWriters(ctx context.Context, r *rand.Rand) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var writing sync.WaitGroup

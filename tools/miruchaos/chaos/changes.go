@@ -30,8 +30,8 @@ var changeCycle = []struct{ name, value string }{
 	{"raft.log", "memory"},
 }
 
-// runChanges cuts the power of all machines during changes of the durability and the leases. A write may be lost
-// only if the status showed a mode that allows it, and the cluster then reports the loss.
+// runChanges cuts the power of all machines while the settings for durability and leases change. A write may be lost
+// only if the cluster's status showed a mode that allows losses. The cluster must then report the loss.
 func runChanges(ctx context.Context, c *cluster, r *rand.Rand) error {
 	err := c.runRounds(ctx, r, func(ctx context.Context, _ namedFault, r *rand.Rand) (string, error) {
 		next := changeCycle[(c.round-1)%len(changeCycle)]
@@ -131,7 +131,8 @@ func (d *durabilityChange) set(ctx context.Context, request *pdpb.SetConfigReque
 	})
 }
 
-// forgetLostKeys removes the acknowledged keys that the cluster lacks from the list, and counts them.
+// forgetLostKeys finds the acknowledged keys that the cluster lacks. It removes them from d.writtenOnce, and returns
+// their number.
 func (d *durabilityChange) forgetLostKeys(ctx context.Context) (lost int, err error) {
 	found := map[string]bool{}
 	err = d.expect(ctx, "the keys cannot be read", func(ctx context.Context) error {

@@ -97,7 +97,7 @@ func runWorkload(ctx context.Context, cluster *cluster, r *rand.Rand) error {
 	return nil
 }
 
-// runRounds runs the rounds of a workload, and prints what each says.
+// runRounds runs the rounds of a workload, and prints the description that each round returns.
 func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.Context, namedFault, *rand.Rand) (said string, _ error)) error {
 	for n := range c.config.Rounds {
 		c.round = n + 1
@@ -184,7 +184,7 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 	n.said, err = n.fault(ctx, n.cluster, r)
 	began := time.Now()
 	if err == nil {
-		err = group.readAll(ctx, n.protocols) // while the others still call
+		err = group.readAll(ctx, n.protocols) // the workload's callers are still running
 	}
 	group.stop()
 	if err == nil {

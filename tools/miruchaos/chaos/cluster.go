@@ -19,7 +19,7 @@ import (
 // cluster is the processes under test.
 type cluster struct {
 	config Config
-	dir    string // of all data and logs
+	dir    string // the directory that holds all data and logs
 	pd     *process
 	stores []*process // in the order of their IDs, from 1
 	// router is routers[0]. The default workload uses only one router.
@@ -30,9 +30,10 @@ type cluster struct {
 
 	namespaces []keyspace.Namespace // the namespaces that the test has created
 
-	writtenOnce, ballast []string // acknowledged keys
+	// These fields list the acknowledged keys that the functions audited and writeBallast have written.
+	writtenOnce, ballast []string
 
-	round   int          // the present one
+	round   int          // the number of the current round
 	lock    verdict.Lock // the grants of the mutex, over all rounds
 	watched watchCounts
 
@@ -42,7 +43,7 @@ type cluster struct {
 	stopsAllowed, stopsRefused int      // how often ok-to-stop gave each answer
 }
 
-// Timeouts.
+// These timeouts bound the start of a cluster, and its repair after a fault.
 const (
 	startTakes = time.Minute
 	mendTakes  = time.Minute
@@ -51,7 +52,7 @@ const (
 // stateful lists the processes that store data.
 func (c *cluster) stateful() []*process { return append([]*process{c.pd}, c.stores...) }
 
-// all lists the processes, whose order means nothing.
+// all lists all processes, in no particular order.
 func (c *cluster) all() []*process { return slices.Concat([]*process{c.pd}, c.routers, c.stores) }
 
 // placement connects to the placement driver.

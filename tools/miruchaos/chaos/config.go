@@ -14,12 +14,12 @@ import (
 
 // Config says what to run.
 type Config struct {
-	BinDir         string // of the daemons and miruchaos
+	BinDir         string // the directory with the binaries of the daemons and miruchaos
 	Stores, Shards int
 	Rounds         int
 	Faults         []string
 	InOrder        bool          // the faults run in the listed order instead of at random
-	Splits         bool          // shards split beside every fault
+	Splits         bool          // shards split during every fault
 	Combined       bool          // each store also runs a router, and leases are on
 	Bank           bool          // the workload is the bank
 	Queues         bool          // the workload is the queues
@@ -28,12 +28,12 @@ type Config struct {
 	Backups        bool          // the workload is that of a continuous backup
 	Changes        bool          // the durability changes in each round, and the power fails; Faults are not used
 	TxnSyncOff     bool          // the setting txn.sync is off
-	RaftLog        string        // as for miruvor-pd
-	WALSync        string        // as for miruvor-pd
-	Protocols      []string      // that the callers use
+	RaftLog        string        // the value of miruvor-pd's --raft-log
+	WALSync        string        // the value of miruvor-pd's --wal-sync
+	Protocols      []string      // the protocols that the workload's clients use
 	HealthWithin   time.Duration // how soon cluster health must name a fault or an outage
 	Seed           uint64
-	Out            io.Writer // a line for each round
+	Out            io.Writer // receives a line for each round
 
 	// storeFlags, if set, replace the stores' default flags, which set a small log and a random number of workers.
 	storeFlags []string

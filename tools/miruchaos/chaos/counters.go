@@ -53,7 +53,8 @@ func (c *cluster) createNamespaces(ctx context.Context, namespaces ...keyspace.N
 	})
 }
 
-// besideCountedWrites changes the keys of the counted namespaces while a fault lasts.
+// besideCountedWrites wraps a fault so that the keys in countedNamespaces are written and deleted while the fault
+// lasts.
 func besideCountedWrites(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		writing, stop := context.WithCancel(ctx)
@@ -61,7 +62,7 @@ func besideCountedWrites(do fault) fault {
 		go func() {
 			defer close(ended)
 			for writing.Err() == nil {
-				_ = c.writeCounted(writing, own) // the counters must fit any outcome
+				_ = c.writeCounted(writing, own) // the usage counters must be right even if the write fails
 				sleepRandom(own, 0, 20)
 			}
 		}()
@@ -72,7 +73,7 @@ func besideCountedWrites(do fault) fault {
 	}
 }
 
-// writeCounted puts a string or a list, or deletes.
+// writeCounted writes a string or a list to a random key in countedNamespaces, or deletes keys there.
 func (c *cluster) writeCounted(ctx context.Context, r *rand.Rand) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

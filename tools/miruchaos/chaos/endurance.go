@@ -19,13 +19,13 @@ import (
 
 // endurance is one run of the endurance test.
 //
-// It fills three stores, and takes them through phases under a paced load (endurance_phases.go). The load
-// is miruload's, whose ledger judges every read, with queues and expiring keys beside it. After the last phase
-// the ledger judges every value of every replica. Then the cluster is deleted, and its continuous backup is
-// restored and judged likewise.
+// It fills three stores, and takes them through phases under a paced load (endurance_phases.go). The main load comes
+// from miruload, which checks every read against its ledger of writes. Queues and expiring keys add to that load.
+// After the last phase, every value of every replica is checked against the ledger. Then the cluster is deleted, and
+// its continuous backup is restored and checked likewise.
 //
-// A run is expensive, so it goes on after a failure as far as it can, and always writes its report. One
-// goroutine owns this state. The monitor and the report's progress lines are safe for concurrent use.
+// A run is expensive, so it goes on after a failure as far as it can, and always writes its report. One goroutine
+// owns this state. The monitor and the report's progress lines are safe for concurrent use.
 type endurance struct {
 	scale       enduranceScale
 	stepTimeout time.Duration
@@ -34,16 +34,16 @@ type endurance struct {
 
 	cluster   *cluster
 	pd        *pdclient.Client
-	logRoot   string // on a tmpfs
+	logRoot   string // the directory of the Raft logs, on a tmpfs
 	backupDir string
-	backup    *process // runs backup follow; nil until it is started
+	backup    *process // the process of `miructl backup follow`; nil until it is started
 	markers   int      // the number of the last marker that writeMarkers wrote
 
 	kv        target.KV
 	load      *load.Load
 	filled    atomic.Int64 // the number of keys written so far
 	loadBegan time.Time
-	wrong     int64 // wrong values that have been reported
+	wrong     int64 // the number of wrong values reported so far
 	queues    *pacedQueues
 }
 
@@ -104,7 +104,7 @@ func (e *endurance) open(ctx context.Context, c EnduranceConfig) (err error) {
 		Connections: []target.KV{e.kv}, Mix: "read=1,update=1", Distribution: "uniform", Rate: 2 * endurancePutRate, Verify: true,
 		Keys: e.scale.keys, OrderedKeys: true, ValueBytes: enduranceValueBytes,
 		Warmup: -1, Interval: e.scale.sampleEvery, Timeout: slowCallTimeout,
-		Duration: 24 * time.Hour, // each phase interrupts it
+		Duration: 24 * time.Hour, // never reached: the load is stopped after each phase
 		Filled:   func(keys int) { e.filled.Add(int64(keys)) },
 	})
 	return err
@@ -131,7 +131,7 @@ func (e *endurance) stopCluster() {
 		_ = e.pd.Close()
 	}
 	if e.backup != nil {
-		_ = e.backup.powerOff() // only a FUSE disk can fail
+		_ = e.backup.powerOff() // powerOff fails only for a FUSE disk, and this process has none
 	}
 	if e.cluster != nil {
 		e.report.saveLogs(e.cluster.dir)
@@ -187,7 +187,7 @@ func (e *endurance) fill(ctx context.Context) error {
 	return e.awaitRepair(ctx)
 }
 
-// step runs and times one row of the report.
+// step runs one step of the test, and records its duration and result in the report.
 func (e *endurance) step(ctx context.Context, name string, do func(context.Context) error) error {
 	e.report.begin(name)
 	err := do(ctx)
@@ -195,7 +195,7 @@ func (e *endurance) step(ctx context.Context, name string, do func(context.Conte
 	return in(fmt.Sprintf("the step %q", name), err)
 }
 
-// pollPause keeps a wait of minutes from taking CPU time from the cluster.
+// pollPause is the pause between two polls. It keeps a wait of minutes from taking CPU time from the cluster.
 const pollPause = 250 * time.Millisecond
 
 // expect waits for a condition that the cluster guarantees. The timeout grows with the size of the data.
@@ -220,8 +220,8 @@ func (e *endurance) expect(ctx context.Context, broken string, holds func(contex
 	return err
 }
 
-// every runs a function periodically in a goroutine of its own. The returned function stops that, and lets a running
-// call finish.
+// every runs a function periodically in a goroutine of its own. The returned function ends the repetition, and waits
+// for a running call to finish.
 func every(ctx context.Context, interval time.Duration, do func(context.Context)) (stop func()) {
 	running, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup

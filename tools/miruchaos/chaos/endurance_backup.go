@@ -86,7 +86,7 @@ func (e *endurance) replaceCluster(ctx context.Context) error {
 }
 
 func (e *endurance) restore(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*e.stepTimeout) // it reads the backup twice
+	ctx, cancel := context.WithTimeout(ctx, 2*e.stepTimeout) // a restore reads the backup twice
 	defer cancel()
 	_, err := e.cluster.miructl(ctx, e.cluster.router, "backup", "restore", "--settings=false", fmt.Sprint("--patience=", e.stepTimeout), e.backupDir)
 	return errors.Join(err, ctx.Err())

@@ -18,8 +18,8 @@ import (
 // maxLag is how soon every replica must have a write for the cluster to count as caught up.
 const maxLag = 10 * time.Second
 
-// awaitRepair waits until every shard has all its replicas, and each has caught up. Reports to the placement
-// driver may be old, so it writes a marker to each shard and looks for it in the replicas.
+// awaitRepair waits until every shard has all its replicas, and each replica has caught up. It writes a marker key to
+// each shard and looks for that key in the replicas, because the placement driver's information may be old.
 func (e *endurance) awaitRepair(ctx context.Context) error {
 	var markers []string
 	var written time.Time
@@ -125,7 +125,7 @@ func (e *endurance) checkData(ctx context.Context) error {
 func (e *endurance) checkReplica(ctx context.Context, route *pdpb.Route, store *process) error {
 	name := fmt.Sprintf("shard %d on %s", route.Shard, store.name)
 	e.report.setStatus("reading " + name)
-	var next uint64 // the first index that is not judged yet
+	var next uint64 // the index of the first key that is not checked yet
 	var stray error
 	missingBefore := func(key []byte) {
 		for ; bytes.Compare(e.load.Key(next), key) < 0; next++ {

@@ -12,16 +12,17 @@ import (
 
 // EnduranceConfig says how to run the endurance test.
 type EnduranceConfig struct {
-	BinDir    string // of the daemons and miructl
+	BinDir    string // the directory with the binaries of the daemons and miructl
 	ReportDir string
 	Short     bool
 	Out       io.Writer
 }
 
 const (
-	// Large values fill the stores in minutes, and keep the ledger at about 50 MB.
+	// Large values fill the stores in minutes. They also need few keys, which keeps the load's ledger of writes at
+	// about 50 MB.
 	enduranceValueBytes = 32 << 10
-	// endurancePutRate writes 1.25 MiB/s. As many gets run beside the puts.
+	// endurancePutRate is the number of puts per second, which amounts to 1.25 MiB/s. Gets run at the same rate.
 	endurancePutRate = 40
 	// enduranceShards is so small that the one shard that the test splits holds half of the data.
 	enduranceShards = 2
@@ -35,14 +36,14 @@ const (
 // enduranceScale holds the parameters that differ between the full and the short form of the endurance test.
 type enduranceScale struct {
 	keys uint64
-	// Only the test of blackouts sets these two.
+	// Only the test of blackouts sets the fields shards and loopBytes.
 	shards    int
 	loopBytes uint64
 	// storeFlags must make the log in memory too small for the writes that a stopped store misses.
 	storeFlags []string
 
-	// total is how long the load runs in all phases together. The steady phase fills the remaining time, but lasts at
-	// least minSteady.
+	// total is how long the load runs in all phases together. The steady phase fills the remaining time. The field
+	// minSteady is the shortest duration of that phase.
 	total, quiet, absence, minSteady time.Duration
 	ttl, deltaEvery, sampleEvery     time.Duration
 }
@@ -78,7 +79,8 @@ const peakCopies = replicas*1.25 + replicas*1.0/enduranceShards + 1
 
 // fit reduces the number of keys if the disk is too small for them.
 func (s *enduranceScale) fit(disk diskspace.Space, out io.Writer) error {
-	deltas := s.total.Seconds() / 2 * endurancePutRate * enduranceValueBytes // the split is in the first half
+	// the split happens in the first half of the run
+	deltas := s.total.Seconds() / 2 * endurancePutRate * enduranceValueBytes
 	fixed := deltas + (1-enduranceDiskStop)*float64(disk.CapacityBytes)
 	needed := uint64(fixed + peakCopies*float64(s.dataBytes()))
 	fmt.Fprintf(out, "%s in each store need up to %s of disk, and %s are free\n",

@@ -22,8 +22,8 @@ type expiringKeys struct {
 	ttl time.Duration
 
 	written, expired int
-	pending          []verdict.Lifetime // oldest first
-	violation        error              // the first one
+	pending          []verdict.Lifetime // the keys that are still tracked, oldest first
+	violation        error              // the first violation found
 }
 
 func (k *expiringKeys) step(ctx context.Context) {

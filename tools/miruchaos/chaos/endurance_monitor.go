@@ -38,8 +38,8 @@ var (
 
 const mib = 1 << 20
 
-// growthLimits says how much each resource may grow. It omits those that may rightly grow for longer than a
-// run: caches, the number of table files, and the backup.
+// growthLimits says how much each resource may grow. It omits the resources that may grow for longer than a run
+// without a leak: caches, the number of table files, and the backup.
 func growthLimits(dataBytes uint64) map[resource]verdict.Growth {
 	// Overwritten values stay until a compaction, and each of four stores has a write-ahead log.
 	diskMiB := 1.4*replicas*float64(dataBytes)/mib + 4*512
@@ -59,7 +59,7 @@ type monitor struct {
 	mu        sync.Mutex
 	processes []process // copies, because the run changes the originals
 	samples   map[resource]*result.Chart
-	diskBytes uint64 // of all processes, at the last sample
+	diskBytes uint64 // the disk use of all processes at the last sample
 }
 
 func newMonitor(began time.Time) *monitor {
@@ -99,7 +99,7 @@ func (m *monitor) sample(ctx context.Context) {
 	m.diskBytes = all
 }
 
-// sampleProcess records the resources of one process. It skips those that it cannot read, for example while
+// sampleProcess records the resources of one process. It skips any resource that cannot be read, for example while
 // the process starts.
 func (m *monitor) sampleProcess(ctx context.Context, p *process) {
 	if _, ended := p.child.Ended(); ended {

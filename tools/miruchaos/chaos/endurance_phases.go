@@ -79,7 +79,7 @@ func (e *endurance) stepUnderLoad(ctx context.Context, name string, do func(cont
 	loading, stop := context.WithCancel(ctx)
 	measured := make(chan *result.Run)
 	go func() {
-		run, _ := e.load.Run(loading) // the error is the interruption
+		run, _ := e.load.Run(loading) // the error only says that the load was stopped
 		measured <- run
 	}()
 	err := e.step(ctx, name, do)
@@ -91,7 +91,7 @@ func (e *endurance) stepUnderLoad(ctx context.Context, name string, do func(cont
 	return err
 }
 
-// hold lets time pass while all processes run.
+// hold waits for the given time. It fails if a process exits meanwhile.
 func (e *endurance) hold(ctx context.Context, d time.Duration) error {
 	for end := time.Now().Add(d); ctx.Err() == nil && time.Now().Before(end); {
 		if err := e.cluster.running(); err != nil {
@@ -209,7 +209,7 @@ func (e *endurance) addStore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var share float64 // of all hashes
+	var share float64 // the fraction of the hash space that the store holds
 	err = e.expect(ctx, "the balancing has not finished", func(ctx context.Context) error {
 		routes, err := e.stableRoutes(ctx)
 		if err != nil {

@@ -29,7 +29,7 @@ type pacedQueues struct {
 type pacedQueue struct {
 	queue
 	consumer protocols.Consumer
-	final    *protocols.Contents // set by the first check
+	final    *protocols.Contents // the contents that the first check found; nil until then
 }
 
 func newPacedQueues(addr string) *pacedQueues {

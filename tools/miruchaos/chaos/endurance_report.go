@@ -26,7 +26,7 @@ type enduranceReport struct {
 	figures  [][]string
 	clusters int // the number of clusters whose logs have been saved
 
-	mu              sync.Mutex // for the progress lines
+	mu              sync.Mutex // guards the fields below, which the progress lines use
 	out             io.Writer
 	current, status string
 }
@@ -35,7 +35,7 @@ type enduranceStep struct {
 	name       string
 	from, took time.Duration
 	failed     bool
-	load       *result.Run // nil if none ran beside it
+	load       *result.Run // nil if no load ran during the step
 }
 
 func (r *enduranceReport) printf(format string, args ...any) {

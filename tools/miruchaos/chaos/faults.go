@@ -90,8 +90,7 @@ func faultNamed(name string) namedFault {
 	return faults[slices.IndexFunc(faults, func(f namedFault) bool { return f.name == name })]
 }
 
-// kill lets any number of processes die at once, and starts each again after a
-// while.
+// kill kills a random set of processes at once, and restarts each after a while.
 func kill(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := some(r, c.all())
 	if err := killAll(victims); err != nil {
@@ -109,9 +108,9 @@ func pause(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("stopped %s for %v", names(victims), length), errors.Join(err, signalAll(syscall.SIGCONT, victims))
 }
 
-// alone kills all stores but one for longer than the callers' timeout. The remaining leaders
-// step down with writes in their logs. These must not be reported as refused, because they
-// take effect when the other stores return.
+// alone kills all stores but one for longer than the callers' timeout. The remaining leaders step down with writes in
+// their logs. These writes must not be reported as refused, because they can take effect when the other stores
+// return.
 func alone(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
@@ -164,7 +163,7 @@ func machine(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return "deleted the log of " + victim.name, startLater(r, []*process{victim})
 }
 
-// router kills a router under load, and once or twice more as soon as it serves.
+// router kills a router under load and restarts it, up to three times in quick succession.
 func router(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, c.routers)
 	times := 1 + r.IntN(3)
@@ -201,7 +200,7 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		_, err := pd.Placement().ChangeShard(ctx, &pdpb.ChangeShardRequest{
 			Shard: routes[r.IntN(len(routes))].Shard, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
 		})
-		if err == nil { // otherwise it is already moving, or has no eligible target
+		if err == nil { // an error means that the shard is already moving, or has no eligible target
 			handed++
 		}
 		sleepRandom(r, 5, 30)
@@ -223,8 +222,8 @@ func lastWord(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return "left " + lonely.name + " alone and killed it", errors.Join(err, lonely.start())
 }
 
-// amnesia lets two stores commit while the others are down, then deletes the log of one and
-// kills the other. The only copy of these entries is offline when the others return.
+// amnesia lets two stores commit entries while the other stores are down. It then kills both, and restarts one of
+// them without its log. When the other stores return, the only copy of those entries is offline.
 func amnesia(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) < 3 {
 		return machine(ctx, c, r)

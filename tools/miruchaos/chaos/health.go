@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// replicas is the default of placement.replicas, which the cluster keeps.
+// replicas is the default of the setting placement.replicas, which the test does not change.
 const replicas = 3
 
 // issue identifies an entry of cluster health that blames a process or a link.
@@ -33,8 +33,8 @@ func issuesOf(s *pdpb.ClusterStatusResponse) map[issue]bool {
 	return issues
 }
 
-// expectIssues waits until cluster health blames what a fault broke and nothing else. It adds the
-// time that this took to the description of the fault.
+// expectIssues waits until cluster health reports exactly the expected issues. It adds the duration of the wait to
+// the description of the fault.
 func (c *cluster) expectIssues(ctx context.Context, said *string, expected ...issue) error {
 	began := time.Now()
 	want := map[issue]bool{}
@@ -58,7 +58,7 @@ func (c *cluster) expectIssues(ctx context.Context, said *string, expected ...is
 	return nil
 }
 
-// expectIssueAbout waits until the text of an issue contains some words.
+// expectIssueAbout waits until an issue in cluster health contains the given text.
 func (c *cluster) expectIssueAbout(ctx context.Context, words string) error {
 	return c.expectStatus(ctx, "cluster health does not name "+words, func(s *pdpb.ClusterStatusResponse) error {
 		if !strings.Contains(strings.Join(s.Findings, "\n"), words) {

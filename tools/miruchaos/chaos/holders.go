@@ -12,15 +12,16 @@ import (
 
 const (
 	holders = 3
-	// lockKey is the same in all rounds, so its fencing numbers must rise over the whole run.
+	// lockKey is the key of the mutex. It is the same in all rounds, so the mutex's fencing numbers must rise over
+	// the whole run.
 	lockKey = "mutex"
 	// lockTTL is shorter than most faults. lockMargin can be small, because all processes share a clock.
 	lockTTL    = 1500 * time.Millisecond
 	lockMargin = 300 * time.Millisecond
 )
 
-// hold takes and releases the mutex repeatedly, until ctx ends. Sometimes it holds the mutex so long that it
-// must be renewed.
+// hold takes and releases the mutex repeatedly, until ctx ends. Sometimes it holds the mutex long enough to need a
+// renewal.
 func (o *observers) hold(ctx context.Context, r *rand.Rand) error {
 	mutex := coord.NewMutex(o.cluster.kv, lockKey, coord.Options{TTL: lockTTL, Margin: lockMargin})
 	for {

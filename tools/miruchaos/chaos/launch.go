@@ -240,7 +240,7 @@ func (c *cluster) showLogs() {
 	}
 }
 
-// logged reports whether the log of any store has some words.
+// logged reports whether the log of any store contains the given text.
 func (c *cluster) logged(words string) bool {
 	return slices.ContainsFunc(c.stores, func(p *process) bool {
 		text, err := os.ReadFile(p.spec.Log)
@@ -268,5 +268,5 @@ func (c *cluster) stop() {
 			fmt.Fprintf(c.config.Out, "stop %s: %v\n", p.name, err)
 		}
 	}
-	_ = os.RemoveAll(c.dir) // what is left is in the temporary directory
+	_ = os.RemoveAll(c.dir) // a failure only leaves files in the temporary directory
 }

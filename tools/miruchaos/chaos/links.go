@@ -74,8 +74,8 @@ func cutRouter(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return said, err
 }
 
-// isolate cuts a store off from all other stores and from the separate routers, for long enough that its
-// shards elect other leaders and take writes. Clients still reach a router in its process.
+// isolate cuts a store off from all other stores and from the separate routers, for long enough that its shards elect
+// other leaders and take writes. Clients can still reach a router that runs inside the isolated store.
 func isolate(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, others := oneOf(r, c.stores)
 	action := drawAction(r)
@@ -94,7 +94,8 @@ func isolate(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("isolated %s for %v (%s)", victim.name, length, action), err
 }
 
-// hang stops a store or the router until health names it. Its connections stay open.
+// hang pauses a store or the router with SIGSTOP until cluster health names that process. The process's connections
+// stay open.
 func hang(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, append([]*process{c.router}, c.stores...))
 	said := "stopped " + victim.name

@@ -14,13 +14,13 @@ import (
 // (watchers.go), and holders of a mutex (holders.go).
 type observers struct {
 	cluster  *cluster
-	prefix   string // of the callers' keys
+	prefix   string // the prefix of the keys that the round's workload writes
 	before   histories
 	watchers []*watcher
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	failed  chan error // the first watcher or holder that gave up
+	failed  chan error // receives the error of the first watcher or holder that gave up
 }
 
 // startObservers starts the watchers and the holders of the mutex. It returns once the first watchers have received

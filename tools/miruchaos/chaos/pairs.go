@@ -115,7 +115,8 @@ func (s *pairSite) Miructl(ctx context.Context, args []string, in io.Reader, out
 	return cmd.Run()
 }
 
-// Search reads tables and write-ahead logs. It also finds a dropped replica's writes until RocksDB deletes their log.
+// Search passes the content of each table file and write-ahead log to the callback. The writes of a dropped replica
+// are included until RocksDB deletes the log that holds them.
 func (s *pairSite) Search(dir string, visit func([]byte)) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if ext := filepath.Ext(path); err == nil && (ext == ".sst" || ext == ".log") {

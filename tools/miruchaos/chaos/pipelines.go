@@ -105,7 +105,7 @@ type sender struct {
 	finished atomic.Bool
 }
 
-// run sends pipelines until one that began after the fault's repair is acknowledged in full.
+// run sends pipelines. It stops once a pipeline that began after the fault's repair is acknowledged in full.
 func (s *sender) run(ctx context.Context, r *rand.Rand, repaired *atomic.Bool) {
 	for ctx.Err() == nil {
 		last := repaired.Load()

@@ -40,7 +40,8 @@ func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	}
 	// Some routers may survive, and so remember writes that the stores have lost.
 	routers := c.routers[r.IntN(len(c.routers)+1):]
-	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil { // all at one moment
+	// SIGSTOP halts all stores at the same moment.
+	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil {
 		return "", err
 	}
 	said, err := c.cutPower(r, c.stateful(), loss)
@@ -75,7 +76,7 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		defer close(stopped)
 		value := make([]byte, 512<<10) // 64 such values fill a memtable, which starts a new log
 		for filling.Err() == nil {
-			_ = c.put(filling, key, value) // the wait below fails if too few succeed
+			_ = c.put(filling, key, value) // the wait below fails if too few puts succeed
 		}
 	}()
 	err = launch.Await(ctx, 3*mendTakes, func(context.Context) error {

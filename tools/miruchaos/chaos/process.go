@@ -20,19 +20,19 @@ type process struct {
 	addr        string
 	metricsAddr string
 	spec        proc.Spec
-	child       *proc.Child // nil until it is started
+	child       *proc.Child // nil until the process is started
 
-	home    string     // the machine's disk
-	disk    *disk.Disk // mounted at home if a fault needs it
-	loop    *disk.Loop // mounted there instead, if the data is large
+	home    string     // the directory that stands for the machine's disk
+	disk    *disk.Disk // a FUSE disk, mounted on the home directory if a fault needs it
+	loop    *disk.Loop // an ext4 disk, mounted instead of the FUSE disk if the data is large
 	dataDir string
 
 	entry protocols.Addrs // the addresses for clients, if the process runs a router
 
-	// Of a store only.
+	// The following fields are set only for a store.
 	storeID      uint64
-	logDir       string             // its Raft log
-	firewallAddr string             // what it advertises, if a fault breaks links
+	logDir       string             // the directory of the Raft log
+	firewallAddr string             // the address that the store advertises, if a fault breaks links
 	firewall     *firewall.Firewall // listens at firewallAddr
 	workers      *rand.Rand         // if set, draws --workers for each start
 	supervised   bool               // the process may exit, and a supervisor owns the field child
@@ -80,7 +80,7 @@ func (p *process) powerOff() (err error) {
 	if p.child == nil {
 		return nil
 	}
-	_ = p.child.Signal(syscall.SIGKILL) // fails if it has ended
+	_ = p.child.Signal(syscall.SIGKILL) // fails if the process has already exited
 	if p.disk != nil {
 		err = p.disk.PowerOff()
 	}

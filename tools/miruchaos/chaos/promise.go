@@ -62,9 +62,9 @@ type promise struct {
 
 	mu      sync.Mutex
 	routes  []*pdpb.Route
-	outages map[string]*verdict.Outage // by probe
+	outages map[string]*verdict.Outage // keyed by the probe's name
 	broken  error
-	// transactionsPaused is set between pauseTransactions and its resume.
+	// transactionsPaused is set while pauseTransactions has stopped the probe of transactions.
 	transactionsPaused bool
 }
 
@@ -104,8 +104,8 @@ func (p *promise) stop() {
 	_ = p.pd.Close()
 }
 
-// pauseTransactions stops the probe of transactions until resume is called. While that probe runs, some shard
-// nearly always holds the commit record of an unfinished transaction.
+// pauseTransactions stops the probe of transactions until the returned function is called. While that probe runs,
+// some shard nearly always holds the commit record of an unfinished transaction.
 func (p *promise) pauseTransactions() (resume func()) {
 	set := func(paused bool) {
 		p.mu.Lock()

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// During one in stopOdds repairs, the test also stops a store. The other repairs run undisturbed, to show that a
-	// repair finishes without a restart.
+	// stopOdds says how often the test also stops a store during a repair: in one of this many repairs. The other
+	// repairs run undisturbed, to show that a repair finishes without a restart.
 	stopOdds = 3
 	// These say for how long the test keeps asking ok-to-stop: during a repair, and while a fault lasts.
 	askDuringRepair = 5 * time.Second

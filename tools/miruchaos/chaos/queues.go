@@ -24,8 +24,8 @@ const queueNamespace = "queues"
 // without a timeout must empty the queues. Then each element must have come out once.
 type queues struct {
 	cluster *cluster
-	counts  map[string]verdict.QueueCounts // by kind
-	reads   int                            // of hashes
+	counts  map[string]verdict.QueueCounts // the counts for each kind of queue
+	reads   int                            // the number of reads of the large hashes
 }
 
 // runQueues is Run with the queues as the workload.
@@ -84,7 +84,7 @@ func (q *queues) add(g *workerGroup) (round verdict.QueueCounts) {
 		q.counts[each.Name] = sum
 		round.Add(each.verdict.Counts())
 	}
-	reads, _ := g.hashVerdict.Result() // the round has checked it
+	reads, _ := g.hashVerdict.Result() // the round has already checked the error
 	q.reads += reads
 	return round
 }

@@ -27,9 +27,9 @@ type workerGroup struct {
 
 	elements atomic.Int64 // the number of the latest element
 	found    atomic.Pointer[Found]
-	failure  atomic.Pointer[error] // the latest
-	// finishing is set once the fault is repaired, and asks the workers to stop. unfinished counts the workers
-	// that have not stopped yet.
+	failure  atomic.Pointer[error] // the error of the latest failed call
+	// finishing is set once the fault is repaired, and asks the workers to stop. The field unfinished counts the
+	// workers that have not stopped yet.
 	finishing  atomic.Bool
 	unfinished atomic.Int64
 
@@ -46,8 +46,8 @@ type queue struct {
 type habit int
 
 const (
-	patient habit = iota // without a timeout, until the round ends
-	hasty                // with a short timeout, which often ends while a pop is in flight
+	patient habit = iota // waits without a timeout, until the round ends
+	hasty                // waits with a short timeout, which often ends while a pop is in flight
 	leaving              // disconnects instead of timing out
 )
 
@@ -57,7 +57,7 @@ const (
 	// mostPadding is the largest padding of an element. It exceeds the size from which a collection stores a value
 	// in a node of its own.
 	mostPadding = 400
-	// shortWaitMs bounds the wait of hasty and leaving consumers.
+	// shortWaitMs bounds the wait of the consumers that time out or disconnect.
 	shortWaitMs = 60
 	// readsUntilTrusted is more reads of an unchanged key than a router needs to trust its cache (X29).
 	readsUntilTrusted = 40
@@ -106,8 +106,8 @@ func (g *workerGroup) stop() {
 	}
 }
 
-// repeat starts a worker that makes one call after another. Its last call begins after the repair
-// and succeeds. Its pause grows with the call's duration, so that a slow machine is not flooded.
+// repeat starts a worker that makes one call after another. The worker stops once a call that began after the fault's
+// repair has succeeded. The pause after a call grows with the call's duration, so that a slow machine is not flooded.
 func (g *workerGroup) repeat(ctx context.Context, source *rand.Rand, call func(context.Context, *rand.Rand) error) {
 	r := rand.New(rand.NewPCG(source.Uint64(), 0))
 	g.unfinished.Add(1)
@@ -136,7 +136,7 @@ func (g *workerGroup) note(r *rand.Rand, err error) {
 		g.found.CompareAndSwap(nil, &Found{err.Error()})
 	}
 	g.failure.Store(&err)
-	sleepRandom(r, 20, 20) // a router that is down refuses at once
+	sleepRandom(r, 20, 20) // avoids a busy loop while a router is down
 }
 
 // produce pushes one element, or now and then a burst unless the consumers lag.
@@ -164,8 +164,8 @@ func in(call string, err error) error {
 	return fmt.Errorf("in %s: %w", call, err)
 }
 
-// startConsumer starts a worker that takes and finishes elements. Only consumers without a timeout go on after
-// the repair. The others would empty the queue, and so hide a blocked consumer that is never woken.
+// startConsumer starts a worker that takes and finishes elements. Only consumers without a timeout go on after the
+// fault's repair. The other consumers would empty the queue, and so hide a blocked consumer that is never woken.
 func (g *workerGroup) startConsumer(ctx context.Context, source *rand.Rand, q *queue, router int, h habit) {
 	r, number := rand.New(rand.NewPCG(source.Uint64(), 0)), len(g.routers)*int(h)+router
 	c := &protocols.Consumer{
@@ -338,7 +338,7 @@ func (g *workerGroup) contents(ctx context.Context, q *queue) (protocols.Content
 	return contents, err
 }
 
-// checkQueues compares what is left in each queue with the calls, after stopCalls.
+// checkQueues compares what is left in each queue with the recorded calls. Call stopCalls first.
 func (g *workerGroup) checkQueues(ctx context.Context) error {
 	for _, q := range g.queues {
 		var left protocols.Contents

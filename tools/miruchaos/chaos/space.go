@@ -36,8 +36,8 @@ func diskFull(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return "filled the disk of " + victim.name + " at once", err
 }
 
-// fillUntilExit leaves freeBytes on a store's disk and waits for the store to exit. It then frees the disk,
-// restarts the store, and returns how it had exited.
+// fillUntilExit fills a store's disk until only the given number of bytes is free, and waits for the store to exit.
+// It then frees the disk, restarts the store, and returns how the store had exited.
 func fillUntilExit(ctx context.Context, store *process, freeBytes int64) (how string, err error) {
 	if err := store.disk.Fill(freeBytes); err != nil {
 		return "", err

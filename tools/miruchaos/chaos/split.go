@@ -18,9 +18,9 @@ const (
 	// mostShards is the number of shards at which the test stops splitting, so that long runs stay within the stores'
 	// replica limit.
 	mostShards = 64
-	// splitsPerRound bounds the splits that begin beside one fault.
+	// splitsPerRound bounds the splits that begin during one fault.
 	splitsPerRound = 3
-	// One in cancelEvery splits is cancelled at a random moment.
+	// cancelEvery says how often a split is cancelled at a random moment: one in this many splits is.
 	cancelEvery = 5
 )
 
@@ -108,9 +108,11 @@ func (c *cluster) keepSplitting(ctx context.Context, pd *pdclient.Client, r *ran
 		}
 		begun++
 		if r.IntN(cancelEvery) == 0 {
-			_ = pd.Placement().CancelOperator(ctx, &pdpb.CancelOperatorRequest{Shard: parent}) // it may have ended
+			// The cancellation fails if the split has already ended.
+			_ = pd.Placement().CancelOperator(ctx, &pdpb.CancelOperatorRequest{Shard: parent})
 		}
-		_ = launch.Await(ctx, 5*time.Second, func(ctx context.Context) error { return noSplitRuns(ctx, pd) }) // the fault may hold it up
+		// A timeout is no error here, because the fault may delay the split.
+		_ = launch.Await(ctx, 5*time.Second, func(ctx context.Context) error { return noSplitRuns(ctx, pd) })
 	}
 	return begun
 }

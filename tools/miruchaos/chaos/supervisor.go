@@ -21,7 +21,7 @@ type supervisor struct {
 	running  sync.WaitGroup
 
 	mu  sync.Mutex
-	err error // of a restart
+	err error // the error of a failed restart
 }
 
 func supervise(ctx context.Context, store *process) *supervisor {
@@ -62,7 +62,7 @@ func (s *supervisor) whileDown(signal syscall.Signal, do func() error) error {
 	if s.err != nil {
 		return s.err
 	}
-	if s.store.child.Signal(signal) != nil { // it has just exited by itself
+	if s.store.child.Signal(signal) != nil { // the store has just exited by itself
 		s.restarts.Add(1)
 	}
 	select {

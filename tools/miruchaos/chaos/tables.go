@@ -57,7 +57,7 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 		if len(tables) == 0 {
 			continue
 		}
-		supervisor := supervise(ctx, victim) // a compaction that meets the damage first stops the store
+		supervisor := supervise(ctx, victim) // the store exits if a compaction is the first to read the damage
 		err = c.expect(ctx, "the replica is not rebuilt", func(ctx context.Context) error {
 			err := c.searchReplica(ctx, route, store, ballastPrefix, c.ballast)
 			if errors.Is(err, errIncomplete) {
@@ -75,9 +75,9 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	return said, errors.New("no scan met a damaged table, so nothing is known")
 }
 
-// writeBallast writes the ballast keys, once in a run. It rewrites the lowest key after each of them, so that
-// every flushed table file begins with that key. Only a compaction then makes a file that begins within the
-// ballast.
+// writeBallast writes the large values that fill several table files (the ballast), once in a run. After each value
+// it rewrites the ballast's lowest key, so that every flushed table file begins with that key. Only a compaction can
+// then make a file that begins within the ballast.
 func (c *cluster) writeBallast(ctx context.Context) error {
 	source := rand.NewChaCha8([32]byte{})
 	for len(c.ballast) < ballastKeys {

@@ -131,7 +131,7 @@ func (c *cluster) histories(ctx context.Context) (histories, error) {
 	return h, launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		list, err := pd.ListShards(ctx)
 		for _, s := range list.GetShards() {
-			if s.Shard.GetGeneration() > 0 { // not a child whose split is unfinished
+			if s.Shard.GetGeneration() > 0 { // skips the children of an unfinished split
 				h.newestLoss[s.Shard.Id] = s.Shard.GetFormation().NewestLoss()
 				h.parents[s.Shard.Id] = s.Shard.Parent
 			}
@@ -140,7 +140,8 @@ func (c *cluster) histories(ctx context.Context) (histories, error) {
 	})
 }
 
-// lostSince reports whether a recovery has reported a possible loss of writes between the earlier record and h.
+// lostSince reports whether any recovery has reported a possible loss of writes since the given earlier record was
+// taken.
 func (h histories) lostSince(before histories) (lost bool) {
 	for shard, loss := range h.newestLoss {
 		_, existed := before.newestLoss[shard]

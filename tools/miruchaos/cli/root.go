@@ -80,7 +80,7 @@ func newRoot(began *bool) *cobra.Command {
 	return root
 }
 
-// binDir is where this binary lies, with its siblings.
+// binDir returns the directory of this binary, where the project's other binaries are expected too.
 func binDir() string {
 	path, err := os.Executable()
 	if err != nil {

@@ -36,7 +36,7 @@ type Disk struct {
 	responses *json.Decoder
 }
 
-// Mount mounts an empty disk at dir. It starts the given command, which must call Serve for dir.
+// Mount mounts an empty disk on a directory. It starts the given command, which must call Serve for that directory.
 func Mount(dir string, server *exec.Cmd) (*Disk, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -65,10 +65,10 @@ func Mount(dir string, server *exec.Cmd) (*Disk, error) {
 	return d, nil
 }
 
-// PowerOff fails all syncs from now on, stalled ones too.
+// PowerOff makes all syncs fail from now on, including the syncs that are blocked.
 func (d *Disk) PowerOff() error { return d.do(request{Op: opPowerOff}) }
 
-// PowerOn mounts what survives the loss. No file may be open.
+// PowerOn discards the unsynced changes that the given Loss selects, and mounts the disk again. No file may be open.
 func (d *Disk) PowerOn(loss Loss, seed uint64) error {
 	return d.do(request{Op: opPowerOn, Loss: loss, Seed: seed})
 }
@@ -111,7 +111,7 @@ func (d *Disk) Close() error {
 	d.requests.Close()
 	err := d.server.Wait()
 	if err != nil {
-		_ = syscall.Unmount(d.dir, syscall.MNT_DETACH) // fails if the server did it
+		_ = syscall.Unmount(d.dir, syscall.MNT_DETACH) // fails if the server has already unmounted the disk
 	}
 	return err
 }

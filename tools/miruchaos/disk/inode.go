@@ -19,13 +19,13 @@ type inode struct {
 	size, syncedSize int64
 	pages            map[int64]*page // nil is a page of zeros
 	syncedPages      map[int64]*page // former content of the pages changed since the last sync
-	badPages         []int64         // unreadable until they are written
+	badPages         []int64         // the pages that are unreadable until they are written
 
 	entries names
-	undo    []names // one for each change since the last sync
+	undo    []names // the former entries, for each change of the directory since the last sync
 }
 
-// names are entries of a directory. In a change, nil removes the entry.
+// names maps the entries of a directory to their inodes. Passed to inode.change, a nil inode removes the entry.
 type names map[string]*inode
 
 func newInode(number uint64, mode uint32) *inode {
@@ -96,8 +96,8 @@ func (n *inode) sync() {
 	n.syncedSize, n.syncedPages, n.undo = n.size, map[int64]*page{}, nil
 }
 
-// cut simulates a power cut. It calls the given function for the inode, and then for each inode that is still below
-// it.
+// cut simulates a power cut. It calls the given function for this inode, and then recursively for the directory
+// entries that have survived.
 func (n *inode) cut(lose func(*inode)) {
 	lose(n)
 	n.truncate(n.size)

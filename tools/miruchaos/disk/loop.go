@@ -18,7 +18,7 @@ type Loop struct{ dir string }
 // writes neither its dirty pages nor its journal.
 const shutdownRequest, withoutFlush = 0x8004587d, 2
 
-// MountLoop mounts an empty file system at dir. Its image lies beside dir.
+// MountLoop mounts an empty file system on a directory. The image file lies beside that directory.
 func MountLoop(dir string, bytes uint64) (*Loop, error) {
 	l := &Loop{dir}
 	if err := os.MkdirAll(dir, 0o700); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node presents an inode to the kernel for one mount. The kernel has checked that
-// names exist, or do not, before it asks for a change. It also handles locks.
+// node presents an inode to the kernel for one mount. Before the kernel asks for a change, it has already checked
+// whether the names involved exist. The kernel also handles file locks.
 type node struct {
 	fs.Inode
 	volume *volume
@@ -147,7 +147,7 @@ func (n *node) Read(_ context.Context, _ fs.FileHandle, into []byte, offset int6
 	}
 	data, errno := n.volume.read(n.inode, into, offset)
 	if errno != 0 {
-		return nil, errno // with a result, the library would drop the error
+		return nil, errno // go-fuse would ignore the error if the result were not nil
 	}
 	return fuse.ReadResultData(data), 0
 }

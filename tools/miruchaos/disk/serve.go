@@ -47,8 +47,8 @@ type server struct {
 	fuse   *fuse.Server // nil while nothing is mounted
 }
 
-// Serve answers the requests of a Disk for the mount point dir. It unmounts when
-// the input ends, so also when the controlling process dies.
+// Serve answers the requests of a Disk for the given mount point. It unmounts when the input ends, which also happens
+// when the controlling process dies.
 func Serve(dir string, in io.Reader, out io.Writer) error {
 	s := &server{dir: dir, volume: newVolume()}
 	requests, responses := json.NewDecoder(in), json.NewEncoder(out)
@@ -95,14 +95,14 @@ func (s *server) apply(r request) response {
 		if err := v.spoil(r.File, r.Offset); err != nil {
 			return response{Error: err.Error()}
 		}
-	case opStatus: // only the response
+	case opStatus: // changes nothing; the response carries the status
 	}
 	return response{Stalled: v.stalled, Hits: v.hits}
 }
 
 // mount mounts the volume. It avoids fs.Mount, which opens a file of the new mount and could so deadlock this process.
 func (s *server) mount() error {
-	cached := time.Hour // all changes pass through the kernel
+	cached := time.Hour // the kernel sees every change, so its caches stay valid
 	options := &fs.Options{
 		EntryTimeout: &cached, AttrTimeout: &cached,
 		MountOptions: fuse.MountOptions{Name: "miruchaos", DirectMount: true, DisableXAttrs: true, DisableSplice: true, MaxWrite: 1 << 20},

@@ -16,7 +16,7 @@ const (
 	Reads Calls = 1 << iota
 	Writes
 	Syncs
-	Opens // of existing files
+	Opens // calls that open existing files
 )
 
 // Trouble makes some calls hang, take longer or fail. The zero value is a good disk.
@@ -27,9 +27,9 @@ type Trouble struct {
 	// Once limits the fault to the first call that the disk counts in Hits.
 	Once bool
 
-	Hang  bool // until the next trouble is set, or the power goes off
+	Hang  bool // calls block until the next SetTrouble or PowerOff
 	Delay time.Duration
-	Fail  bool // with EIO
+	Fail  bool // calls fail with EIO
 }
 
 func (t Trouble) covers(call Calls, n *node) bool {
@@ -40,7 +40,8 @@ func (t Trouble) covers(call Calls, n *node) bool {
 	return matches || t.Files == ""
 }
 
-// suffer applies the trouble to one call. It releases the lock while the call waits.
+// suffer applies the injected fault to one call, which may then hang, be delayed or fail. It releases the lock while
+// the call waits.
 func (v *volume) suffer(call Calls, n *node) syscall.Errno {
 	t := v.trouble
 	if !t.covers(call, n) || t.Once && v.hits > 0 {

@@ -24,8 +24,8 @@ type volume struct {
 	trouble Trouble
 	hits    int // calls that met the trouble, a bad page or a full disk
 
-	// olderLog and newerLog are the two newest write-ahead logs of RocksDB. If armed is set, and newerLog is written
-	// while olderLog is unsynced, the syncs of both files stall.
+	// olderLog and newerLog are the two newest write-ahead logs of RocksDB. If the field armed is set, and newerLog
+	// is written while olderLog is unsynced, the syncs of both files stall.
 	olderLog, newerLog *inode
 	armed, stalled     bool
 }
@@ -36,7 +36,7 @@ func newVolume() *volume {
 	return v
 }
 
-// lock is used as defer v.lock()().
+// lock locks the volume, and returns the function that unlocks it. Use it as defer v.lock()().
 func (v *volume) lock() (unlock func()) {
 	v.mu.Lock()
 	return v.mu.Unlock

@@ -39,7 +39,7 @@ type conn struct {
 	dropped atomic.Bool
 }
 
-// Listen forwards the connections to addr to the server until Close.
+// Listen listens on the first address, and forwards each connection to the server's address until Close is called.
 func Listen(ctx context.Context, addr, server string) (*Firewall, error) {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp4", addr)
 	if err != nil {
@@ -154,7 +154,7 @@ func (c *conn) forward(addr string) {
 	var responses sync.WaitGroup
 	responses.Go(func() {
 		_, _ = io.Copy(filter{c, c.client}, server)
-		if !c.dropped.Load() { // otherwise the client must not learn of the end either
+		if !c.dropped.Load() { // a client whose bytes are dropped must not see the server close
 			_ = c.client.Close()
 		}
 	})
@@ -164,7 +164,7 @@ func (c *conn) forward(addr string) {
 }
 
 func (c *conn) reset() {
-	_ = c.client.SetLinger(0) // fails if it is closed already
+	_ = c.client.SetLinger(0) // fails if the connection is closed already
 	_ = c.client.Close()
 }
 

@@ -12,8 +12,8 @@ import (
 type Transfer struct {
 	From, To, Counter string
 	Amount            int64
-	// Close asks to move the whole balance instead, and to delete From. Tellers that do not read
-	// the balance ignore it.
+	// Close asks to move the whole balance instead of Amount, and to delete the account From. A Teller that does not
+	// read the balance ignores this field.
 	Close bool
 }
 
@@ -21,7 +21,7 @@ type Transfer struct {
 // matches history.ErrRefused had no effect.
 type Teller struct {
 	Name string
-	// Read returns the balances of one moment.
+	// Read returns the balances that the keys had at one moment.
 	Read func(ctx context.Context, keys []string) ([]int64, error)
 	// A teller has either Transfer or Overwrite. Overwrite sets the balances of all keys, or deletes the keys if
 	// it gets no balances.
@@ -69,7 +69,7 @@ var ErrMalformed = errors.New("the response is malformed")
 // errConflict means that the balances changed between a teller's read and its write.
 var errConflict = refused{errors.New("the balances have changed")}
 
-// amount returns how much to move, given the balance of From.
+// amount returns how much to move, given the balance of the paying account.
 func (t Transfer) amount(balance int64) int64 {
 	if t.Close {
 		return balance

@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// txnTeller reads with a Txn of gets, and writes with one that compares the versions.
+// txnTeller returns a bank client that reads with a Txn of gets, and writes with a Txn that compares the keys'
+// versions.
 func (d grpcClient) txnTeller() Teller {
 	return Teller{Name: "Txn", Transfer: d.transferByTxn, Read: func(ctx context.Context, keys []string) ([]int64, error) {
 		_, balances, err := d.readByTxn(ctx, keys)

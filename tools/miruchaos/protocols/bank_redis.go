@@ -7,7 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// watchTeller reads with a MULTI of GETs, and writes with WATCH and MULTI.
+// watchTeller returns a bank client that reads with a MULTI of GETs, and writes with WATCH and MULTI.
 func (d redisClient) watchTeller() Teller {
 	return Teller{Name: "MULTI", Read: d.readByMulti, Transfer: d.transferByMulti}
 }

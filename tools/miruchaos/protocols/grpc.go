@@ -50,7 +50,7 @@ func (d grpcClient) ask(ctx context.Context, in history.Input) (history.Output, 
 	case history.Exchange:
 		w, err := d.kv.Put(ctx, key, number(in.Value), client.ReturnPrevious())
 		return wasThere(w, err)
-	case history.Put, history.Create, history.Replace, history.Swap: // below
+	case history.Put, history.Create, history.Replace, history.Swap: // handled after the switch
 	}
 	w, err := d.kv.Put(ctx, key, number(in.Value), condition(in)...)
 	out := history.Output{Held: w.Applied, Version: w.Version}

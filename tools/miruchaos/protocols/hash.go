@@ -28,7 +28,7 @@ const (
 	Recreate                     // DEL and HSET
 	Delete                       // DEL
 	SetAndClear                  // SET of a string, and DEL
-	HashWrites                   // their number
+	HashWrites                   // the number of kinds of write
 )
 
 // Deletes reports whether the write leaves no hash.
@@ -70,7 +70,8 @@ local values = {}
 for i = 0, ARGV[1] - 1 do values[#values + 1] = redis.call('HGET', KEYS[1], 'field' .. i) or nil end
 return values`)
 
-// Sample reads some fields in a script, for which the router fetches their nodes one by one.
+// Sample reads some fields in a Lua script. To run the script, the router fetches the tree nodes of these fields one
+// by one.
 func (h Hash) Sample(ctx context.Context, r Redis) ([]string, error) {
 	values, err := sampleFields.Run(ctx, r.client, []string{string(h)}, SampledFields).StringSlice()
 	return values, classify(err)

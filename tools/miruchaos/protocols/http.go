@@ -92,7 +92,7 @@ func (d httpClient) request(ctx context.Context, in history.Input) (*http.Reques
 			method, body = http.MethodPost, batchOf(in)
 			path = d.base + "/v1/batch"
 		}
-	case history.Put, history.Create, history.Replace, history.Exchange: // PUT
+	case history.Put, history.Create, history.Replace, history.Exchange: // these use the default method, PUT
 	}
 	if in.Call == history.Exchange || in.Call == history.Take {
 		ask.Set("return_previous", "true")
@@ -147,12 +147,12 @@ type responseBody struct {
 	Error   *failureAnswer `json:"error"`
 }
 
-// failureAnswer is a failure in the words of docs/reference/errors.md.
+// failureAnswer is the error in an HTTP response. docs/reference/errors.md lists its kinds and reasons.
 type failureAnswer struct{ Kind, Reason, Message string }
 
 func (f *failureAnswer) Error() string { return fmt.Sprintf("%s %s: %s", f.Kind, f.Reason, f.Message) }
 
-// outputOf parses a response. A malformed one means an unknown outcome.
+// outputOf parses a response. If the response is malformed, the call's outcome is unknown.
 func outputOf(in history.Input, body []byte) (history.Output, error) {
 	var s responseBody
 	if err := json.Unmarshal(body, &s); err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// CreateInOrder sends one pipeline that creates the keys in order. kind chooses the command for the nth key.
-// The result says which commands were acknowledged.
+// CreateInOrder sends one pipeline that creates the keys in order. The callback chooses the command for each key. The
+// result says which commands were acknowledged.
 func (r Redis) CreateInOrder(ctx context.Context, keys []string, kind func(nth int) int) (acknowledged []bool) {
 	p := r.client.Pipeline()
 	last := make([]redis.Cmder, len(keys))
@@ -21,7 +21,7 @@ func (r Redis) CreateInOrder(ctx context.Context, keys []string, kind func(nth i
 	return acknowledged
 }
 
-// creations are the ways to create a key. Each returns the command whose reply acknowledges it.
+// creations lists the ways to create a key. Each function returns the command whose reply acknowledges the creation.
 var creations = []func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder{
 	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder { return p.Set(ctx, key, 1, 0) },
 	func(ctx context.Context, p redis.Pipeliner, key string) redis.Cmder { return p.HSet(ctx, key, "f", 1) },

@@ -41,7 +41,7 @@ type queueCommands interface {
 	contents(ctx context.Context, c *redis.Client) (Contents, error)
 }
 
-// Element is what a producer pushes. Numbers are unique, and rise with each of a producer's elements.
+// Element is what a producer pushes. The field Number is unique, and rises with each of a producer's elements.
 type Element struct {
 	Number int64
 	Text   string
@@ -89,7 +89,8 @@ func (q Queue) Contents(ctx context.Context, r Redis) (Contents, error) {
 	return contents, classify(err)
 }
 
-// classify marks refusals, and the error replies that no fault explains.
+// classify marks an error as refused if the call surely had no effect, and as ErrMalformed if it is a reply that no
+// fault explains.
 func classify(err error) error {
 	var reply redis.Error
 	switch {

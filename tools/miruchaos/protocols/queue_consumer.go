@@ -110,10 +110,10 @@ func (c *Consumer) routerLives() bool {
 	return err == nil
 }
 
-// Close closes the connections. The next take opens new ones.
+// Close closes the connections. The next call of Take connects again.
 func (c *Consumer) Close() {
 	if c.client != nil {
-		_ = c.client.Close() // the takes have reported every failure
+		_ = c.client.Close() // Take has already reported every failure
 	}
 	if c.conn != nil {
 		_ = c.conn.Close()

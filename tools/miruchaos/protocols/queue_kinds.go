@@ -88,7 +88,7 @@ func (q sortedSet) contents(ctx context.Context, c *redis.Client) (Contents, err
 	return Contents{Waiting: waiting}, err
 }
 
-// movingList holds the taken elements in a second list.
+// movingList is a queue in a list. Taking an element moves it to a second list.
 type movingList struct {
 	implicit
 	waiting, held string
@@ -190,14 +190,14 @@ func (q stream) contents(ctx context.Context, c *redis.Client) (contents Content
 	return contents, nil
 }
 
-// jobs works as job libraries do. Each job is a hash, whose key the scripts derive from its ID. The
-// ID is in a set, and moves from a list to a sorted set.
+// jobs is a queue that works as job libraries do. Each job is a hash, whose key the scripts derive from the job's ID.
+// A set holds all IDs. An ID waits in a list, and moves to a sorted set when the job is taken.
 type jobs struct {
 	implicit
 	prefix string
 }
 
-// The scripts get the keys of jobs.keys, and the prefix as their first argument.
+// These scripts get the result of jobs.keys as KEYS, and the queue's key prefix as ARGV[1].
 var (
 	addJobs = redis.NewScript(`
 for i = 2, #ARGV, 2 do

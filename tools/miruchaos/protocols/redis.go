@@ -77,7 +77,7 @@ func (d redisClient) ask(ctx context.Context, in history.Input) (history.Output,
 	case history.Increment:
 		sum, err := d.client.IncrBy(ctx, in.Key, in.Value).Result()
 		return history.Output{Held: true, Value: sum}, err
-	case history.Put, history.Create, history.Replace, history.Swap: // below
+	case history.Put, history.Create, history.Replace, history.Swap: // handled after the switch
 	}
 	args := redis.SetArgs{Mode: map[history.Call]string{history.Create: "NX", history.Replace: "XX"}[in.Call]}
 	err := d.client.SetArgs(ctx, in.Key, value, args).Err()

@@ -10,9 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// Transactional returns clients that share the connections of c and make each call as a read and
-// a plain write inside a transaction. Their histories are linearizable only if transactions are
-// isolated.
+// Transactional returns clients that share the given client's connections, and make each call as a read and a plain
+// write inside a transaction. Their histories are linearizable only if transactions are isolated.
 func Transactional(c Client) []history.Client {
 	switch c := c.(type) {
 	case grpcClient:
@@ -87,7 +86,7 @@ func (d watchClient) Ask(ctx context.Context, in history.Input) (out history.Out
 
 type scriptClient redisClient
 
-// callScript makes any call and returns the former value.
+// callScript performs any history.Call on a key, and returns the key's former value.
 var callScript = redis.NewScript(`
 local call, value, from = ARGV[1], ARGV[2], ARGV[3]
 local old = redis.call('GET', KEYS[1])

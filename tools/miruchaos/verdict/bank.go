@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// CheckSum checks that the balances from one read of all accounts add up to capital. Transactions only move money
-// between accounts, so any other sum means that the read saw only part of a transaction.
+// CheckSum checks that the balances from one read of all accounts add up to the given total. Transactions only move
+// money between accounts, so any other sum means that the read saw only part of a transaction.
 func CheckSum(capital int64, accounts []string, balances []int64) error {
 	var sum int64
 	for _, b := range balances {
@@ -25,9 +25,9 @@ func CheckSum(capital int64, accounts []string, balances []int64) error {
 	return fmt.Errorf("the balances add up to %d, not %d: %s", sum, capital, strings.Join(all, " "))
 }
 
-// Ledger counts the outcomes of one caller's transfers, each of which also adds one to that
-// caller's counter. It finds what the sum cannot: whole transfers that were lost, applied twice,
-// or applied although they were refused.
+// Ledger counts the outcomes of one caller's transfers, each of which also adds one to that caller's counter. It
+// finds errors that leave the sum of the balances right: whole transfers that were lost, applied twice, or applied
+// although they were refused.
 type Ledger history.Counts
 
 // Note records the outcome of a transfer.
@@ -42,7 +42,8 @@ func (l *Ledger) Note(err error) {
 	}
 }
 
-// Check compares the counter with the outcomes. With mayLose, acknowledged transfers may be missing.
+// Check compares the caller's counter with the recorded outcomes. If the argument mayLose is true, acknowledged
+// transfers may be missing.
 func (l *Ledger) Check(counter int64, mayLose bool) error {
 	if counter > int64(l.Acknowledged+l.Unknown) || counter < int64(l.Acknowledged) && !mayLose {
 		return fmt.Errorf("%d transfers took effect, but %d were acknowledged, %d unknown and %d refused", counter, l.Acknowledged, l.Unknown, l.Refused)

@@ -19,7 +19,7 @@ type NamespaceScan struct {
 
 type scanned struct{ keys, expiring, bytes uint64 }
 
-// Add counts one key, given with its namespace prefix. bytes is the size of its value or its elements.
+// Add counts one key, given with its namespace prefix. The argument bytes is the size of the key's value or elements.
 func (s *NamespaceScan) Add(key []byte, bytes int, expires bool) {
 	sums := []*scanned{&s.total}
 	if db, _, ok := s.Namespace.Split(key); ok {

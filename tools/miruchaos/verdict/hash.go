@@ -14,7 +14,7 @@ import (
 type Hash struct {
 	mu     sync.Mutex
 	writes []*hashWrite // write n is at index n-1
-	// floor is the newest write that was acknowledged or read.
+	// floor is the number of the newest write that was acknowledged or read.
 	floor int
 	reads int
 	found error // the first violation
@@ -76,8 +76,9 @@ func (h *Hash) Read(fields int, read func() ([]string, error)) error {
 	return nil
 }
 
-// mayShow reports whether a read may return the write with this number. floor is the newest write that was
-// known when the read began. A write with an unknown outcome may take effect late.
+// mayShow reports whether a read may return the write with the given number. The argument floor is the number of the
+// newest write that was known when the read began. A write with an unknown outcome may always be returned, because it
+// may take effect late.
 func (h *Hash) mayShow(floor, number int) bool {
 	outcome := h.writes[number-1].outcome
 	return outcome == unknown || outcome == acknowledged && number >= floor

@@ -21,7 +21,7 @@ type Mirror struct {
 	counterPrefix string
 
 	mu        sync.Mutex
-	keys      map[string]entry // nil before the first state
+	keys      map[string]entry // nil until the watch begins to send the initial state
 	ready     bool
 	counts    Counts
 	violation error
@@ -36,12 +36,13 @@ type entry struct {
 
 // Counts says what a mirror has seen.
 type Counts struct {
-	Changes int // after a complete state
+	Changes int // the changes received after the initial state was complete
 	// HistoryGone counts how often the watch began again with a full state, after it had received a complete one.
 	HistoryGone int
 }
 
-// NewMirror returns an empty Mirror. The keys with counterPrefix must only ever be incremented by one.
+// NewMirror returns an empty Mirror. The keys with the given prefix are counters, and must only ever be incremented
+// by one.
 func NewMirror(counterPrefix string) *Mirror { return &Mirror{counterPrefix: counterPrefix} }
 
 // Apply checks and applies the next event. The watch must have asked for the initial state, and all values
@@ -115,7 +116,7 @@ func (m *Mirror) Counts() Counts {
 
 var errIncomplete = errors.New("its state is not complete")
 
-// Ready returns an error unless the state is complete.
+// Ready returns an error until the mirror has received the watch's complete initial state.
 func (m *Mirror) Ready() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

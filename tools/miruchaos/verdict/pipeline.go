@@ -5,14 +5,14 @@ import (
 	"sync"
 )
 
-// Pipeline checks that the commands of one pipeline took effect in their order. Each creates a key
-// that nothing deletes.
+// Pipeline checks that the commands of one pipeline took effect in their order. Each command creates a key that
+// nothing deletes.
 //
-// A command may fail, and its reply may be lost, so an absent key proves nothing yet. But if it was
-// absent after the key of a later command was seen, it must stay absent for ever.
+// A command may fail, and its reply may be lost, so an absent key alone proves nothing. But a key that was absent
+// after the key of a later command was seen must stay absent for ever.
 type Pipeline struct {
 	Keys []string
-	// Acknowledged has the commands that have succeeded.
+	// Acknowledged says for each command whether it has succeeded.
 	Acknowledged []bool
 
 	mu sync.Mutex

@@ -23,7 +23,7 @@ type Queue struct {
 	mu       sync.Mutex
 	elements map[string]*element
 	inOrder  []*element
-	taken    map[int][]*element // by consumer
+	taken    map[int][]*element // the elements that each consumer has got, in order
 	counts   QueueCounts
 	found    error // the first violation
 }
@@ -63,7 +63,7 @@ type outcome int
 
 const (
 	notSent outcome = iota
-	unknown         // also while it is in flight
+	unknown         // also the outcome of a call that is still in flight
 	acknowledged
 	refused
 )
@@ -78,7 +78,7 @@ func outcomeOf(err error) outcome {
 	return unknown
 }
 
-// firstWord leaves out the padding of a value.
+// firstWord returns a value up to its first space, which leaves out the padding.
 func firstWord(text string) string {
 	word, _, _ := strings.Cut(text, " ")
 	return word
@@ -146,7 +146,7 @@ func (q *Queue) Finished(text string, removed bool, err error) {
 	defer q.mu.Unlock()
 	e := q.elements[text]
 	if e == nil {
-		return // Took has reported it
+		return // the method Took has already reported the unknown element
 	}
 	e.finish = outcomeOf(err)
 	if err == nil && !removed {
@@ -184,8 +184,8 @@ func (q *Queue) Backlog() (elements int) {
 	return elements
 }
 
-// Check takes the contents of the queue at one moment after the last call, and returns the first
-// violation.
+// Check compares the recorded calls with the queue's contents, and returns the first violation. The contents must
+// have been read at one moment after the last call.
 func (q *Queue) Check(waiting, held []string) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()

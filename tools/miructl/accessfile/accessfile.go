@@ -1,6 +1,6 @@
-// Package accessfile reads and writes an export: the JSON form of users, roles, namespaces and quotas.
-// miructl auth export prints one, auth import reads one, and a backup stores its users and namespaces as exports.
-// The package only converts. Whether a policy is valid is decided by internal/security/access.
+// Package accessfile reads and writes an export: the JSON form of users, roles, namespaces and quotas. `miructl auth
+// export` prints an export, and `miructl auth import` reads it. A backup stores its users and namespaces in the same
+// form. The package only converts; internal/security/access decides whether a policy is valid.
 package accessfile
 
 import (
@@ -52,8 +52,8 @@ func Encode(p *pdpb.AccessPolicy) ([]byte, error) {
 	})
 }
 
-// Decode parses an export, and calls warn for each grant that may not mean what its author intended.
-// It refuses a grant that states no scope, except in an export of release 0.2.
+// Decode parses an export. It passes a warning to the callback for each grant that may not mean what its author
+// intended. It refuses a grant that states no scope, except in an export of release 0.2.
 func Decode(text []byte, warn func(string)) (*pdpb.AccessPolicy, error) {
 	if bytes.IndexByte(text, 0) >= 0 || !utf8.Valid(text) {
 		return nil, errors.New("the file is UTF-16 or in another encoding: save it as UTF-8")
@@ -93,8 +93,8 @@ func isPlainExport(text []byte) bool {
 	return printed.String() == strings.TrimSpace(strings.ReplaceAll(string(text), "\r\n", "\n"))
 }
 
-// rewriteGrants edits the grants of all roles and users. It leaves wrong types for protojson to
-// refuse.
+// rewriteGrants edits the grants of all roles and users. It skips JSON values of a wrong type, which protojson
+// refuses later.
 func rewriteGrants(text []byte, edit func(holder string, grant jsonObject) error) ([]byte, error) {
 	var policy jsonObject
 	duplicates, err := strictjson.UnmarshalStrict(text, &policy)
@@ -124,8 +124,8 @@ func objectsIn(list any) (objects []jsonObject) {
 	return objects
 }
 
-// scopeOf returns the key prefix of an imported grant. It refuses a grant whose scope is unclear. If some release
-// exports grants in that form, it warns instead.
+// scopeOf returns the key prefix of an imported grant. It refuses a grant whose scope is unclear, unless some release
+// exports grants in that form. For such a grant it only warns.
 func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error) {
 	for _, field := range []string{fieldPrefix, fieldPrefixText} {
 		value, given := grant[field]

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// ChangeAccess changes the access policy, and gives a failure its exit code.
+// ChangeAccess changes the access policy. An error that it returns determines the command's exit code.
 func (c *Cluster) ChangeAccess(ctx context.Context, pd *pdclient.Client, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	var invalid error
 	var sent bool

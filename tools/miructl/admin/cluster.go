@@ -35,7 +35,8 @@ type Cluster struct {
 	Credentials func() (access.Credentials, error)
 	// Selection is the keyspace of the kv commands. Nil means full keys.
 	Selection *plainkeys.Selection
-	// Warnings, if set, receives the log of the routers' client, which reports the outages that it waits out.
+	// Warnings, if set, receives the log of the client that talks to the routers. That log reports the outages during
+	// which the client waits.
 	Warnings io.Writer
 
 	// found is set once the placement drivers are discovered.
@@ -43,8 +44,8 @@ type Cluster struct {
 	// drivers holds the discovered addresses of the placement drivers. With them, a command that polls can go on even
 	// after its only endpoint has stopped.
 	drivers atomic.Pointer[[]string]
-	// cluster is the ID of the first cluster that answered. The command refuses servers of any other, such as
-	// a placement driver that has started again with an empty directory.
+	// cluster is the ID of the first cluster that answered. The command refuses the servers of any other cluster,
+	// such as a placement driver that has started again with an empty directory.
 	cluster atomic.Uint64
 }
 
@@ -106,8 +107,8 @@ func (c *Cluster) FindPD(ctx context.Context) (*pdclient.Client, error) {
 
 func (c *Cluster) clusterID() ident.ClusterID { return ident.ClusterID(c.cluster.Load()) }
 
-// WithKV calls fn with a client of the routers. The context carries no
-// deadline; a call without one is bounded by --timeout.
+// WithKV runs the callback with a client of the routers. It adds no deadline to the context. The client bounds each
+// request that has no deadline by --timeout.
 func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.Client) error) error {
 	user, err := c.Credentials()
 	if err != nil {
@@ -148,9 +149,8 @@ func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.C
 	return fn(ctx, kv)
 }
 
-// FindRouters returns the cluster's ID and the routers to use. It needs no placement driver if a
-// router is among the endpoints.
-// The ID is the one that names the cluster in backups.
+// FindRouters returns the ID that names the cluster in backups, and the routers to use. It needs no placement driver
+// if a router is among the endpoints.
 func (c *Cluster) FindRouters(ctx context.Context) (ident.ClusterID, []string, error) {
 	credentials, err := c.TLS.Client()
 	if err != nil {

@@ -69,7 +69,8 @@ func AddNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
 	}
 }
 
-// NamespaceExists returns the error for an attempt to create a namespace that has the name of n.
+// NamespaceExists returns the error for an attempt to create a namespace whose name is taken. The argument is the
+// existing namespace.
 func NamespaceExists(n *pdpb.Namespace) error {
 	if n.Removing {
 		return exit.Negative(BeingRemoved(n))

@@ -10,8 +10,8 @@ type Terminal interface {
 	// Confirm announces an action that cannot be undone, and fails unless the user types the words.
 	Confirm(words string) error
 
-	// ShowBytes shows a progress bar until finish is called. Another goroutine calls the function done periodically
-	// to get the progress. A total of -1 means that the total is unknown.
+	// ShowBytes shows a progress bar until the returned function is called. Another goroutine calls the callback
+	// periodically to get the progress. A total of -1 means that the total is unknown.
 	ShowBytes(total int64, done func() int64) (finish func())
 	// ShowKeys is like ShowBytes, but counts keys. The label of the bar may be empty.
 	ShowKeys(label string, total int64, done func() int64) (finish func())

@@ -54,7 +54,8 @@ func (m Manifest) sums(attached Attachments) (text []byte) {
 
 func sumOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
-// attachments reads the attachments of a backup and verifies their checksums. sizes is the listing of the location.
+// attachments reads the attachments of a backup and verifies their checksums. The argument sizes maps each file in
+// the location to its size.
 func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string]int64) (Attachments, error) {
 	attached, remaining, expectSums := Attachments{}, int64(maxAttachmentBytes), false
 	for file, size := range sizes {

@@ -33,16 +33,17 @@ type Chain struct {
 	epochs []epochFiles
 	// ended says that the location has a newer chain.
 	ended bool
-	// sameKeysFrom is the delta number from which on all deltas are encrypted for the same recipients as Last. It is
-	// zero if that holds for the whole chain.
+	// sameKeysFrom is the number of the delta from which on all deltas are encrypted for the same recipients as the
+	// chain's last delta. It is zero if that holds for the whole chain.
 	sameKeysFrom uint64
-	// damagedEnd is the error of the unreadable manifests that follow Last, or nil.
+	// damagedEnd is the error for the unreadable manifests that follow the last readable delta, or nil.
 	damagedEnd error
 	at         Location
 	identities Identities
 }
 
-// Base is a full backup that was made from the cut of a delta. It has that delta's number and time.
+// Base is a full backup within a continuous backup. It was made from the same consistent snapshot (cut) as a delta,
+// and has that delta's number and time.
 type Base struct {
 	Number   uint64
 	Time     time.Time
@@ -60,8 +61,8 @@ func IsFollowed(ctx context.Context, at Location) (bool, error) {
 	return len(epochs) > 0, err
 }
 
-// ReadChains returns the chains of a location, the oldest first. To save requests it lists only the ends of each
-// epoch, so Damage may not mention a manifest that is missing in the middle of a chain.
+// ReadChains returns the chains of a location, the oldest first. To save requests, it lists only the first and last
+// files of each epoch directory. Chain.Damage may therefore omit a manifest that is missing in the middle of a chain.
 func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
 	chains, err := readChains(ctx, at, ids, listEpochStart)
 	if errors.Is(err, errListAll) {
@@ -108,8 +109,9 @@ func readChains(ctx context.Context, at Location, ids Identities,
 	return chains, nil
 }
 
-// read fills the chain by following the links back from the newest of the epochs, and returns the epochs that precede
-// the chain. It leaves Last nil if the newest epoch has no readable delta.
+// read fills the chain. It starts at the newest of the given epoch directories, and follows the deltas' links to
+// their predecessors. It returns the epochs that precede the chain. It leaves c.Last nil if the newest epoch has no
+// readable delta.
 func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochFiles, err error) {
 	t, earlier := epochs[len(epochs)-1], epochs[:len(epochs)-1]
 	newestFirst, err := t.lastDeltas(ctx, c.at)
@@ -130,7 +132,7 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 		if first == nil {
 			break
 		}
-		if first.EncryptedFor != c.Last.EncryptedFor { // the recipients change only with the epoch
+		if first.EncryptedFor != c.Last.EncryptedFor { // only a new backup process can change the recipients
 			c.sameKeysFrom = max(c.sameKeysFrom, c.First.Number)
 		}
 		t.deltas = t.deltas[slices.Index(t.deltas, first.Number):]
@@ -145,13 +147,13 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 	return earlier, c.readBases(ctx)
 }
 
-// firstReadable returns the first delta among the numbers whose manifest is intact, or nil if there is none. It adds
-// the damaged ones to c.Damage.
+// firstReadable tries the deltas with the given numbers in order, and returns the first whose manifest is intact, or
+// nil. It adds an error to c.Damage for each damaged manifest that it meets.
 func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64) (*Delta, error) {
 	for _, n := range numbers {
 		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
 		switch {
-		case errors.Is(err, errMissing): // it was pruned just now
+		case errors.Is(err, errMissing): // the delta was pruned just now
 		case errors.Is(err, ErrDamaged):
 			c.Damage = append(c.Damage, err)
 		default:
@@ -164,7 +166,7 @@ func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint6
 	return nil, nil
 }
 
-// findGaps adds an error to c.Damage wherever the listed numbers of the deltas skip one.
+// findGaps adds an error to c.Damage for each gap in the numbers of the listed deltas.
 func (c *Chain) findGaps() {
 	next := c.First.Number
 	for _, t := range c.epochs {
@@ -217,7 +219,7 @@ func (b *Base) read(ctx context.Context) (err error) {
 	return nil
 }
 
-// epochOf returns the name of the epoch that holds the chain's delta with this number.
+// epochOf returns the name of the epoch directory that holds the chain's delta with this number.
 func (c *Chain) epochOf(number uint64) string {
 	for _, t := range slices.Backward(c.epochs) {
 		if t.deltas[0] <= number {
@@ -227,7 +229,7 @@ func (c *Chain) epochOf(number uint64) string {
 	return c.epochs[0].name
 }
 
-// Delta reads the manifest of one delta. The number must lie between those of First and Last.
+// Delta reads the manifest of one delta. The number must lie between c.First.Number and c.Last.Number.
 func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 	return readDelta(ctx, c.at, c.epochOf(number), number, c.identities)
 }

@@ -41,7 +41,8 @@ func baseName(number uint64) string { return fmt.Sprintf("base-%09d", number) }
 
 func randomLetters() string { return strings.ToLower(rand.Text()[:8]) }
 
-// listEpochs returns the names of a location's epochs, the oldest first.
+// listEpochs returns the names of a location's epochs, the oldest first. An epoch is the time in which one backup
+// process writes there.
 func listEpochs(ctx context.Context, at Location) ([]string, error) {
 	entries, err := at.List(ctx, func(name string) bool { return epochName.MatchString(epochOf(name)) })
 	epochs := map[string]bool{}
@@ -51,16 +52,17 @@ func listEpochs(ctx context.Context, at Location) ([]string, error) {
 	return slices.Sorted(maps.Keys(epochs)), err
 }
 
-// epochOf returns the name of the epoch to which a listed claim or directory belongs. Directories count too, so that a
-// copy of the location without the claims can still be restored.
+// epochOf returns the name of the backup epoch to which a listed .claim file or directory belongs. Directories count
+// too, so that a copy of the location without the .claim files can still be restored.
 func epochOf(entry string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(entry, "/"), claimSuffix)
 }
 
-// errSuperseded says that another backup process has claimed a higher epoch.
+// errSuperseded says that another backup process has taken over the location, with a higher epoch number.
 var errSuperseded = errors.New("another follower has taken over")
 
-// claimEpoch writes the claim of a new epoch, whose number is above all listed ones, and returns its name.
+// claimEpoch takes a location over for this backup process. It writes the .claim file of a new epoch, whose number is
+// higher than that of any listed epoch, and returns the epoch's name.
 func claimEpoch(ctx context.Context, at Location) (string, error) {
 	epochs, err := listEpochs(ctx, at)
 	if err != nil {

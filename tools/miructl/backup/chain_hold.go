@@ -28,14 +28,15 @@ var (
 const (
 	holdLife       = time.Hour
 	renewHoldEvery = holdLife / 6
-	// maxHold bounds how long a hold is renewed, for example by a restore that was left waiting at its prompt.
+	// maxHold bounds how long a restore keeps its files from being pruned, for example if it is left waiting at its
+	// prompt.
 	maxHold = 7 * 24 * time.Hour
-	// holdTimeout bounds the write and the removal of a hold. The restore goes on if they fail.
+	// holdTimeout bounds the write and the removal of a hold file. The restore goes on if either fails.
 	holdTimeout = 10 * time.Second
 )
 
-// Hold keeps the point's files from being pruned until release is called. If it cannot write to the location, it
-// warns only if a newer base exists, because the newest base is never pruned.
+// Hold keeps the point's files from being pruned until the returned function is called. If Hold cannot write to the
+// location, it warns only if a newer base than the point's exists, because the newest base is never pruned.
 func (p *Point) Hold(ctx context.Context) (release func()) {
 	h := &hold{at: p.chain.at, base: p.Base.Time}
 	if err := h.renew(ctx); err != nil && p.Warn != nil && p.hasNewerBase() {
@@ -59,7 +60,7 @@ func (p *Point) hasNewerBase() bool {
 type hold struct {
 	at   Location
 	base time.Time
-	// file is the name of the current hold, or empty.
+	// file is the name of the current hold file, or empty if there is none.
 	file string
 }
 

@@ -12,10 +12,11 @@ import (
 // The first page of names has the bases and the oldest deltas, and a binary search finds the last page.
 
 const (
-	// firstStride is how many deltas the search for the last page first skips. It is about a day's deltas, and doubles
-	// with each probe.
+	// firstStride is how many deltas the search for the last page of a listing skips at first: about a day's deltas.
+	// The stride doubles with each probe.
 	firstStride = 8192
-	// maxProbes bounds the requests of that search. It suffices for millions of deltas after the newest base.
+	// maxProbes bounds the requests of the search for the last page of a listing. It suffices for millions of deltas
+	// after the newest base.
 	maxProbes = 32
 	// maxSortedDelta is the highest number that fits the nine digits of a file name. Higher numbers do not sort by
 	// name.
@@ -63,7 +64,7 @@ func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles,
 	return t, err
 }
 
-// listEpochFrom lists one page of an epoch's deltas, beginning with the number first.
+// listEpochFrom lists one page of the deltas in an epoch's directory, beginning with the given delta number.
 func listEpochFrom(ctx context.Context, at Location, epoch string, first uint64) (epochFiles, error) {
 	names, more, err := at.Sub(epoch).NamesAfter(ctx, fmt.Sprintf("delta-%09d", first))
 	return epochFilesOf(epoch, names, more), err
@@ -95,7 +96,7 @@ func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, erro
 	return nil, errListAll
 }
 
-// upTo returns a copy without the deltas and bases whose numbers are above last.
+// upTo returns a copy without the deltas and bases whose numbers are above the given number.
 func (t epochFiles) upTo(last uint64) epochFiles {
 	isLater := func(n uint64) bool { return n > last }
 	t.deltas = slices.DeleteFunc(slices.Clone(t.deltas), isLater)

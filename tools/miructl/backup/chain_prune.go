@@ -86,7 +86,8 @@ func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	return p.at.Remove(ctx, epoch+claimSuffix)
 }
 
-// removeBase removes the files of a base, the manifest first. It leaves a complete base unless evenIfComplete is set.
+// removeBase removes the files of a base, the manifest first. It keeps a complete base unless the argument
+// evenIfComplete is true.
 func (p *pruning) removeBase(ctx context.Context, epoch Location, name string, evenIfComplete bool) error {
 	dir := epoch.Sub(name)
 	files, err := dir.List(ctx, ownFile.MatchString)
@@ -122,8 +123,8 @@ func (p *pruning) remove(ctx context.Context, from Location, name string) error 
 // ErrPruned says that the backup process has pruned files while a restore or a verification was reading them.
 var ErrPruned = errors.New("the backup was pruned while it was read")
 
-// explainPruned turns ErrDamaged into ErrPruned if the base that was being read is gone, and the location's oldest
-// base is now a newer one.
+// explainPruned turns ErrDamaged into ErrPruned if the base that was being read is gone, and all remaining bases are
+// newer than that base.
 func (c *Chain) explainPruned(ctx context.Context, read Base, err error) error {
 	if !errors.Is(err, ErrDamaged) {
 		return err

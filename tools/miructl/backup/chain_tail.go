@@ -109,7 +109,7 @@ func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	return last, err
 }
 
-// skipAll advances the tail to the newest delta and returns that. It returns nil if there was no newer delta.
+// skipAll advances the tail to the newest delta, and returns that delta. It returns nil if no delta follows t.After.
 func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
 	for ctx.Err() == nil {
 		d, err := t.Next(ctx)

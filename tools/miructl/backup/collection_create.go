@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// A window is written when it reaches one of these limits. The first pieces of its collections take about 1 MiB
-// each, and at most 4 MiB.
+// The buffer of scanned records (type window) is written when it reaches one of these limits. The first piece of each
+// buffered collection takes about 1 MiB, and at most 4 MiB.
 const (
 	windowCollections = 16
 	windowRecords     = 1024
@@ -47,8 +47,8 @@ func (w *window) add(record client.Record) (due bool) {
 // needsDump reports whether a record is a collection that the scan has returned without its elements.
 func needsDump(r client.Record) bool { return r.Type != client.TypeString && r.Piece == nil }
 
-// writeWindow writes the window's records to the backup and empties it. It advances the start of r past each key that
-// is completely written, so that a retry resumes there.
+// writeWindow writes the buffered records to the backup, and empties the buffer. It advances the start of the given
+// range past each key that is completely written, so that a retry resumes there.
 func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *client.Range) error {
 	records := w.records
 	*w = window{records: records[:0]}
@@ -81,8 +81,8 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 	return nil
 }
 
-// onlyPiece reads a collection that fits into one piece. It returns nil for a larger one and after any error, and the
-// caller then dumps the collection in full.
+// onlyPiece reads a collection that fits into one piece. It returns nil for a larger collection and after any error.
+// The caller then dumps the collection in full.
 func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece {
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
 		if err != nil || !p.Last {
@@ -93,8 +93,8 @@ func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece 
 	return nil
 }
 
-// dumpAtCut writes the pieces of a collection as they arrive. A cut does not change, so a retry gets the same pieces
-// again, and skips those that are already written.
+// dumpAtCut reads a collection from a consistent snapshot (cut), and writes its pieces as they arrive. The snapshot
+// does not change, so a retry gets the same pieces again, and skips the pieces that are already written.
 func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
 	found := false
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {

@@ -16,14 +16,14 @@ import (
 // keyState accumulates the effect of consecutive deltas on one key.
 //
 // A delta stores a changed large collection as an edit, followed by pieces with the inserted elements (B10). Applying
-// each edit in turn would rewrite the collection once per delta. Instead, accept composes the edits and stores the
-// inserted elements in a temporary file, and emit then passes over the former elements once. A record that is no edit
-// replaces everything before it.
+// each edit in turn would rewrite the collection once per delta. Instead, the method accept composes the edits and
+// stores the inserted elements in a temporary file. The method emit then passes over the former elements once. A
+// record that is not an edit replaces the effect of all earlier records.
 type keyState struct {
 	// version is the key's version after the records so far. It is zero while the key is absent.
 	version uint64
-	// last comes from the newest delta that has the key. If that delta has several records for the key, this is the
-	// first of them.
+	// last is the key's record in the newest delta that has the key. If that delta has several records for the key,
+	// this is the first of them.
 	last *kvpb.Record
 	// whole is true if the record in the field last is the key's complete state: a string, a deletion, or a
 	// collection of one piece.
@@ -71,7 +71,7 @@ func (s *keyState) begin(r *kvpb.Record) error {
 // addPiece stores the elements of a piece. They are either the insertions of an edit, or the contents of a collection
 // that replaces the key.
 func (s *keyState) addPiece(r *kvpb.Record) error {
-	p, _ := collection.ParsePiece(r.Value) // the reader has checked it
+	p, _ := collection.ParsePiece(r.Value) // the Reader has already validated the piece
 	count := uint64(len(p.Elements))
 	if s.last.Edit != nil {
 		s.missing -= count
@@ -117,8 +117,8 @@ type formerElements struct {
 	piece collection.Piece
 }
 
-// copy calls add for the elements with the ranks [from, from+count). The range may reach beyond the end of the
-// collection, because an edit does not know the collection's length. In that case copy stops at the end.
+// copy passes the elements with the ranks [from, from+count) to the callback. The range may reach beyond the end of
+// the collection, because an edit does not record the collection's length. In that case copy stops at the end.
 func (f *formerElements) copy(from, count uint64, add func(collection.Element) error) error {
 	for rank := from; rank < from+count; {
 		if i := rank - f.piece.Offset; i < uint64(len(f.piece.Elements)) {
@@ -174,8 +174,8 @@ type elementSpool struct {
 	open []collection.Element
 }
 
-// groupElements is the size of a group. The index then costs a quarter of a byte per element, and reading one element
-// is still cheap.
+// groupElements is the number of elements in one group of an elementSpool. With this value the index of the groups
+// costs a quarter of a byte per element, and reading one element is still cheap.
 const groupElements = 32
 
 // next returns the number that the next added element will get.
@@ -202,7 +202,7 @@ func (s *elementSpool) add(elements []collection.Element) (err error) {
 	return nil
 }
 
-// copy calls add for the elements with the numbers [from, from+count).
+// copy passes the elements with the numbers [from, from+count) to the callback.
 func (s *elementSpool) copy(from, count uint64, add func(collection.Element) error) error {
 	for at, end := from-1, from-1+count; at < end; {
 		group, err := s.group(int(at / groupElements))

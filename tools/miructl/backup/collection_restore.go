@@ -57,8 +57,8 @@ func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) er
 	return r.compareKept(ctx, kept)
 }
 
-// writeLarge writes one piece of a collection that has several. The goroutine that reads the backup calls it, so the
-// pieces stay in order, and only one is in memory.
+// writeLarge writes one piece of a collection that has several pieces. It runs on the goroutine that reads the
+// backup, so the pieces stay in order, and only one piece is in memory.
 func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error {
 	if keysIn(record) > 0 {
 		r.large = r.newLoad(record)
@@ -99,7 +99,8 @@ func (r *restoration) newLoad(record *kvpb.Record) *bulk.CollectionLoad {
 	return load
 }
 
-// addPiece writes the next piece of a load. It counts the collection once, as soon as its outcome is known.
+// addPiece writes the next piece of a collection that is being restored. It counts the collection once, as soon as
+// the outcome is known.
 func (r *restoration) addPiece(ctx context.Context, load *bulk.CollectionLoad, record *kvpb.Record) error {
 	counted := load.Outcome != bulk.Unfinished
 	if err := load.Add(ctx, pieceOf(record)); err != nil {
@@ -112,7 +113,8 @@ func (r *restoration) addPiece(ctx context.Context, load *bulk.CollectionLoad, r
 	return r.countOutcome(load)
 }
 
-// countOutcome counts a finished load. It fails if the key existed and the policy is Fail.
+// countOutcome counts the outcome of a collection's load. It fails if the key existed and the option Existing is
+// Fail.
 func (r *restoration) countOutcome(load *bulk.CollectionLoad) error {
 	switch {
 	case load.Outcome == bulk.Written:

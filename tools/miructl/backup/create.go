@@ -31,17 +31,20 @@ type Options struct {
 	Rate uint64
 	// Patience is how long a scan is retried without progress. The default is one minute.
 	Patience time.Duration
-	// PartBytes is the size at which a part is closed and the next one begins. The default is the location's.
+	// PartBytes is the size at which a part file is closed and the next part begins. The default is
+	// Location.PartBytes.
 	PartBytes int64
-	// Attachments are stored beside the keys. Create adds its own to this map.
+	// Attachments are stored beside the keys. Create adds further attachments to this map.
 	Attachments Attachments
 	// Cut says whether the backup is read from a consistent snapshot.
 	Cut CutOptions
-	// StringsOnly leaves out the collections, so that releases without them can restore the backup.
+	// StringsOnly leaves out the collections, so that a release that does not support collections can restore the
+	// backup.
 	StringsOnly bool
 	// Excluded names the namespaces whose keys are left out.
 	Excluded Excluded
-	// Recipients are the public keys for which the backup is encrypted. Without any it is not encrypted.
+	// Recipients are the public keys for which the backup is encrypted. Without recipients, the backup is not
+	// encrypted.
 	Recipients Recipients
 	// Warn, if set, is called when a key is left out, and when the backup waits for the cluster.
 	Warn func(message string)
@@ -78,7 +81,7 @@ func Create(ctx context.Context, from Source, to Location, o Options, done *bulk
 	return createWith(ctx, to, o, done, func(c *creation) error { return c.scanCut(ctx, from) })
 }
 
-// createWith writes a backup of the records that fill passes to writeRecord.
+// createWith writes a backup. The callback supplies the records by calling creation.writeRecord.
 func createWith(ctx context.Context, to Location, o Options, done *bulk.Progress, fill func(*creation) error) (Manifest, error) {
 	c := &creation{to: to, options: o.withDefaults(to), rateLimiter: newRateLimiter(o.Rate), done: done}
 	err := c.run(ctx, fill)
@@ -135,7 +138,7 @@ type attempt struct {
 	// part is the file that is being written. It is nil between two parts.
 	part  *part
 	order orderChecker
-	// leftOut counts the collections that StringsOnly has left out.
+	// leftOut counts the collections that are left out because of Options.StringsOnly.
 	leftOut int64
 	// advanced is when the scan last completed a key.
 	advanced time.Time
@@ -282,7 +285,7 @@ func (c *creation) writeFile(ctx context.Context, name string, data []byte) erro
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	c.written = append(c.written, name) // a failed write may have created the file
+	c.written = append(c.written, name) // Record the name first, because even a failed write may create the file.
 	return c.to.WriteFile(ctx, name, data)
 }
 

@@ -9,12 +9,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// CreateFrom is Create for records that do not come from a serving cluster, such as those of a kept copy.
-// They must ascend by key, with each collection as its pieces. A collection whose last pieces are missing
-// ends with the elements that it has. The options that select keys or ask for a cut have no effect.
+// CreateFrom is like Create, but takes records that do not come from a serving cluster, such as the data of a replica
+// that a store has set aside. The records must ascend by key, with each collection given as its pieces. A collection
+// whose last pieces are missing ends with the elements that it has. The options that select keys or ask for a cut
+// have no effect.
 func CreateFrom(ctx context.Context, records iter.Seq2[*kvpb.Record, error], to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	return createWith(ctx, to, o, done, func(c *creation) error {
-		// Each record is held back until the next one shows whether it is the last of its key.
+		// Each record is held back until the next record arrives, which shows whether the key has further pieces.
 		var held *kvpb.Record
 		for r, err := range records {
 			if err != nil {
@@ -29,8 +30,8 @@ func CreateFrom(ctx context.Context, records iter.Seq2[*kvpb.Record, error], to 
 	})
 }
 
-// writeBefore writes r, unless r is nil. If r is a piece of a collection, and the next record does not continue that
-// collection, it marks r as the last piece.
+// writeBefore writes the first of two consecutive records, unless it is nil. If that record is a piece of a
+// collection, and the second record does not continue the collection, writeBefore marks the piece as the last.
 func (c *creation) writeBefore(ctx context.Context, r, next *kvpb.Record) error {
 	if r == nil {
 		return nil

@@ -76,7 +76,8 @@ func (c *creation) warnOfWait(cause error, left time.Duration, hasCut bool) {
 	c.options.Warn(fmt.Sprintf("the backup waits for the cluster, and %s unless it can go on within %v: %v", otherwise, left.Round(time.Second), cause))
 }
 
-// scanOnce scans the rest of the range until it ends or an error occurs. It advances r as keys are written.
+// scanOnce scans the rest of a range until the range ends or an error occurs. It advances the start of the range as
+// keys are written.
 func (c *creation) scanOnce(ctx context.Context, from Source, r *client.Range) error {
 	var w window
 	for record, err := range from.Scan(ctx, *r) {
@@ -97,7 +98,7 @@ func (c *creation) scanOnce(ctx context.Context, from Source, r *client.Range) e
 	return c.writeWindow(ctx, from, &w, r)
 }
 
-// leaveOut counts a collection that StringsOnly omits, and advances the range past it.
+// leaveOut counts a collection that is omitted because of Options.StringsOnly, and advances the range past its key.
 func (c *creation) leaveOut(key []byte, r *client.Range) {
 	c.leftOut++
 	c.done.Records.Add(1)

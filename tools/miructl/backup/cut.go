@@ -22,7 +22,8 @@ type Cutter interface {
 	ReleaseCut(ctx context.Context, token []byte) error
 }
 
-// CutOptions say whether a backup is read from a cut. With the zero value it is not.
+// CutOptions say whether a backup is read from a cut, which is a consistent snapshot of all shards. The zero value
+// asks for no cut.
 type CutOptions struct {
 	// From makes the cut. If it is nil, the backup scans the current keys.
 	From Cutter
@@ -43,7 +44,8 @@ type Cut struct {
 	PauseMs int64 `json:"pause_ms"`
 }
 
-// Cut describes the cut from which the backup was read. It returns nil for a backup without one.
+// Cut describes the consistent snapshot from which the backup was read. It returns nil if the backup used no
+// snapshot.
 func (a Attachments) Cut() *Cut {
 	var c Cut
 	if json.Unmarshal(a[CutAttachment], &c) != nil {
@@ -55,8 +57,9 @@ func (a Attachments) Cut() *Cut {
 // maxRestarts bounds how often a backup starts over with another cut.
 const maxRestarts = 2
 
-// afterLoss decides whether a backup starts over after it has lost its cut, and returns the options for the next
-// attempt. After maxRestarts, that attempt has no cut.
+// afterLoss decides whether a backup starts over after it has lost its snapshot (cut), and returns the options for
+// the next attempt. After maxRestarts restarts, the next attempt uses no cut, or the backup fails if a cut is
+// required.
 func (o CutOptions) afterLoss(restarts int, cause error) (next CutOptions, again bool) {
 	switch {
 	case restarts < maxRestarts:
@@ -73,8 +76,8 @@ func (o CutOptions) warnOfScan(cause error) {
 	o.Warn(fmt.Sprintf("the backup will not be of one moment, and may hold a part of a transaction: %v", cause))
 }
 
-// scanCut makes a cut and writes all its keys. It scans without a cut if none is wanted, or if the cluster cannot make
-// one and none is required.
+// scanCut makes a consistent snapshot (cut), and writes all its keys. It scans the current keys instead if the
+// options ask for no cut, or if the cluster cannot make a cut and the options do not require it.
 func (c *creation) scanCut(ctx context.Context, from Source) error {
 	o := c.options.Cut
 	delete(c.options.Attachments, CutAttachment)
@@ -110,9 +113,9 @@ const releaseTimeout = 2 * time.Second
 // renewCutEvery is how often holdCut renews a cut. Stores keep an unused snapshot for four times as long.
 const renewCutEvery = 30 * time.Second
 
-// holdCut renews a cut in the background until stop is called. A router renews a cut only while it serves a scan, and
-// it ends a scan that waits for a slow upload or a low rate. Any scan of all shards renews the cut (B5), so holdCut
-// scans one key.
+// holdCut renews a cut in the background until the returned function is called. The backup's own scan is not enough:
+// a router renews a cut only while it serves a scan, and it ends a scan that waits for a slow upload or a low rate.
+// Any scan of all shards renews the cut (B5), so holdCut periodically scans one key.
 func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Duration) (stop func()) {
 	holding, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup

@@ -86,8 +86,8 @@ type Batch struct {
 	Files  []File `json:"files"`
 }
 
-// deltaFile is the stored form of a delta's manifest. SHA256 is the checksum of the bytes in Delta. A Link to this
-// delta carries the same checksum.
+// deltaFile is the stored form of a delta's manifest. The field SHA256 is the checksum of the bytes in the field
+// Delta. A Link to this delta carries the same checksum.
 type deltaFile struct {
 	SHA256 string          `json:"sha256"`
 	Delta  json.RawMessage `json:"delta"`
@@ -181,7 +181,7 @@ func (d *Delta) check() error {
 	return delta.Check(d.positions())
 }
 
-// mustFollow fails with ErrDamaged unless the delta links to previous as its predecessor.
+// mustFollow fails with ErrDamaged unless the given link identifies the delta's predecessor.
 func (d *Delta) mustFollow(previous Link) error {
 	if d.Previous != previous {
 		return damage(d.at, deltaName(d.Number), "it does not follow "+previous.Epoch+"/"+deltaName(previous.Number))
@@ -207,7 +207,7 @@ func (d *Delta) setPositions(all []*kvpb.CutPosition) {
 	}
 }
 
-// Size returns the totals of all parts. The count of keys includes deleted ones.
+// Size returns the totals of all the delta's parts. The count of keys includes deleted keys.
 func (d *Delta) Size() (sum File) {
 	for _, b := range d.Batches {
 		for _, f := range b.Files {
@@ -258,8 +258,8 @@ func (d *Delta) partsOf(b Batch) (Manifest, Location) {
 	return Manifest{Files: b.Files, EncryptedFor: d.EncryptedFor, Identities: d.identities}, prefixed{d.at, b.Prefix}
 }
 
-// Verify reads and checks all files of the delta. Without an identity, it compares only the checksums of encrypted
-// files.
+// Verify reads and checks all files of the delta. Without a secret key, it can only compare the checksums of
+// encrypted files.
 func (d *Delta) Verify(ctx context.Context) error {
 	for _, f := range d.Attached {
 		if err := f.compareSum(ctx, d.at); err != nil {

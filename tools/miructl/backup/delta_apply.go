@@ -29,13 +29,14 @@ type DeltaSink interface {
 // chain instead, for which it reads a whole base.
 type Applier struct {
 	To DeltaSink
-	// Editor, if set, changes the collections of To in place.
+	// Editor, if set, changes collections in place in the target cluster.
 	Editor Editor
 	// From is the location of the continuous backup.
 	From Location
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
-	// Checked, if set, runs when all that a delta needs has been read, and before its first write.
+	// Checked, if set, is called after everything that a delta needs has been read, and before the delta's first
+	// write to the cluster.
 	Checked func(context.Context) error
 
 	// applied is the delta whose exact state the cluster holds. It is zero if that is unknown, as after a failed
@@ -102,7 +103,7 @@ func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) er
 	return r.delete(ctx, a.To, ops)
 }
 
-// delete sends a batch of deletions, and retries the whole batch if one fails.
+// delete sends a batch of deletions, and retries the whole batch if any deletion fails.
 func (r *restoration) delete(ctx context.Context, from DeltaSink, ops []client.Op) error {
 	if len(ops) == 0 {
 		return nil

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// spansAtOnce is how many ranges of hashes are read concurrently. Each holds one page in memory, which has 2 MiB
-	// or one larger record.
+	// spansAtOnce is how many ranges of hashes are read concurrently. Each reader holds one page in memory. A page
+	// has 2 MiB, or a single larger record.
 	spansAtOnce = 8
 	// deltaBatchBytes is how many bytes of records are sorted in memory and written as one batch.
 	deltaBatchBytes = 16 << 20
@@ -29,8 +29,8 @@ const (
 
 // deltaCreation writes the parts and attachments of one delta. The backup process writes the manifest afterwards.
 //
-// Several goroutines read the changes of the shards, and one goroutine collects them, sorts them into batches and
-// writes those. Only that goroutine changes the fields.
+// Several goroutines read the changes of the shards. One further goroutine collects the changes, sorts them into
+// batches and writes the batches. Only that goroutine changes the fields.
 type deltaCreation struct {
 	from    FollowSource
 	cut     client.Cut
@@ -39,10 +39,11 @@ type deltaCreation struct {
 	// prefix begins the name of each file of this attempt.
 	prefix string
 
-	// pending has the records of the next batch, and bytes estimates their memory.
+	// pending has the records of the next batch. The field bytes estimates their memory.
 	pending []*kvpb.Record
 	bytes   int64
-	// batches and files remember the parts and attachments that were written, so that a failed delta can remove them.
+	// batches tracks the parts written so far, and the field files lists the attachments. If the delta fails, all
+	// these files are removed.
 	batches []*creation
 	files   []string
 }
@@ -51,7 +52,8 @@ func newDeltaCreation(from FollowSource, cut client.Cut, d *Delta, o Options) *d
 	return &deltaCreation{from: from, cut: cut, delta: d, options: o.withDefaults(d.at), prefix: fmt.Sprintf("delta-%09d-%s-", d.Number, randomLetters())}
 }
 
-// writeChanges writes the records of all keys that have changed between the cut of previous and the current cut.
+// writeChanges writes the records of all keys that have changed between the given delta's snapshot and the current
+// snapshot.
 func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error {
 	spans, err := delta.Spans(previous.positions(), c.cut.Positions)
 	if err != nil {
@@ -138,8 +140,8 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 // lacksElements reports whether a record of a page of changes is a collection whose elements must be read separately.
 func lacksElements(r *kvpb.Record) bool { return isPiece(r) && len(r.Value) == 0 }
 
-// windowLength returns how many of the leading records form the next window, which has at most windowCollections
-// collections to read.
+// windowLength returns how many of the leading records are written together next. At most windowCollections of them
+// are collections whose elements must be read separately.
 func windowLength(records []*kvpb.Record) (n int) {
 	for collections := 0; n < len(records) && collections < windowCollections; n++ {
 		if lacksElements(records[n]) {
@@ -149,8 +151,8 @@ func windowLength(records []*kvpb.Record) (n int) {
 	return n
 }
 
-// writeWindow writes some records. It first reads the first pieces of their collections concurrently, because most
-// collections have only one.
+// writeWindow writes some records. It first reads the first pieces of their collections concurrently, which for most
+// collections is the only piece.
 func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, records []*kvpb.Record) error {
 	var reading sync.WaitGroup
 	var readers []*pieceReader
@@ -184,7 +186,8 @@ type pieceReader struct {
 	record   *kvpb.Record
 	// unread has the ranks, at the cut, of the inserted elements that are still to be read.
 	unread unreadSpans
-	// piece and err are the result of the last read. The piece's offset is the number of elements read before it.
+	// piece is the result of the last read, and the field err is that read's error. The piece's offset is the number
+	// of elements read before that piece.
 	piece client.Piece
 	err   error
 }
@@ -217,7 +220,7 @@ func (r *pieceReader) read(ctx context.Context) {
 	r.piece.Type, r.piece.Offset, r.piece.Last = client.Type(r.record.Type), offset, len(r.unread) == 0
 }
 
-// writeAll writes the piece that begin has read, and then reads and writes the remaining ones.
+// writeAll writes the piece that the method begin has read, and then reads and writes the remaining pieces.
 func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
 	for ; r.err == nil; r.read(ctx) {
 		record := recordOfPiece(r.record.Key, r.piece)
@@ -246,8 +249,8 @@ func (u unreadSpans) stretches() (stretches []uint64) {
 	return stretches
 }
 
-// skip returns the spans that remain after the given number of elements has been read. It modifies the spans of u in
-// place.
+// skip returns the spans that remain after the given number of elements has been read. It modifies the receiver's
+// spans in place.
 func (u unreadSpans) skip(elements uint64) unreadSpans {
 	for elements > 0 && len(u) > 0 {
 		span := &u[0]

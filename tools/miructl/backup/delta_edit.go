@@ -47,7 +47,7 @@ func (e *inPlaceEdit) add(r *kvpb.Record) (err error) {
 			return fmt.Errorf("%w: the edit of key %q is malformed", ErrDamaged, r.Key)
 		}
 	}
-	p, _ := collection.ParsePiece(r.Value) // the reader has checked it
+	p, _ := collection.ParsePiece(r.Value) // the Reader has already validated the piece
 	e.bytes += sizeOf(r) + int64(elementBytes*len(p.Elements))
 	if e.bytes <= inPlaceBytes {
 		e.change.Inserted = append(e.change.Inserted, p.Elements...)
@@ -79,8 +79,8 @@ func (e *inPlaceEdit) apply(ctx context.Context) error {
 	return e.check(ctx)
 }
 
-// rewriteIfRefused turns a refusal into replay.ErrRewrite if a rewrite would avoid it: the ops exceed a limit or do
-// not fit the collection, or the router is of release 0.4.
+// rewriteIfRefused turns a refusal into replay.ErrRewrite if rewriting the whole collection would avoid the refusal.
+// That is the case if the ops exceed a limit or do not fit the collection, or if the router is of release 0.4.
 func rewriteIfRefused(err error) error {
 	if hasReason(err, kvpb.Reason_REASON_INVALID_ARGUMENT) || hasReason(err, kvpb.Reason_REASON_TOO_LARGE) {
 		return replay.ErrRewrite
@@ -90,9 +90,9 @@ func rewriteIfRefused(err error) error {
 
 var errEditLost = errors.New("the collection has expired or differs from the primary's, so the next attempt takes it from a base")
 
-// write applies a batch of ops exactly once, on condition of the key's current version. uncertain reports whether an
-// attempt had an unknown outcome. Nothing else writes the key, so if the version differs after such an attempt, that
-// attempt was applied.
+// write applies a batch of ops exactly once, on condition that the key still has its current version. The boolean
+// result reports whether an attempt had an unknown outcome. Nothing else writes the key, so if the version differs
+// after such an attempt, that attempt was applied.
 func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
 	held, err := e.dump(ctx, 0, 0)
 	if err != nil {

@@ -72,8 +72,8 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 	return s.rebuild(ctx, unknown)
 }
 
-// eachHeld calls visit for each piece of the edits whose keys are in s.held. It visits an edit once, although several
-// batches may contain it.
+// eachHeld passes each piece of the edits whose keys are in s.held to the callback. It visits an edit once, although
+// several batches may contain that edit.
 func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) error) error {
 	if len(s.held) == 0 {
 		return nil

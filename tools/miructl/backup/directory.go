@@ -114,7 +114,7 @@ func (d *directory) Remove(_ context.Context, name string) error {
 		}
 	}
 	if d.created {
-		_ = os.Remove(d.path) // fails unless it is empty
+		_ = os.Remove(d.path) // fails unless the directory is empty
 	}
 	return nil
 }
@@ -123,7 +123,8 @@ func (d *directory) Sub(name string) Location {
 	return &directory{path: filepath.Join(d.path, name), space: d.space}
 }
 
-// explainFull adds the directory and a remedy to an error that means a full disk. It returns other errors unchanged.
+// explainFull adds the directory's path and a remedy to an error that means a full disk. It returns other errors
+// unchanged.
 func (d *directory) explainFull(err error) error {
 	if !errors.Is(err, errReserve) && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return err
@@ -131,7 +132,7 @@ func (d *directory) explainFull(err error) error {
 	return fmt.Errorf("the disk of the backup directory %s is full (%w): free some space, or choose a directory on another disk", d.path, err)
 }
 
-// diskSpace returns the free and total bytes of the file system that holds dir, or zeros if they are unknown.
+// diskSpace returns the free and total bytes of the file system that holds a directory, or zeros if they are unknown.
 func diskSpace(dir string) (free, total uint64) {
 	space, _ := diskspace.Of(dir)
 	return space.FreeBytes, space.CapacityBytes
@@ -143,7 +144,8 @@ type fileWriter struct {
 	file *os.File
 }
 
-// Write fails if the disk has less than the reserve free. Each call writes a whole block, so the check costs little.
+// Write fails if the disk's free space is below the reserve (reserveBytes). Each call writes a whole block, so the
+// check costs little.
 func (w fileWriter) Write(block []byte) (int, error) {
 	free, total := w.in.space(w.in.path)
 	if reserve := min(reserveBytes, total/10); free < reserve {

@@ -11,9 +11,9 @@ import (
 	"filippo.io/age"
 )
 
-// Parts, settings and users are encrypted with age, each as a file of its own. Manifests are not: they hold
-// only names, counts, times and the checksums of the encrypted files. So a writer that has no secret key can
-// still resume, verify and prune.
+// Parts, settings and users are encrypted with the library age, each as a file of its own. Manifests are not
+// encrypted, because they hold only names, counts, times and the checksums of the encrypted files. A writer that has
+// no secret key can therefore still resume, verify and prune.
 
 // ErrEncrypted says that a backup is encrypted, and that none of the given identities can decrypt it.
 var ErrEncrypted = errors.New("the backup is encrypted")
@@ -112,7 +112,7 @@ func isSecret(attachment string) bool {
 	return attachment != CutAttachment && attachment != StringsAttachment
 }
 
-// mapSecrets returns a copy in which convert has encrypted or decrypted each secret attachment.
+// mapSecrets returns a copy in which the callback has encrypted or decrypted each secret attachment.
 func (a Attachments) mapSecrets(convert func([]byte) ([]byte, error)) (converted Attachments, err error) {
 	converted = Attachments{}
 	for name, text := range a {

@@ -13,7 +13,7 @@ import (
 // placement driver for the layout.
 type Excluded []string
 
-// With returns a sorted copy that also contains name.
+// With returns a sorted copy that also contains the given name.
 func (e Excluded) With(name string) Excluded {
 	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(e), name))))
 }

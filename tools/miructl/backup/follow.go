@@ -25,12 +25,12 @@ type FollowSource interface {
 	DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (client.Piece, error)
 }
 
-// Follow maintains a continuous backup in a location until ctx ends. It writes a delta at each interval and a new base
-// from time to time, and prunes the files that Keep no longer needs. It continues the chain that the location holds.
-// While another backup process writes that chain, it waits as a spare.
+// Follow maintains a continuous backup in a location until ctx ends. It writes a delta at each interval and a new
+// base from time to time, and prunes the files that no restore within FollowOptions.Keep needs. It continues the
+// chain that the location holds. While another backup process writes that chain, Follow waits as a spare.
 //
-// Until its first delta, it returns any error that a retry cannot mend. After that it reports all errors and tries
-// again.
+// Until it has written its first delta, Follow returns any error that a retry cannot mend. After that it reports all
+// errors and tries again.
 func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions) error {
 	if err := o.Validate(); err != nil {
 		return err
@@ -78,12 +78,13 @@ type backupProcess struct {
 	options     FollowOptions
 	maintenance maintenance
 
-	// epoch is the name of the epoch that the process writes. It is empty while the process must claim one.
+	// epoch names the directory to which this process writes. It is empty while the process has to claim a new epoch.
 	epoch string
-	// head is the newest delta, to which the next one links. It is nil in an empty location, and belongs to an earlier
-	// epoch until this one has a delta.
+	// head is the newest delta, to which the next delta will link. It is nil in an empty location. Until the current
+	// epoch has a delta, it belongs to an earlier epoch.
 	head *Delta
-	// attached has the attachments as they were last stored in this epoch. A delta stores only those that differ.
+	// attached has the attachments as they were last stored in this epoch. A delta stores only the attachments that
+	// have changed since.
 	attached Attachments
 	// known has the attachments as they were last read from the cluster. A new epoch and its bases use them while no
 	// placement driver answers.
@@ -93,17 +94,17 @@ type backupProcess struct {
 	began time.Time
 	// written is the time of the last delta that this process has written, or zero.
 	written time.Time
-	// reported is when Report or Idle was last called.
+	// reported is when FollowOptions.Report or FollowOptions.Idle was last called.
 	reported time.Time
-	// mayHavePredecessor says that another backup process may still be writing the location, so this one must wait
-	// before it claims an epoch.
+	// mayHavePredecessor says that another backup process may still be writing to the location. This process must
+	// then wait before it takes over.
 	mayHavePredecessor bool
 	// extraWait is added to the wait for a predecessor. It grows each time another process takes over from this
 	// process.
 	extraWait time.Duration
 }
 
-// status returns the status to report after a step that has ended with err.
+// status returns the status to report after a step. The argument is the step's error, or nil.
 func (p *backupProcess) status(err error) Status {
 	m := &p.maintenance
 	return Status{
@@ -159,7 +160,7 @@ func (p *backupProcess) step(ctx context.Context) error {
 	return err
 }
 
-// readAttachments returns the current attachments. One that cannot be read keeps its last known contents.
+// readAttachments returns the current attachments. An attachment that cannot be read keeps its last known contents.
 func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 	if p.known == nil {
 		p.known = Attachments{}
@@ -168,8 +169,8 @@ func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 	return p.known
 }
 
-// extendOrBeginChain writes a delta that links to the head. It begins a new chain instead if the stores no longer have
-// all changes since the head, or if the excluded namespaces have changed.
+// extendOrBeginChain writes a delta that links to the newest delta. It begins a new chain instead if the stores no
+// longer have all changes since the newest delta, or if the excluded namespaces have changed.
 func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, attached Attachments) error {
 	if p.head != nil && !slices.Equal(p.head.Excluded, p.options.Excluded) {
 		return p.beginChain(ctx, cut, attached, "--exclude-namespace has changed")
@@ -181,8 +182,8 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 	return err
 }
 
-// beginChain writes the first delta of a new chain, and leaves the files of the old one. A new chain always begins a
-// new epoch, so that a reader finds its beginning without reading every manifest.
+// beginChain writes the first delta of a new chain, and keeps the files of the old chain. A new chain always gets a
+// new epoch directory, so that a reader finds the chain's beginning without reading every manifest.
 func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	if err := p.options.ConfirmCluster(ctx); err != nil {
 		return err
@@ -200,8 +201,8 @@ func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached
 	return p.writeDelta(ctx, cut, attached, brokenBy)
 }
 
-// writeDelta writes the delta of a cut, and makes it the head. If there is no head, or brokenBy is set, the delta is
-// the first of a chain and has no changes.
+// writeDelta writes the delta of a cut, and stores it in p.head. If there is no earlier delta, or the argument
+// brokenBy is not empty, the new delta is the first of a chain and has no changes.
 func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	d := &Delta{
 		Cluster: p.options.Cluster, Excluded: p.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: p.options.Every.Milliseconds(),

@@ -18,7 +18,8 @@ const (
 	// maxEvery is the longest interval of deltas. It is well within the time for which shards keep their history (B8).
 	maxEvery = time.Hour
 
-	// idleInterval is the longest time for which a backup process waits without calling Report or Idle.
+	// idleInterval is the longest time for which a backup process waits without calling FollowOptions.Report or
+	// FollowOptions.Idle.
 	idleInterval = DefaultEvery
 
 	// maxRetryPause bounds the time between a failed delta and the next attempt.
@@ -26,7 +27,8 @@ const (
 	// maxBasePause bounds the time between a failed base and the next attempt. That pause starts at the interval of
 	// the deltas, and doubles.
 	maxBasePause = 30 * time.Minute
-	// maxExtraWait bounds the additional time that a backup process waits after others have taken over from it.
+	// maxExtraWait bounds the additional time that a backup process waits before a takeover, after other processes
+	// have taken over from it.
 	maxExtraWait = 10 * time.Minute
 
 	// prunesPerBase is how often pruning is tried between two bases. Each attempt lists the whole location.
@@ -48,19 +50,20 @@ const (
 
 // FollowOptions say what Follow writes and keeps.
 type FollowOptions struct {
-	// Options configure the bases. Cluster, Excluded and Recipients also apply to the deltas.
+	// Options configure the bases. Their fields Cluster, Excluded and Recipients also apply to the deltas.
 	Options
 	// Every is the interval of the deltas, and BaseEvery is the interval of the bases. BaseEvery defaults to a day, or
 	// to Keep if that is less.
 	Every, BaseEvery time.Duration
 	// Keep is how far back a restore can go.
 	Keep time.Duration
-	// Users says that Attach also reads the users. Follow refuses a location that holds users unless it is set.
+	// Users says that the callback Attach also reads the users. If Users is false, Follow refuses a location that
+	// holds users.
 	Users bool
 
-	// ConfirmCluster, if set, fails unless the source still belongs to Cluster. Follow calls it before it begins a
-	// new chain. The usual reason for a new chain is the error that the history of changes is gone, but a router that
-	// has joined another cluster returns that error too.
+	// ConfirmCluster, if set, fails unless the source still belongs to the cluster named in Options.Cluster. Follow
+	// calls it before beginning a new chain. The usual reason for a new chain is the error that the history of
+	// changes is gone, but a router that has joined another cluster returns that error too.
 	ConfirmCluster func(context.Context) error
 	// Attach, if set, reads the settings and users before each delta. An attachment that it leaves out counts as
 	// unchanged.
@@ -79,18 +82,19 @@ type FollowOptions struct {
 
 // Status describes the progress of a backup process.
 type Status struct {
-	// Newest is the last delta that the process has written, or the one that it continues from. It is nil if there is
-	// none.
+	// Newest is the last delta that the process has written, or else the delta that it continues from. It is nil if
+	// there is neither.
 	Newest *Delta
-	// HasBase says that a complete base precedes Newest, so that it can be restored.
+	// HasBase says that the newest delta can be restored, because a complete base precedes it.
 	HasBase bool
 	// Written is the time of the last delta that the process has written itself, or zero.
 	Written time.Time
-	// NeedsFormerKey says that a restore of Newest reads files that were written for other recipients.
+	// NeedsFormerKey says that a restore of the newest delta reads files that were written for other recipients than
+	// the current ones.
 	NeedsFormerKey bool
 	// Err is the error of the last delta, base or check, or nil.
 	Err error
-	// Gap is the newest gap that the process knows of. It is zero if there is none.
+	// Gap is the newest period that the process knows cannot be restored. It is zero if there is none.
 	Gap Gap
 }
 

@@ -21,12 +21,13 @@ type inventory struct {
 	base Base
 	// epochs maps the name of each epoch to the files of its deltas that the inventory has read so far.
 	epochs map[string][]File
-	// last is the number of the newest delta whose files are in epochs.
+	// last is the number of the newest delta whose files are listed in the field epochs.
 	last uint64
 	// unread has the files whose checksums are still to be compared in the current pass over all files.
 	unread []neededFiles
-	// readUntil limits the rate of reading. Each file moves it forward by its size divided by checksumBytesPerSecond,
-	// and reading stops when it reaches the present.
+	// readUntil limits the rate at which files are read for their checksums. Reading a file advances this time by one
+	// second, plus the file's size divided by checksumBytesPerSecond. Reading stops once this time has reached the
+	// present.
 	readUntil time.Time
 }
 
@@ -74,8 +75,8 @@ func (in *inventory) checkBase(ctx context.Context) error {
 	return err
 }
 
-// addDeltas adds the files of all new deltas. It follows the links from newest back to the last delta that the
-// inventory has.
+// addDeltas adds the files of all new deltas. It starts at the given delta, and follows the links back to the last
+// delta that the inventory already has.
 func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 	added := map[string][]File{}
 	for link := newest; link.Number > in.last; {

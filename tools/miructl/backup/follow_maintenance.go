@@ -29,14 +29,16 @@ type maintenance struct {
 	job *maintenanceJob
 	// chainBegin is the time of the current chain's first delta.
 	chainBegin time.Time
-	// inventory and baseTime belong to the newest base. Both are zero while the newest delta cannot be restored.
+	// inventory lists the files that a restore from the newest base needs, and the field baseTime is that base's
+	// time. Both are zero while the newest delta cannot be restored.
 	inventory *inventory
 	baseTime  time.Time
-	// ownKeysFrom is the number from which all deltas are encrypted for the recipients of this process.
+	// ownKeysFrom is the number of the delta from which on all deltas are encrypted for the recipients of this
+	// process.
 	ownKeysFrom uint64
 	// stale says that the newest base, or a delta after it, is encrypted for other recipients. A new base is then due.
 	stale bool
-	// err is the error of the last base, or nil.
+	// err is the error of the last attempt to write a base, or nil.
 	err error
 	// pause is the current backoff after a failed base.
 	pause time.Duration
@@ -79,7 +81,7 @@ func (m *maintenance) adopt(c *Chain) {
 	}
 }
 
-// useBase makes a base the newest one, and starts a new inventory from it.
+// useBase records a base as the newest base, and starts a new inventory of the files that a restore from it needs.
 func (m *maintenance) useBase(b Base) {
 	m.inventory, m.baseTime = newInventory(m.to, b), b.Time
 	m.stale, m.damage = b.Number < m.ownKeysFrom, nil
@@ -87,8 +89,9 @@ func (m *maintenance) useBase(b Base) {
 
 func (m *maintenance) hasBase() bool { return m.inventory != nil }
 
-// startDueJob is called after each delta, and starts a base, a check or pruning if one is due and no job runs. It
-// reports whether it has started a base. The job then releases the cut, and the caller must not.
+// startDueJob is called after each delta. Unless a background job is running, it starts the work that is due: a base,
+// a check or pruning. It reports whether it has started a base. In that case the job releases the cut, and the caller
+// must not.
 func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (writesBase bool) {
 	m.collect()
 	if m.job != nil {
@@ -125,7 +128,8 @@ func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut,
 	return writesBase
 }
 
-// collect records the result of the job if it has one, and forgets the job if it has ended. It does not wait.
+// collect records the background job's result if that is ready, and forgets the job once the job has ended. It does
+// not wait.
 func (m *maintenance) collect() {
 	job := m.job
 	if job == nil {
@@ -163,8 +167,8 @@ func (m *maintenance) noteBase(d *Delta, err error) {
 	m.useBase(Base{Number: d.Number, Time: d.Time, At: d.at.Sub(baseName(d.Number))})
 }
 
-// noteCheck records the result of a check, and schedules the next one. It ignores the result if a new base has
-// replaced the checked inventory.
+// noteCheck records the result of a check of the backup's files, and schedules the next check. It ignores the result
+// if a new base has replaced the checked inventory.
 func (m *maintenance) noteCheck(checked *inventory, listed int, err error) {
 	m.checkAfter = time.Now().Add(checkIntervals*min(m.options.Every, DefaultEvery) + time.Duration(listed)*checkPausePerName)
 	m.checkErr = nil

@@ -78,8 +78,8 @@ func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	}
 }
 
-// awaitPredecessor returns once no new delta has appeared for clearly longer than the interval of the process that
-// wrote the last one.
+// awaitPredecessor waits until the previous backup process seems to have stopped. That is when no new delta has
+// appeared for clearly longer than that process's interval.
 func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	c, err := p.newestChain(ctx)
 	if c == nil {
@@ -107,8 +107,8 @@ func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	}
 }
 
-// becomeSpare gives up the epoch after another process has taken over. It doubles the extra wait each time, because
-// two processes with slow deltas would otherwise interrupt each other for ever.
+// becomeSpare stops writing after another backup process has taken over. Each call doubles p.extraWait, because two
+// processes with slow deltas would otherwise take over from each other for ever.
 func (p *backupProcess) becomeSpare() {
 	p.options.Log(errSuperseded.Error())
 	p.maintenance.stop()

@@ -21,8 +21,8 @@ type Location interface {
 	// List returns the size of each entry whose name matches. It sees every write that has
 	// returned, also those of other processes.
 	List(ctx context.Context, match func(name string) bool) (map[string]int64, error)
-	// NamesAfter returns the lowest names that sort after a given one, as many as one request yields, in any order.
-	// more reports whether higher names may follow.
+	// NamesAfter returns the lowest names that sort after the given name, as many as one request yields, in any
+	// order. The boolean result reports whether higher names may follow.
 	NamesAfter(ctx context.Context, after string) (names []string, more bool, err error)
 	// Open opens a file for reading. The error for a missing file is fs.ErrNotExist.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
@@ -81,7 +81,7 @@ func (c *creation) mustBeAlone(ctx context.Context, claim string) error {
 		c.to, slices.Min(slices.Collect(maps.Keys(others))))
 }
 
-// readFile returns at most limit bytes of a file.
+// readFile returns the beginning of a file, up to the given number of bytes.
 func readFile(ctx context.Context, at Location, name string, limit int64) ([]byte, error) {
 	file, err := at.Open(ctx, name)
 	if err != nil {

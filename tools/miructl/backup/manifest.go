@@ -68,8 +68,8 @@ type Manifest struct {
 	sum string
 }
 
-// File describes one stored file, usually a part. Keys counts the keys whose first record is in the part, Bytes is the
-// size of its keys and values, and Stored is the size of the file.
+// File describes one stored file, usually a part. The field Keys counts the keys whose first record is in the part.
+// The field Bytes is the size of the part's keys and values, and the field Stored is the size of the file.
 type File struct {
 	Name   string `json:"name"`
 	Keys   int64  `json:"keys"`
@@ -101,7 +101,7 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	if len(text) > maxManifestBytes {
 		return m, fmt.Errorf("%w: the manifest has more than %d bytes", ErrDamaged, maxManifestBytes)
 	}
-	// Check the format first: a newer one may have unknown fields.
+	// Check the format first, because a newer format may have unknown fields.
 	var of struct {
 		Format uint32 `json:"format"`
 	}

@@ -28,8 +28,8 @@ const (
 	maxBlockBytes = blockBytes + command.MaxValue + 3<<20
 )
 
-// checksum returns the CRC-32C of a block. It covers the two lengths in head as well as the compressed bytes, so that
-// a reader detects a damaged length before it decompresses.
+// checksum returns the CRC-32C of a block. It covers the two lengths in the block's header as well as the compressed
+// bytes, so that a reader detects a damaged length before it decompresses.
 func checksum(head, packed []byte) uint32 {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	return crc32.Update(crc32.Checksum(head, table), table, packed)
@@ -42,7 +42,7 @@ type part struct {
 	// blocks receives the compressed blocks. It encrypts them, and passes the result to the part's Write.
 	blocks io.WriteCloser
 	sum    hash.Hash
-	// entry is the part's entry in the manifest, as far as it is written.
+	// entry is the part's entry in the manifest. It counts what has been written so far.
 	entry File
 	// raw has the encoded records of the current block.
 	raw     []byte

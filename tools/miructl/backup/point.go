@@ -33,11 +33,12 @@ type Point struct {
 	Last *Delta
 	// ShiftMs is added to all expiries.
 	ShiftMs uint64
-	// Warn, if set, is called when the point switches from a damaged base to an older one.
+	// Warn, if set, is called when the point switches from a damaged base to an older base, and when Hold cannot
+	// protect the point's files from pruning.
 	Warn func(message string)
 
 	chain *Chain
-	// deltas are the deltas after the base, up to Last.
+	// deltas lists the deltas after the base, up to and including the delta in the field Last.
 	deltas []*Delta
 	// sorted holds the sorted records of the deltas. It is nil until they are first read.
 	sorted *sorter
@@ -86,8 +87,8 @@ func (c *Chain) Point(ctx context.Context, number uint64) (*Point, error) {
 	return c.point(ctx, number, c.Last.Time)
 }
 
-// point returns the point at the newest delta with Number <= last and Time <= at. It starts from the newest base
-// within these bounds.
+// point returns the point at the newest delta whose number and time do not exceed the given bounds. It starts from
+// the newest base within these bounds.
 func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, error) {
 	var base Base
 	for _, b := range c.Bases {
@@ -102,7 +103,7 @@ func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, e
 	return p, c.explainPruned(ctx, base, err)
 }
 
-// pointFrom is like point, but starts from a given base.
+// pointFrom is like Chain.point, but starts from a given base.
 func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.Time) (*Point, error) {
 	p := &Point{Base: base, chain: c}
 	for d, err := range c.deltas(ctx, p.Base.Number, last) {
@@ -288,7 +289,8 @@ func (p *Point) olderBase() (_ Base, found bool) {
 	return Base{}, false
 }
 
-// verifyMerged reads all merged records, counts them in done, and notes keys of collections in probes.
+// verifyMerged reads all records of the base merged with its deltas, and counts them in the given Progress. It notes
+// the keys of collections in the given Probes.
 func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	for r, err := range p.records(ctx) {
 		if err != nil {

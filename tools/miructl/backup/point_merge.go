@@ -96,8 +96,8 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	return err
 }
 
-// shiftExpiries adds byMs to the expiry of a record, and to the expiries of a hash's fields. The record must have
-// passed checkPiece.
+// shiftExpiries adds some milliseconds to the expiry of a record, and to the expiries of a hash's fields. The record
+// must have passed checkPiece.
 func shiftExpiries(r *kvpb.Record, byMs uint64) {
 	if r.ExpiryMs != 0 {
 		r.ExpiryMs += byMs

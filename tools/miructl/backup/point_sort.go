@@ -28,7 +28,7 @@ const (
 // reader.
 type sorter struct {
 	limit int64
-	// pending has the records of the next run, and bytes estimates their memory.
+	// pending has the records of the next sorted run. The field bytes estimates their memory.
 	pending []*kvpb.Record
 	bytes   int64
 	// spool is the temporary file. It is nil until the first run is written.
@@ -160,7 +160,7 @@ func (h *runHeap) Pop() any {
 	return last
 }
 
-// writeFrame appends the length of body as a varint, and then body.
+// writeFrame appends some bytes to the temporary file, preceded by their length as a varint.
 func writeFrame(to *bulk.Spool, body []byte) error {
 	head := binary.AppendUvarint(to.AvailableBuffer(), uint64(len(body)))
 	to.End += int64(len(head) + len(body))

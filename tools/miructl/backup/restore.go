@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	// ErrNotEmpty means that the cluster holds keys and Merge is not set.
+	// ErrNotEmpty means that the cluster holds keys and RestoreOptions.Merge is not set.
 	ErrNotEmpty = errors.New("the cluster holds keys")
 	// ErrConflict says that the cluster holds a key of the backup.
 	ErrConflict = errors.New("the cluster holds a key of the backup")
@@ -42,8 +42,8 @@ type RestoreOptions struct {
 	// StringsOnly leaves out the collections. It allows a restore into a cluster whose feature level is too low for
 	// collections.
 	StringsOnly bool
-	// Selection says which keys are restored, and under which names. Without Merge, only the prefixes that it writes
-	// to must be empty.
+	// Selection says which keys are restored, and under which names. If Merge is not set, only the prefixes that the
+	// restore writes to must be empty.
 	Selection Selection
 	// DryRun makes Restore run all checks and count the outcomes, but write nothing.
 	DryRun bool
@@ -52,8 +52,8 @@ type RestoreOptions struct {
 	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
 	// error ends the restore.
 	Checked func(context.Context) error
-	// Differs, if set, is called for each existing key that Skip keeps although the backup has other contents for it.
-	// It is called concurrently.
+	// Differs, if set, is called for each existing key that the policy Skip keeps although the backup has other
+	// contents for that key. It is called concurrently.
 	Differs func(key []byte)
 	// Selected, if set, is called with the new key of each selected record, once per pass and from a single goroutine.
 	Selected func(key []byte)
@@ -103,7 +103,7 @@ type Restored struct {
 	Existing int64 `json:"existing"`
 	// Expired counts the keys that had already expired by this machine's clock, and were not written.
 	Expired int64 `json:"expired"`
-	// LeftOut counts the collections that StringsOnly has left out.
+	// LeftOut counts the collections that were left out because of RestoreOptions.StringsOnly.
 	LeftOut int64 `json:"collections_left_out,omitempty"`
 	// NotSelected counts the keys outside the Selection.
 	NotSelected int64 `json:"not_selected,omitempty"`
@@ -111,9 +111,8 @@ type Restored struct {
 	Unknown int64 `json:"-"`
 }
 
-// Restore writes a backup to a cluster with any number of shards. It verifies the whole backup
-// before the first write. A later failure is not rolled back; run it again with Merge to
-// resume.
+// Restore writes a backup to a cluster with any number of shards. It verifies the whole backup before the first
+// write. After a later failure, the writes are not rolled back. To resume, call Restore again with the option Merge.
 func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	o = o.withDefaults()
 	var probes bulk.Probes
@@ -189,7 +188,7 @@ func (r *restoration) counted() Restored {
 	}
 }
 
-// reset clears the counters of the survey, so that the writing pass can use them.
+// reset clears the counters after the pass that looks for existing keys, so that the writing pass can use them.
 func (r *restoration) reset() {
 	r.written.Store(0)
 	r.existing.Store(0)
@@ -229,9 +228,9 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	})
 }
 
-// batches makes one pass over the records. It counts and skips those that are not selected or have expired. It groups
-// the other records into batches, and calls do(batch) concurrently. If a collection has several pieces, batches calls
-// doLarge for each piece instead, in order.
+// batches makes one pass over the records. It counts and skips the records that are not selected or have expired. It
+// groups the other records into batches, and passes the batches to the first callback concurrently. If a collection
+// has several pieces, each piece goes to the second callback instead, in order.
 //
 // An error stops the reading. It does not cancel the running calls, because their outcomes would then be unknown.
 func (r *restoration) batches(ctx context.Context, from recordSource,
@@ -286,7 +285,8 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 	return stopped
 }
 
-// selected returns the record under its new name. If the record is not selected, it counts it and returns nil.
+// selected returns the record under its new name. A record outside the selection is only counted, and the result is
+// nil.
 func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 	renamed, err := r.options.Selection.apply(record)
 	if renamed == nil {
@@ -364,8 +364,8 @@ func keysOf(records []*kvpb.Record) [][]byte {
 
 // Contents is what a restore writes: either a full backup (see Manifest.In) or a Point of a chain.
 type Contents interface {
-	// verify reads and checks all files. It notes some keys of collections in probes, with which the restore tests the
-	// cluster's feature level.
+	// verify reads and checks all files. It adds some keys of collections to the given Probes. The restore uses these
+	// keys to test the cluster's feature level.
 	verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error
 	recordSource
 }

@@ -17,7 +17,8 @@ import (
 // backup, and reports the keys that differ. It ignores the expiry of a key, which applications renew without changing
 // any data.
 
-// valuesAtOnce bounds the values that one batch reads from the cluster. They may be far larger than the backup's.
+// valuesAtOnce bounds how many values are read from the cluster in one call. The cluster's values may be far larger
+// than those in the backup.
 const valuesAtOnce = 32
 
 // compareKept compares records with the existing keys that the restore has kept, and reports those that differ. It
@@ -69,7 +70,8 @@ func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record)
 	return r.compareCollection(ctx, record.Key, r.largeDigest)
 }
 
-// compareCollection reads a collection from the cluster, and reports its key if its digest differs from the saved one.
+// compareCollection reads a collection from the cluster. It reports the key if the collection's digest differs from
+// the digest of the backup's copy.
 func (r *restoration) compareCollection(ctx context.Context, key []byte, saved bulk.Digest) error {
 	equal, err := bulk.Retry(ctx, r.retries(), r.done, func() (bool, error) {
 		var held bulk.Digest

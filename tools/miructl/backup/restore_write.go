@@ -44,8 +44,8 @@ func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 	return r.compareKept(ctx, allKept)
 }
 
-// attempt sends the records once. It returns those that have failed, those whose keys already existed, and the most
-// severe error.
+// attempt sends the records once. It returns the records that have failed, the records whose keys already existed,
+// and the most severe error.
 func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left []pendingWrite, kept []*kvpb.Record, first error) {
 	records := make([]*kvpb.Record, len(batch))
 	for i, p := range batch {
@@ -118,7 +118,7 @@ func matchesRecord(a client.Answer, r *kvpb.Record) bool {
 	return hasValue(a, r) && expiry == r.ExpiryMs
 }
 
-// retry calls do until it succeeds, fails permanently or has failed for too long.
+// retry repeats a call until the call succeeds, fails permanently or has failed for too long.
 func (r *restoration) retry(ctx context.Context, do func(context.Context) error) error {
 	_, err := bulk.Retry(ctx, r.retries(), r.done, func() (struct{}, error) { return struct{}{}, do(ctx) })
 	return err
@@ -130,8 +130,8 @@ func (r *restoration) retries() bulk.Options { return bulk.Options{Patience: r.o
 type Sink interface {
 	Source
 	bulk.Collections
-	// Put writes strings. With ifAbsent it writes only those whose keys do not exist. It returns one outcome for each
-	// record, or one error for all.
+	// Put writes strings. If the argument ifAbsent is true, it writes only the keys that do not exist. It returns one
+	// outcome for each record, or one error for all.
 	Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error)
 }
 

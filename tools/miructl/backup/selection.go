@@ -15,20 +15,20 @@ import (
 // Selection says which keys of a backup are restored, and under which names. The zero value restores all keys
 // unchanged.
 type Selection struct {
-	// Prefix selects the keys that begin with it, and ToPrefix replaces it in each of them. If To is set, both apply
-	// to the keys within each database.
+	// Prefix selects the keys that begin with it. ToPrefix replaces that prefix in the restored keys. If the field To
+	// names a namespace, both prefixes apply to the keys within each Redis database.
 	Prefix, ToPrefix []byte
-	// From is the name of the namespace whose keys are restored into To, whichever layout it had. An empty name means
-	// the root. From is ignored if To is the root.
+	// From is the name of the backup's namespace whose keys are restored, whichever layout that namespace had. An
+	// empty name means the root namespace. From is ignored if the field To is the root.
 	From string
-	// To is the namespace that receives the keys. With the root, keys stay in the namespaces that they have in the
-	// backup.
+	// To is the namespace that receives the keys. If it is the root namespace, keys stay in the namespaces that they
+	// have in the backup.
 	To keyspace.Namespace
-	// Except are namespaces whose keys are left out.
+	// Except lists the namespaces whose keys are left out.
 	Except []keyspace.Namespace
 }
 
-// apply returns a record under its new name, or nil if it is not selected. It does not change r.
+// apply returns a record under its new name, or nil if the record is not selected. It does not modify its argument.
 func (s Selection) apply(r *kvpb.Record) (*kvpb.Record, error) {
 	key, selected := s.rename(r.Key)
 	switch {

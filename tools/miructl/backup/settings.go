@@ -60,7 +60,7 @@ func (c Change) MarshalJSON() ([]byte, error) {
 
 // Settings is the attachment with a cluster's settings.
 type Settings struct {
-	// Dynamic has the settings of miructl config, except those in Fixed.
+	// Dynamic has the settings of `miructl config`, except those in the field Fixed.
 	Dynamic []Setting `json:"dynamic"`
 	// Fixed has the settings that a restore only compares and never changes: the durability and the read mode.
 	Fixed adminview.Settled `json:"fixed"`
@@ -79,7 +79,7 @@ func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusRespo
 	all := Settings{Fixed: adminview.ClusterOf(cluster).Settled}
 	for _, s := range config.Settings {
 		if isFixed(s.Name) {
-			continue // an older release would fail to restore it from Dynamic
+			continue // an older release would fail to restore this setting from Settings.Dynamic
 		}
 		value := s.Value
 		if s.Name == replicasSetting && cluster.ReplicasWanted > 0 { // if the setting is unset, a flag of the driver decides

@@ -29,7 +29,7 @@ var (
 )
 
 const (
-	// standbyPolls is how many times per interval of the deltas a standby looks for the next one.
+	// standbyPolls is how many times a standby looks for the next delta during one interval between deltas.
 	standbyPolls = 10
 	// standbyRetry is the pause before a standby retries after a failure.
 	standbyRetry = time.Second
@@ -43,8 +43,9 @@ type StandbyOptions struct {
 	// Cluster is the ID of the standby cluster.
 	Cluster    string
 	Identities Identities
-	// Attached applies the users and namespaces that have changed with a delta. It must call confirm after it has read
-	// the cluster's policy and before it replaces that. confirm fails if another process has taken over.
+	// Attached applies the users and namespaces that have changed with a delta. It must call its argument confirm
+	// between reading the cluster's policy and replacing that policy. That call fails if another process has taken
+	// over.
 	Attached func(ctx context.Context, changed Attachments, confirm func() error) error
 	// Report is called with the status after each delta and each failure.
 	Report func(context.Context, StandbyStatus)
@@ -92,14 +93,15 @@ type StandbyStatus struct {
 type Standby struct {
 	from    Location
 	options StandbyOptions
-	// owner is the random ID with which this process marks its notes.
+	// owner is this process's random ID. It appears in each standbyNote that the process stores in the shards.
 	owner string
 	sink  *standbySink
 
 	// hasClaimed is set once Standby.claim has succeeded. If the shards later have a note with a different owner,
 	// another process has replaced this process.
 	hasClaimed bool
-	// note is the note that this process has last read from the shards or written to them.
+	// note is the record of the standby's progress that this process has last read from the shards or written to
+	// them.
 	note standbyNote
 	tail *Tail
 }
@@ -160,7 +162,8 @@ func (s *Standby) follow(ctx context.Context) error {
 	return nil
 }
 
-// claim reads the progress from the shards, and sets a mode that fences every earlier process.
+// claim takes the standby over for this process. It reads the progress from the shards, and sets a new mode, which
+// makes the shards refuse the writes of every earlier process.
 func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	found, err := readStandby(ctx, s.sink.Client)
 	switch {
@@ -217,7 +220,8 @@ func (s *Standby) advance(ctx context.Context) error {
 		return err
 	}
 	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
-	// No key of this delta has been written yet. Otherwise the edit of a collection might already be applied.
+	// The cluster has exactly the previous delta's state only if no key of this delta has been written yet. Otherwise
+	// the edit of a collection might already be applied.
 	if d.Number > s.note.Touched {
 		applier.applied = d.Previous
 	}
@@ -238,7 +242,7 @@ func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	return s.setNote(ctx, note)
 }
 
-// attach reads attachments and passes them to the Attached option, if there are any.
+// attach reads attachments. If there are any, it passes them to StandbyOptions.Attached.
 func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attachments, error)) error {
 	changed, err := read(ctx)
 	if err != nil || len(changed) == 0 {
@@ -259,7 +263,7 @@ func (s *Standby) complete(ctx context.Context, d *Delta) error {
 	return nil
 }
 
-// setNote stores a note in the mode of all shards, under the next mode epoch.
+// setNote stores the standby's progress in the mode of all shards, and increments the mode's epoch.
 func (s *Standby) setNote(ctx context.Context, note standbyNote) error {
 	if err := s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_STANDBY, note); err != nil {
 		return err

@@ -157,8 +157,8 @@ func (s *Standby) passGap(ctx context.Context, gap error) error {
 	return s.reload(ctx, chain)
 }
 
-// chainsOfPrimary returns the chains of the location. It fails if there is none, or if one belongs to another cluster
-// than the standby's primary.
+// chainsOfPrimary returns the chains of the location. It fails if there is no chain, or if a chain belongs to another
+// cluster than the standby's primary.
 func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
 	chains, err := ReadChains(ctx, s.from, s.options.Identities)
 	if len(chains) == 0 {
@@ -214,8 +214,8 @@ func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 	return s.load(ctx, point, func(ctx context.Context) error { return s.setNote(ctx, s.note.reloading(point.Last)) })
 }
 
-// load writes the state of a point to the cluster. It calls mark after it has verified the files, and before the first
-// change.
+// load writes the state of a point to the cluster. It runs the callback after it has verified the files, and before
+// the first change.
 func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Context) error) error {
 	o := RestoreOptions{Merge: true, Existing: Overwrite}
 	o.Checked = func(ctx context.Context) error {
@@ -248,8 +248,8 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	return s.complete(ctx, point.Last)
 }
 
-// sweepKeys is how many keys one scan of a sweep returns. Each scan ends before the backup is read further, so that
-// none stays open for long.
+// sweepKeys is how many keys one scan in Standby.sweep returns. Each scan ends before the backup is read further, so
+// that no scan stays open for long.
 const sweepKeys = 8192
 
 // sweep deletes the cluster's keys that are absent or expired in a point. It does nothing unless the cluster is
@@ -287,7 +287,7 @@ func (s *Standby) sweep(ctx context.Context, point *Point) error {
 	}
 }
 
-// scanKeys returns up to sweepKeys keys of the cluster from start on, with retries.
+// scanKeys returns the cluster's keys from the given key on, at most sweepKeys of them. It retries after failures.
 func (r *restoration) scanKeys(ctx context.Context, start []byte) (keys [][]byte, err error) {
 	err = r.retry(ctx, func(ctx context.Context) error {
 		keys = nil

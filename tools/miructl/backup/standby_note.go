@@ -35,7 +35,7 @@ type standbyNote struct {
 	At Link `json:"at"`
 	// Seeded says that a first load or a reload is complete.
 	Seeded bool `json:"seeded,omitempty"`
-	// TimeMs and IntervalMs are the time and the interval of the delta At.
+	// TimeMs and IntervalMs are the time and the interval of the delta that the field At names.
 	TimeMs     int64 `json:"time_ms"`
 	IntervalMs int64 `json:"interval_ms"`
 	// Touched is the number of the newest delta of which some keys may be written.
@@ -44,7 +44,7 @@ type standbyNote struct {
 	Version uint64 `json:"version"`
 	// Reloading says that the shard may still hold keys of an earlier state.
 	Reloading bool `json:"reloading,omitempty"`
-	// Recoveries is the result of Delta.recoveries for the delta At. Release 0.4 leaves it zero.
+	// Recoveries is the result of Delta.recoveries for the delta that the field At names. Release 0.4 leaves it zero.
 	Recoveries uint64 `json:"recovery_sum,omitempty"`
 }
 
@@ -87,14 +87,15 @@ func (n standbyNote) status() StandbyStatus {
 type standbyState struct {
 	// modeEpoch is the highest mode epoch of any shard.
 	modeEpoch uint64
-	// note is the note of the shard that is furthest behind, but with the highest Touched and Version of all shards.
+	// note is the progress of the shard that is furthest behind. Its fields Touched and Version, however, are the
+	// highest of all shards.
 	note standbyNote
-	// owners lists the owners of the notes that have the highest mode epoch.
+	// owners lists the IDs of the processes that have set the modes with the highest epoch.
 	owners []string
 	// promoting says that one of the notes with the highest mode epoch announces a promotion.
 	promoting bool
-	// promoted says that some shard with a note is no longer in standby mode, and following says that some shard still
-	// is.
+	// promoted says that some shard with a standbyNote is no longer in standby mode. The field following says that
+	// some shard is still in that mode.
 	promoted, following bool
 	// lostData says that a shard has no note although a state was loaded, or that two shards name different primaries.
 	lostData bool

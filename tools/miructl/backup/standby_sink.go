@@ -18,16 +18,16 @@ import (
 // errModeDiffers says that not all shards have accepted a mode.
 var errModeDiffers = errors.New("another process has changed the mode of the cluster")
 
-// standbySink is the DeltaSink through which a standby writes. It reads like any client, and sends each write with the
-// mode epoch that all shards have last accepted from it.
+// standbySink is the DeltaSink through which a standby writes. It reads like any client. Each write carries the mode
+// epoch that all shards have last accepted from this process.
 //
-// A write with an unknown outcome may still be on its way, and could overwrite a later write. So after such a write,
-// the sink raises the mode epoch before the next one, which makes the shards refuse the delayed write (B13).
+// A write with an unknown outcome may still be on its way, and could overwrite a later write. The sink therefore
+// raises the mode epoch before the next write, which makes the shards refuse the delayed write (B13).
 type standbySink struct {
 	*client.Client
 
-	// mu guards mode, floor and checked. Writes in flight hold it shared. A change of the mode epoch waits for them,
-	// because it would otherwise make them fail.
+	// mu guards the fields mode, floor and checked. Writes in flight hold a read lock. A change of the mode epoch
+	// waits for these writes, because they would otherwise fail.
 	mu sync.RWMutex
 	// mode is the mode that all shards have last accepted.
 	mode *kvpb.Mode
@@ -39,8 +39,8 @@ type standbySink struct {
 	hasUncertainWrite atomic.Bool
 }
 
-// begin sets the mode epoch that was read from the cluster, so that the next mode gets a higher one. No write may be
-// in flight.
+// begin sets the mode epoch that was read from the cluster, so that the next mode gets a higher epoch. No write may
+// be in flight.
 func (s *standbySink) begin(modeEpoch uint64) { s.mode = &kvpb.Mode{Epoch: modeEpoch} }
 
 // setMode gives all shards a mode of this kind with a note, under the next mode epoch.
@@ -74,13 +74,14 @@ func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, no
 	return nil
 }
 
-// setMode fails unless all shards have the mode afterwards.
+// setMode sends a mode to all shards. It fails unless all of them have that mode afterwards.
 func setMode(ctx context.Context, kv *client.Client, mode *kvpb.Mode, versionFloor uint64) error {
 	modes, err := kv.SetMode(ctx, mode, versionFloor)
 	return expectMode(mode, modes, err)
 }
 
-// expectMode fails with errModeDiffers unless the shards have reported exactly one mode, which equals want.
+// expectMode fails with errModeDiffers unless all shards have reported the expected mode. If it is given an error, it
+// returns that error instead.
 func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	if err == nil && (len(modes) != 1 || !proto.Equal(modes[0], want)) {
 		return errModeDiffers
@@ -113,7 +114,7 @@ func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter)
 	return outcomes, err
 }
 
-// isUncertain reports whether a write that has ended with err may still have taken effect.
+// isUncertain reports whether a write that has ended with the given error may still have taken effect.
 func isUncertain(err error) bool { return err != nil && !errors.Is(err, client.ErrRefused) }
 
 // fenceUncertainWrites raises the mode epoch if an earlier write may still be on its way.

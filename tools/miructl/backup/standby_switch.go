@@ -65,7 +65,7 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// rollForward applies all remaining deltas, and waits for the one that the options name.
+// rollForward applies all remaining deltas. If PromoteOptions.Delta names a delta, it also waits for that delta.
 func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	for ctx.Err() == nil {
 		s.tail.Final = true
@@ -118,7 +118,7 @@ func (s *Standby) release(ctx context.Context) {
 
 // ClusterMode describes whether the shards of a cluster accept writes.
 type ClusterMode struct {
-	// Kinds lists the distinct modes of the shards. It has more than one after an interrupted change.
+	// Kinds lists the distinct modes of the shards. After an interrupted change there can be several.
 	Kinds []kvpb.ModeKind
 	// Primary and Standby are set only if the cluster is a standby.
 	Primary string
@@ -189,9 +189,9 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 	return chains[len(chains)-1].Last, nil
 }
 
-// AwaitDelta waits for a delta that has all writes up to now, and all changes of the access policy up to
-// accessRevision. It compares the versions of the shards, and so depends on no clock. The search starts at the given
-// delta, which must be a result of NewestDelta.
+// AwaitDelta waits for a delta that has all writes up to now, and all changes of the access policy up to the given
+// revision. It compares the versions of the shards, and so depends on no clock. The search starts at the given delta,
+// which must be a result of NewestDelta.
 func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
 	tail := &Tail{At: at, After: known.link}
 	d, err := tail.skipAll(ctx)

@@ -12,11 +12,11 @@ import (
 
 // MirrorPolicy changes a standby's access policy (the first argument) to match the saved policy of its primary.
 // Unlike MergeUsers it also removes users and roles, because revoked secrets would otherwise work on the standby. The
-// caller's own user and roles stay as they are. If hasUsers is false, it copies only the namespaces and the keyspace
-// events of the root.
+// caller's own user and roles stay as they are. If the argument hasUsers is false, it copies only the namespaces and
+// the root namespace's setting for keyspace events.
 //
-// Dropping a namespace takes two changes of the policy, because the first must mark it as being removed. If complete
-// is false, the caller must store the result and call MirrorPolicy again.
+// Dropping a namespace takes two changes of the policy, because the first change must mark the namespace as being
+// removed. If the boolean result is false, the caller must store the policy and call MirrorPolicy again.
 func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) (changes []Change, complete bool) {
 	complete = mirrorNamespaces(into, saved)
 	into.KeyspaceEvents = saved.KeyspaceEvents
@@ -32,7 +32,7 @@ func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) 
 	usable := &pdpb.AccessPolicy{Namespaces: slices.DeleteFunc(slices.Clone(into.Namespaces), (*pdpb.Namespace).GetRemoving)}
 	saved = proto.CloneOf(saved)
 	saved.Users = slices.DeleteFunc(saved.Users, func(u *pdpb.User) bool { return !namespacesExist(u, usable) })
-	changes, _ = MergeUsers(into, saved, Overwrite, caller) // only Fail has conflicts
+	changes, _ = MergeUsers(into, saved, Overwrite, caller) // only the policy Fail can cause an error
 	sortByName(into.Users)
 	sortByName(into.Roles)
 	return changes, complete

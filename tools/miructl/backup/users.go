@@ -23,11 +23,11 @@ type Caller struct {
 	Certificate *x509.Certificate
 }
 
-// MergeUsers adds the users, roles and quotas of a backup to a cluster's policy, and returns all
-// differences. What exists already follows the same rule as keys.
+// MergeUsers adds the users, roles and quotas of a backup to a cluster's policy, and returns all differences. The
+// argument existing decides what happens to an item that the cluster already has, as it does for keys.
 //
-// It cannot lock out the caller: it removes nothing, does not turn authentication on, leaves the
-// caller's user and roles as they are, and gives the caller's certificate to no other user.
+// MergeUsers cannot lock out the caller: it removes nothing, does not turn authentication on, leaves the caller's
+// user and roles as they are, and gives the caller's certificate to no other user.
 func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller) ([]Change, error) {
 	m := &merge{existing: existing}
 	own := access.Find(into.Users, caller.User)
@@ -128,8 +128,8 @@ func (m *merge) decline(what, why string) {
 	m.changes = append(m.changes, Change{what, NotApplied, why})
 }
 
-// admit reports whether an item of the backup is to be stored, and records that decision. exists says that the cluster
-// has an item with the same name.
+// admit reports whether an item of the backup is to be stored, and records that decision. The boolean argument says
+// whether the cluster has an item with the same name.
 func (m *merge) admit(what string, exists bool) bool {
 	switch {
 	case !exists:
@@ -145,8 +145,8 @@ func (m *merge) admit(what string, exists bool) bool {
 	return false
 }
 
-// keepCaller records that the caller's user stays unchanged. It names each saved token that the user therefore does
-// not get back, because an application may depend on it.
+// keepCaller records that the caller's user stays unchanged. It also reports each saved token that the user therefore
+// does not get back, because an application may depend on that token.
 func (m *merge) keepCaller(what string, own, saved *pdpb.User) {
 	m.changes = append(m.changes, Change{what, Skipped, "you are this user, so it keeps its present secrets and rights"})
 	for _, token := range saved.Tokens {
@@ -190,7 +190,8 @@ func (m *merge) mergeQuota(own *pdpb.Namespace, saved *pdpb.Quota) {
 	}
 }
 
-// evictsMore reports whether next turns eviction on, extends it to keys without a TTL, or lowers a limit of a cache.
+// evictsMore reports whether a new quota, compared with the current quota, turns eviction on, extends eviction to
+// keys without a TTL, or lowers a limit of a cache.
 func evictsMore(next, current *pdpb.Quota) bool {
 	if !access.Evicts(next) {
 		return false

@@ -63,7 +63,7 @@ func damage(at Location, name, how string) error {
 	return fmt.Errorf("%s: %w: %s", pathOf(at, name), ErrDamaged, how)
 }
 
-// Verify reads everything and compares it with the manifest. Without an identity, it compares only the
+// Verify reads the whole backup and compares it with the manifest. Without a secret key, it can only compare the
 // checksums of an encrypted backup.
 func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
 	if !m.isLocked() {
@@ -75,7 +75,7 @@ func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) 
 	return m.readParts(ctx, at)
 }
 
-// isLocked reports whether the backup is encrypted and the caller has given no identity.
+// isLocked reports whether the backup is encrypted and the caller has given no secret key.
 func (m Manifest) isLocked() bool { return m.EncryptedFor != "" && len(m.Identities) == 0 }
 
 // readParts reads each part and compares it with its entry in the manifest. If the parts cannot be decrypted, it
@@ -196,8 +196,8 @@ func (m Manifest) explain(ctx context.Context, at Location, f File, err error) e
 	return fmt.Errorf("%s: %w", pathOf(at, f.Name), err)
 }
 
-// readPart calls visit for each record of a part, and then compares the part's totals and checksum with its entry in
-// the manifest.
+// readPart passes each record of a part to the callback. It then compares the part's totals and checksum with the
+// part's entry in the manifest.
 func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(*kvpb.Record) error) error {
 	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -104,8 +104,8 @@ func loadBatch(ctx context.Context, batch []WholeLoad) error {
 	return keepExisting(ctx, existing)
 }
 
-// isDenied reports whether a batch was refused for lack of permission. It is then not retried key by key, because
-// that would write a part of it.
+// isDenied reports whether a batch was refused for lack of permission. Such a batch is not retried key by key,
+// because that would write only some of its keys.
 func isDenied(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
 	return ok && failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED
@@ -170,7 +170,7 @@ func DumpSmall(ctx context.Context, in Collections, keys [][]byte) []client.Answ
 	return answers
 }
 
-// Singly calls do(item) for each item, with a few calls running concurrently. After an error it starts no further
+// Singly passes each item to the callback, with a few calls running concurrently. After an error it starts no further
 // call. It does not cancel running calls, because their outcomes would be unknown.
 func Singly[T any](items []T, do func(T) error) error {
 	var group errgroup.Group

@@ -50,14 +50,15 @@ func (w *World) checkWithPorcupine(budget time.Duration) (undecided int) {
 // absent is the state of a key that has no record.
 const absent = "\x00"
 
-// keyModel is one key: its state is the value.
+// keyModel is porcupine's model of one key. The model's state is the key's value.
 var keyModel = porcupine.Model{
 	Init:              func() any { return absent },
 	Step:              func(state, in, _ any) (bool, any) { return in.(*operation).step(state.(string)) },
 	DescribeOperation: func(in, _ any) string { return in.(*operation).String() },
 }
 
-// step applies the operation to a state and reports whether its response matches.
+// step applies the operation to a key's state. It reports whether the operation's response fits that state, and
+// returns the next state.
 func (o *operation) step(state string) (bool, any) {
 	after, holds := state, o.holds(state)
 	switch {

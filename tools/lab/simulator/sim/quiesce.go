@@ -76,7 +76,7 @@ func (w *World) quiescedLeader() (leader *node) {
 	return leader
 }
 
-// quiescedLeaderCrash kills the leader of a quiesced group.
+// quiescedLeaderCrash kills the leader of a quiesced group, and expects an election.
 func quiescedLeaderCrash(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
 		term := w.termOf(leader)

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// lossEvery selects the seeds in which the drivers lose their data.
+// lossEvery says how often the placement drivers may lose their data: in one of this many seeds.
 const lossEvery = 5
 
 // etcdLoss destroys etcd at random instants, and rebuilds it with the real pd/rebuild (R51). A real store holds a
@@ -21,7 +21,7 @@ type etcdLoss struct {
 	// are not delivered, because their streams ended with the loss.
 	lost        bool
 	lostVersion uint64
-	// states holds version i at i-1.
+	// states holds every saved state of etcd. Version i is at index i-1.
 	states []etcdState
 }
 
@@ -30,7 +30,7 @@ type etcdState struct {
 	registry []registered
 }
 
-// enable allows losses until the run settles.
+// enable allows losses of etcd until the run's faults end, if the seed is one of those chosen for such losses.
 func (l *etcdLoss) enable() {
 	if w := l.pd.world; w.seed%lossEvery == 1 && w.bank == nil && !l.enabled {
 		l.enabled = true
@@ -69,8 +69,8 @@ func (l *etcdLoss) strike() {
 	w.after(w.between(millisecond, 200*millisecond), l.rebuild)
 }
 
-// checkerCanFollow reports whether etcd may be lost now. It may not while it has a generation that no store has
-// heard of, because the checker has begun that generation's history and cannot undo it.
+// checkerCanFollow reports whether etcd may be lost now. It returns false while etcd records a generation that no
+// store has heard of, because the checker has begun that generation's history and cannot undo it.
 func (l *etcdLoss) checkerCanFollow() bool {
 	var newest uint64
 	for _, n := range l.pd.world.nodes {

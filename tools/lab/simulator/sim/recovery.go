@@ -31,7 +31,7 @@ func (w *World) sealedEver() bool {
 
 // sentResponse is a response that a store sent to a client.
 type sentResponse struct {
-	by     *node // nil: nothing
+	by     *node // the store that responded, or nil if none did
 	at     Time
 	answer *kvpb.Response
 }
@@ -40,7 +40,7 @@ type sentResponse struct {
 type powerLoss struct {
 	at      Time
 	durable map[ident.ShardID]uint64
-	// harmless says that the cluster had promised to lose nothing.
+	// harmless is set if the cluster had promised to lose nothing when the power failed.
 	harmless bool
 }
 
@@ -61,7 +61,8 @@ func (n *node) mayHaveLost(id ident.ShardID, sequence uint64, since Time) bool {
 	})
 }
 
-// recovered starts a generation's history: that of the source replica, up to the base index.
+// recovered starts the history of a recovered shard's new generation. It copies the source replica's history up to
+// the base index.
 func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 	if x.splitLineage.children[id] != nil || f.BaseIndex == 0 && x.splitLineage.origins[id] != nil {
 		x.world.fail("shard %v is recovered at %d, although it has split or is a child", id, f.BaseIndex)
@@ -114,7 +115,7 @@ func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (los
 				last := h.key(name).before(end)
 				o.floors[name] = floors{min(f.shown, last), expiredBefore(last, f.expired)}
 			}
-			// A key that a response in flight shows as absent may exist again.
+			// A response in flight may show a key as absent. The truncation may bring that key back.
 			o.lossAllowed = o.lossAllowed || o.returned.by != nil && o.returned.by.mayHaveLost(id, uint64(len(h.effects)), o.returned.at) && uint64(len(h.effects)) > end
 		}
 		if o.effect > end {

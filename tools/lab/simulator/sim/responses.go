@@ -130,7 +130,7 @@ func (x *Checker) checkApplied(n *node, o *operation) {
 	}
 }
 
-// checkUnclaimed checks at the end that every delete in the history has an operation.
+// checkUnclaimed checks, at the end of a run, that a client's operation accounts for every delete in the history.
 func (x *Checker) checkUnclaimed() {
 	open := map[*keyHistory]int{}
 	for _, o := range x.operations {

@@ -13,7 +13,7 @@ import (
 
 // Options configures a run.
 type Options struct {
-	// Dir holds the stores' segments: a directory in memory.
+	// Dir is the directory for the stores' Raft log segments. It should be on a file system in memory.
 	Dir string
 	// Trace, if not nil, receives a log of all events.
 	Trace io.Writer
@@ -28,15 +28,15 @@ type Result struct {
 	Failure  string // "" if nothing was wrong
 	Hash     uint64 // equal for two runs of one seed
 
-	Answered, Unknown, Refused int // operations
+	Answered, Unknown, Refused int // numbers of client operations, by outcome
 	LocalReads                 int
 	Effects, Crashes, Events   int
 	Snapshots, Failed          int  // snapshots installed and failed
 	Departed                   int  // stores dropped from a shard
 	Recovered                  int  // generations after the first
 	Splits, VoidSplits         int  // splits that finished, and splits that were abandoned
-	Both                       int  // in a sum: runs with moves and recoveries
-	Length                     Time // virtual
+	Both                       int  // In a sum of results, Both counts the runs that had both moves and recoveries.
+	Length                     Time // the run's duration in virtual time
 	Undecided                  int  // keys for which porcupine ran out of time
 
 	TransactionCounts

@@ -20,8 +20,8 @@ func (x *Checker) floors(id ident.ShardID) map[string]floors {
 
 type floors struct{ shown, expired uint64 }
 
-// checkScan looks for the first sequence at which every key matches the scan and none is older
-// than observed before the scan began.
+// checkScan looks for the first sequence number at which the shard's state matches a scan's result. No key may be
+// older there than clients had observed before the scan began.
 func (x *Checker) checkScan(o *operation) {
 	h := x.history(o.shard)
 	page := o.answer.GetScanPage()
@@ -78,7 +78,7 @@ func (x *Checker) isAt(o *operation, h *history, sequence uint64, shown map[stri
 	return known == len(shown)
 }
 
-// before returns the key's last change up to a sequence, or 0.
+// before returns the sequence number of the key's last change at or before the given sequence number, or 0.
 func (k *keyHistory) before(sequence uint64) uint64 {
 	n, exact := slices.BinarySearch(k.changes, sequence)
 	if exact {

@@ -13,8 +13,8 @@ import (
 // A merged scan reads its shard together with other shards. The store then confirms its leadership by asking the
 // voters for their terms, outside Raft (R12a). The checker sees only the records of the scan's own shard.
 
-// mergeWithOthers turns a scan into a merged one, by adding the shards that descend from other initial shards.
-// For half of the scans, it addresses the request to one of these shards that the store leads.
+// mergeWithOthers makes a scan read several shards, by adding the shards that descend from other initial shards. For
+// half of the scans, it addresses the request to one of the scanned shards that the store leads.
 func (a *attempt) mergeWithOthers(n *node, r *kvpb.Request) {
 	w, o := a.client.world, a.operation
 	own, _ := w.keyIn(o.shard)
@@ -54,7 +54,7 @@ func (a *attempt) ownPart(asked *kvpb.Request, r *kvpb.Response) *kvpb.Response 
 	return r
 }
 
-// scanMerged begins a merged scan at a store, whether it leads or not.
+// scanMerged begins a scan of several shards at a store, whether or not the store leads.
 func (w *World) scanMerged(n *node) {
 	c := newClient(w, 1002)
 	c.pinnedStore = n.id

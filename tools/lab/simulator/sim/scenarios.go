@@ -14,9 +14,9 @@ import (
 // those that need several rare events in a row.
 type scenario struct {
 	name  string
-	begin func(w *World) // before the shards are formed
-	act   func(w *World) // after they are formed
-	chaos bool           // random faults follow
+	begin func(w *World) // runs before the shards are formed
+	act   func(w *World) // runs after the shards are formed
+	chaos bool           // random faults follow the scenario
 }
 
 // scenario draws the scenario of a seed.
@@ -280,7 +280,7 @@ func lostLog(w *World) {
 	victim.start()
 	w.advance(w.between(300*millisecond, 800*millisecond))
 	if w.odds(0.5) {
-		victim.crash() // before it can rejoin
+		victim.crash() // the victim crashes again before it can rejoin
 	}
 	leader.start()
 	victim.start()
@@ -348,10 +348,10 @@ func awaitCandidates(w *World) {
 		switch {
 		case m.Shard != targetShard:
 		case m.Message.Type == raftpb.MsgVote:
-			w.nodes[l.from-1].ticksPaused = true // it stays a candidate
+			w.nodes[l.from-1].ticksPaused = true // the sender stays a candidate
 			return hold
 		case m.Message.Reject && l.from != voter.id && l.to != voter.id:
-			return drop // or one candidate would hear of the other's term
+			return drop // otherwise one candidate would hear of the other's term
 		}
 		return deliver
 	}

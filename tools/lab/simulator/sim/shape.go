@@ -5,21 +5,21 @@ import "github.com/miruvor/miruvor/kvnode/store"
 // shape holds the parameters of a run, drawn once from its seed.
 type shape struct {
 	stores, shards, workers, clients int
-	replicas                         int // of each shard
+	replicas                         int // the number of replicas of each shard
 	members                          [][]int
 
-	// The network between stores while faults last.
+	// These are the probabilities that a message between stores is lost or duplicated while faults last.
 	loss, double float64
-	lateOdds     float64 // of a message that comes very late
-	latency      Time    // at most
+	lateOdds     float64 // the probability that a message comes very late
+	latency      Time    // the longest ordinary delay of a message
 	// The longest scheduling delay of each loop.
 	workerDelay, applierDelay, recorderDelay, readerDelay Time
 
 	// largeValues causes frequent log truncation and segment rotation.
 	largeValues bool
 	fileBytes   int64
-	// retain bounds a store's logs in memory. With tinyLog, a replica that misses a few writes
-	// needs a snapshot.
+	// retain bounds the size of a store's logs in memory. If the field tinyLog is set, a replica that misses a few
+	// writes needs a snapshot.
 	retain  int64
 	tinyLog bool
 	// The size and the longest delay of a snapshot chunk.
@@ -39,13 +39,13 @@ type shape struct {
 
 	spills bool // stores keep the entries that a member lacks on disk
 	leases bool // leaders serve reads under leases
-	// quiesceAfter is the number of idle ticks before a group quiesces; a negative value means never. If lazy is set,
-	// clients pause so that groups can quiesce.
+	// quiesceAfter is the number of idle ticks before a group quiesces; a negative value means never. If the field
+	// lazy is set, clients pause so that groups can quiesce.
 	quiesceAfter int
 	lazy         bool
 
-	faultDuration Time // of the random faults
-	keys          int  // of each initial shard, beside the special ones
+	faultDuration Time // how long the random faults last
+	keys          int  // the number of ordinary keys in each initial shard
 
 	// splits lets shards split. The copier reads copyStepBytes at a time.
 	splits        bool

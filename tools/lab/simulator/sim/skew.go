@@ -7,17 +7,16 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// maxSkew is the largest clock skew with which a store may lead. Other scenarios stay below
-// it.
+// maxSkew is the largest clock skew with which a store may lead. Only the scenario skewedClock exceeds it.
 const maxSkew = 450 * millisecond
 
-// yieldTimeout is how long a store with a skewed clock may still lead. It must detect the skew
-// from heartbeats, finish pending requests and perhaps retry the transfer.
+// yieldTimeout is how long a store with a skewed clock may still lead. In that time the store must detect the skew
+// from heartbeats, finish pending requests and perhaps retry the leadership transfer.
 const yieldTimeout = 1500 * millisecond
 
-// skewedClock sets a leader's clock far from the others. It must transfer leadership and not
-// take it back. If no other replica can campaign it must lead anyway, without advancing the
-// shard's time beyond what the other clocks allow.
+// skewedClock sets a leader's clock far from the other stores' clocks. The leader must transfer leadership and not
+// take it back. If no other replica can campaign, the skewed store must lead anyway, without advancing the shard's
+// time beyond what the other clocks allow.
 func skewedClock(w *World) {
 	w.advance(w.between(50*millisecond, 200*millisecond))
 	leader, _ := w.roles()

@@ -45,7 +45,7 @@ type snapshotStream struct {
 	fromIncarnation, toIncarnation int
 	job                            *snapshot.Job
 	source                         *snapshot.Source
-	reception                      snapshot.Reception // nil once it ended
+	reception                      snapshot.Reception // nil once the receiver has finished or aborted
 	reported                       bool
 }
 
@@ -56,8 +56,8 @@ var (
 
 // Timeouts of a snapshot stream.
 const (
-	maxBreakDelay   = 50 * millisecond  // until each side notices a broken stream
-	responseTimeout = 300 * millisecond // after the last chunk
+	maxBreakDelay   = 50 * millisecond  // the longest time until a side notices a broken stream
+	responseTimeout = 300 * millisecond // how long the sender waits after the last chunk
 )
 
 func (s *snapshotStream) senderUp() bool {
@@ -316,8 +316,7 @@ func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, s
 	}
 }
 
-// leftBehind keeps a follower away until the log is truncated, and injects a fault while it
-// catches up.
+// leftBehind keeps a follower away until the log is truncated, and injects a fault while the follower catches up.
 func leftBehind(w *World) {
 	leader, followers := w.roles()
 	if leader == nil {

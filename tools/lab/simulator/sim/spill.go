@@ -12,8 +12,7 @@ func (n *node) spillDir() string {
 	return filepath.Join(filepath.Dir(n.dir), fmt.Sprint("spill-", n.id))
 }
 
-// configureSpill gives the store a disk for spilled entries (R43). During random faults it is
-// sometimes full.
+// configureSpill gives the store a disk for spilled entries (R43). During random faults the disk is sometimes full.
 func (n *node) configureSpill(c *store.Config) {
 	w := n.world
 	if !w.shape.spills {

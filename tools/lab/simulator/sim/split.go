@@ -17,12 +17,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// In runs with splits, the drivers split random shards with the real pd/cluster, and their children
-// again. Each initial shard is a key space of its own, with the whole hash range.
+// In runs with splits, the drivers use the real pd/cluster to split random shards, including the children of earlier
+// splits. Each initial shard is a key space of its own, with the whole hash range.
 //
-// Half of these runs have random faults, and half a directed scenario (split_scene.go).
+// Half of these runs have random faults, and half follow a scripted scenario (split_scene.go).
 
-// SplitSeeds is the first seed of the runs with splits. All higher seeds have them too.
+// SplitSeeds is the lowest seed whose run splits shards. The runs of all higher seeds split shards too.
 const SplitSeeds = 1 << 50
 
 // splits is the state of a run with splits.
@@ -32,7 +32,8 @@ type splits struct {
 	// onMoment, if set, is called when a split reaches one of the steps listed under type moment. It runs in the
 	// middle of an event, so it must schedule its actions instead of running them.
 	onMoment func(m moment, n *node)
-	// withholds, if set, sees each instruction first, and may keep it from its store.
+	// withholds, if set, sees each instruction before the store does. If it returns true, the instruction is not
+	// delivered.
 	withholds func(*pdpb.Order) bool
 	// damaged is set while a scenario has made the replicas differ.
 	damaged bool
@@ -46,13 +47,13 @@ type moment int
 const (
 	splitBegun  moment = iota // happens in etcd, so onMoment gets no node
 	splitReady                // happens in etcd, so onMoment gets no node
-	endApplied                // by a node
-	childBegun                // on a node
-	endRecorded               // in etcd
+	endApplied                // a node has applied the entry that ends the parent shard
+	childBegun                // a child shard has started on a node
+	endRecorded               // etcd has recorded the end of the parent shard
 )
 
 const (
-	// maxSplits bounds the splits that end in a run, maxSplitAttempts those that begin.
+	// maxSplits bounds the splits that finish in a run. maxSplitAttempts bounds the splits that begin.
 	maxSplits        = 3
 	maxSplitAttempts = 8
 	// copyHold is the stores' Config.CopyHold.
@@ -113,7 +114,7 @@ func splitWithAimedFaults(w *World) {
 	faults.stopped, w.splits.onMoment = true, nil
 }
 
-// injectAt injects a fault at a node, or at any if it is nil.
+// injectAt injects a fault, usually at the given node. If the node is nil, injectAt picks a random one.
 func (p *injector) injectAt(n *node) {
 	w := p.world
 	if p.stopped {
@@ -169,7 +170,7 @@ func (w *World) reach(m moment, n *node) {
 	}
 }
 
-// split writes the steps that are due, and now and then begins or cancels a split.
+// split writes to etcd the steps of splits that are due. Now and then it also begins or cancels a split.
 func (d *driver) split() {
 	w, now := d.pd.world, d.pd.world.wallTime()
 	for _, step := range d.view.SplitSteps(now) {

@@ -25,8 +25,8 @@ func callsAcrossASplit(s *scene) {
 	s.finishCalls(calls, s.children...)
 }
 
-// callsAcrossASplitAndBack sends the calls to children that never serve. The recovered parent
-// finishes them.
+// callsAcrossASplitAndBack routes a batch, a scan and a range deletion to the children of a split, which never serve.
+// The parent shard is then recovered, and must finish these calls.
 func callsAcrossASplitAndBack(s *scene) {
 	calls := s.startCalls()
 	s.quiet()
@@ -40,7 +40,8 @@ func callsAcrossASplitAndBack(s *scene) {
 	away.start()
 }
 
-// callKeys is the number of keys of each call, callPage that of a page or a step.
+// callKeys is the number of keys of each call. callPage is the number of keys in one page of a scan or range
+// deletion.
 const callKeys, callPage = 8, 2
 
 // startCalls brings a split to the point just before its end. It then runs each call until one of the call's
@@ -95,7 +96,8 @@ type call struct {
 	world   *World
 	cache   routes.Cache
 	session clientSession
-	// responses is how many more responses are delivered. Later responses are dropped, and counted in lost.
+	// responses is how many more responses are delivered. Later responses are dropped, and the field lost counts
+	// them.
 	responses, lost int
 	done            bool
 }
@@ -183,8 +185,7 @@ func (c *call) begin(kind operationKind, key string) *operation {
 	return o
 }
 
-// batch puts or increments the keys. The checker sees to it that each takes effect once, and gets
-// its own result.
+// batch puts or increments the keys. The checker verifies that each write takes effect once, and gets its own result.
 func (c *call) batch(kind operationKind, keys []string) {
 	var operations []*operation
 	request := &kvpb.BatchWriteRequest{}
@@ -265,7 +266,7 @@ func prefixEnd(prefix string) []byte { return []byte(prefix[:len(prefix)-1] + "0
 // deleteRange deletes the keys under a prefix, and expects each to be counted once.
 func (c *call) deleteRange(prefix string, keys []string) {
 	for _, key := range keys {
-		c.begin(remove, key).outcome = unknown // no response shows what it deleted
+		c.begin(remove, key).outcome = unknown // no response shows which records were deleted
 	}
 	d := parts.NewDeletion(partition.Whole, []byte(prefix))
 	var step func(*kvpb.Session)

@@ -29,10 +29,10 @@ type splitLineage struct {
 	children map[ident.ShardID][]ident.ShardID
 }
 
-// origin is where a child comes from.
+// origin says from which parent history a split's child shard comes.
 type origin struct {
 	record   *metapb.Shard
-	siblings []uint64 // both children
+	siblings []uint64 // the shard IDs of both children of the split
 	from     *history
 }
 
@@ -41,7 +41,8 @@ func inRange(r *metapb.HashRange, key string) bool {
 	return r.First <= hash && hash <= r.Last
 }
 
-// home returns the shard that owns a key now. It starts at id, which owned the key once, and follows the splits.
+// home returns the shard that owns a key now. It starts at the given shard, which once owned the key, and follows the
+// splits.
 func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
 	for _, child := range x.splitLineage.children[id] {
 		if inRange(x.splitLineage.origins[child].record.Range, key) {
@@ -136,8 +137,8 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 	}
 }
 
-// checkVoid checks a split that is abandoned. Its children must never have served. If any store may have started
-// them, the parent's new record must supersede theirs (S18).
+// checkVoid checks a split that is abandoned. Its children must never have served. If any store may have started the
+// children, the parent's new record must have a higher generation and version than the children's records (S18).
 func (x *Checker) checkVoid(was, is *metapb.Shard) {
 	begun := x.splitLineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
 	switch {
@@ -166,8 +167,8 @@ func (x *Checker) checkParentDropped(parent *metapb.Shard) {
 	}
 }
 
-// checkChild checks that a split's child begins with a count of expiring keys that matches its index.
-// checkInstalled checks the rest of its data.
+// checkChild checks that a split's child begins with a count of expiring keys that matches its expiry index.
+// checkInstalled checks the rest of the child's data.
 func (x *Checker) checkChild(n *node, id ident.ShardID, p *progress, space uint32) {
 	o := x.splitLineage.origins[id]
 	if o == nil || p.index != o.record.Formation.BaseIndex {

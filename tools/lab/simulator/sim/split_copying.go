@@ -51,7 +51,8 @@ func crashWhileCopying(s *scene) {
 // same attempt at the split (S10).
 func crashWhileFollowing(s *scene) {
 	s.castRoles()
-	victim, slow := s.leader, s.followers[0] // a follower replays in the turn in which it applies
+	// The victim is the leader, because a follower replays a write in the turn in which it applies the write.
+	victim, slow := s.leader, s.followers[0]
 	slow.pause(copierLoop)
 	s.begin()
 	s.awaitStage(victim, pdpb.SplitStage_SPLIT_STAGE_COPIED)
@@ -95,8 +96,8 @@ func (n *node) tamper(fill func(engine.Batch)) {
 	}
 }
 
-// rejoinBeforeTheEnd changes a replica ID of the parent after EndShard was sent. That instruction
-// must have no effect, and the next one must end the shard (S12).
+// rejoinBeforeTheEnd changes a replica ID of a split's parent after the instruction EndShard was sent. That
+// instruction must have no effect, and the next EndShard must end the shard (S12).
 func rejoinBeforeTheEnd(s *scene) {
 	s.makeReady()
 	victim := s.followers[0]

@@ -46,7 +46,7 @@ func retryAtAChild(s *scene) {
 	s.awaitReported("the parent applies the write", func() bool {
 		if o.effect == 0 {
 			a.send()
-			a.tries++ // its response is ignored
+			a.tries++ // this makes the client ignore the response
 		}
 		return o.effect != 0
 	})
@@ -83,7 +83,8 @@ func lateEndShard(s *scene) {
 	s.end()
 }
 
-// fastWithLeases lets a child begin, elect and commit within one lease.
+// fastWithLeases turns leases on and shortens delays, so that a split's child can start, elect a leader and commit
+// before one lease expires.
 func fastWithLeases(_ *World, s *shape) {
 	s.leases, s.latency = true, millisecond
 	s.workerDelay, s.applierDelay, s.syncDelay, s.recorderDelay = 100*microsecond, 100*microsecond, 200*microsecond, 200*microsecond
@@ -97,7 +98,7 @@ func slowLeaderWithALease(s *scene) {
 	s.renewLease(s.leader, 50*millisecond)
 	s.leader.pause(applierLoop)
 	s.end()
-	const key = "1/0" // which World.read asks for
+	const key = "1/0" // the key that World.read reads
 	child := s.children[slices.IndexFunc(s.successors(), func(c *kvpb.Successor) bool { return inRange(c.Range, key) })]
 	s.await("the child has a leader", func() bool { return s.World.leader(child) != nil })
 	informed := newClient(s.World, 1000)

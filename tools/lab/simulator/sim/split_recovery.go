@@ -50,7 +50,7 @@ func proofOnTheLeader(s *scene) {
 	s.endUnreported(s.leader)
 	s.loseAllBut(s.leader)
 	s.await("the parent is being sealed", func() bool { return s.parent().sealing() })
-	s.advance(600 * millisecond) // longer than the grace period
+	s.advance(600 * millisecond) // longer than the recovery's grace period
 	s.expect("the recovery waits", s.state() == stateReady)
 	if s.odds(0.3) {
 		s.forceRecovery(targetShard)
@@ -91,13 +91,13 @@ func (s *scene) missWrites(n *node) {
 	c := newClient(s.World, 1000)
 	c.pinnedStore = s.leader.id
 	s.network.isolate(n.id)
-	n.ticksPaused = true // or it would campaign
+	n.ticksPaused = true // otherwise the follower would campaign
 	s.write(c, &operation{key: s.newKey(targetShard)})
 	for range 12 {
 		s.write(c, &operation{key: "1/large", padding: int(s.shape.retain / 4)})
 	}
 	s.write(c, &operation{key: "1/large"})
-	s.advance(300 * millisecond) // until the leader has synced its state and truncated its log
+	s.advance(300 * millisecond) // time for the leader to sync its state and truncate its log
 	s.network.heal()
 	n.ticksPaused = false
 	s.quiet()
@@ -120,8 +120,8 @@ func proofWithoutAnyCopy(s *scene) {
 	s.leader.start()
 }
 
-// childSealedEarly seals a child on all stores before any has begun it. A seal may come at any time
-// (R18), and the child must not be recovered from nothing.
+// childSealedEarly seals a split's child on all stores before any store has started that child. A seal may come at
+// any time (R18), and the child must not be recovered from an empty state.
 func childSealedEarly(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -157,7 +157,8 @@ func childWithoutState(s *scene) {
 	s.quiet()
 	s.endOnlyOn(s.leader)
 	s.awaitEnded()
-	s.leader.engine.LoseJournal() // or the followers would fetch the end, and begin both children
+	// With this journal, the followers would fetch the entry that ends the parent, and start both children.
+	s.leader.engine.LoseJournal()
 	i := s.rng.IntN(len(s.children))
 	sent, missing := s.children[i], s.children[1-i]
 	s.network.filter = func(_ link, m *transport.Envelope) verdict {
@@ -170,7 +171,7 @@ func childWithoutState(s *scene) {
 	s.await("the followers have one child", func() bool { return s.followers[0].reached(sent).index > 0 && s.followers[1].reached(sent).index > 0 })
 	s.leader.crash()
 	s.network.heal()
-	s.advance(1500 * millisecond) // the driver takes the store for gone
+	s.advance(1500 * millisecond) // time for the driver to consider the store gone
 	s.expect("the other child waits without state", s.followers[0].sealedEmpty(missing) && s.followers[1].sealedEmpty(missing))
 	if s.odds(0.5) {
 		s.forceRecovery(missing)
@@ -182,8 +183,8 @@ func childWithoutState(s *scene) {
 	s.resumeClients()
 }
 
-// etcdOlderThanTheSplit gives a new driver the records from before a split that has ended. It must
-// change no record, drop no replica and begin no split (S5, S22).
+// etcdOlderThanTheSplit gives a new driver the records from before a split that has ended. The driver must change no
+// record, drop no replica and begin no split (S5, S22).
 func etcdOlderThanTheSplit(s *scene) {
 	s.castRoles()
 	old := shardRecord{Shard: proto.CloneOf(s.parent().Shard)}

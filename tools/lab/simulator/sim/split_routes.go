@@ -33,7 +33,7 @@ func (c *client) route(o *operation) *kvpb.Target {
 	}
 }
 
-// successorsOf returns what the client believes has replaced a shard.
+// successorsOf returns the shards that have replaced a shard in a split, as far as the client knows.
 func (c *client) successorsOf(id ident.ShardID) []*kvpb.Successor {
 	w := c.world
 	record, known := w.pd.records[id-1], c.successors[id]
@@ -69,7 +69,7 @@ func (c *client) scanned(id ident.ShardID) ident.ShardID {
 	}
 }
 
-// keyIn returns a key that a shard owns, and its initial shard.
+// keyIn returns the initial shard from which a shard descends, and a key that the given shard owns.
 func (w *World) keyIn(id ident.ShardID) (initial ident.ShardID, key string) {
 	initial = id
 	for parent := w.pd.records[id-1].Parent; parent != 0; parent = w.pd.records[parent-1].Parent {
@@ -82,8 +82,8 @@ func (w *World) keyIn(id ident.ShardID) (initial ident.ShardID, key string) {
 	return initial, key
 }
 
-// extendInto extends a key until it lies in a range. A narrow range takes thousands of tries, so all
-// but the first few append a number.
+// extendInto extends a key until its hash lies in a range. The first tries append one plus sign each. Later tries
+// append a number instead, because a narrow range takes thousands of tries.
 func extendInto(r *metapb.HashRange, key string) string {
 	const maxPluses = 32
 	extended := key

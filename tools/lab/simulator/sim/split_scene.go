@@ -17,8 +17,8 @@ import (
 // with every seed, and fails the run otherwise. The seed still decides the timing and the settings.
 type directedSplit struct {
 	name  string
-	shape func(w *World, s *shape) // sets what it needs, before the cluster is made; optional
-	begin func(w *World)           // as in scenario
+	shape func(w *World, s *shape) // shape, if set, adjusts the run's parameters before the cluster is created.
+	begin func(w *World)           // runs before the shards are formed; optional
 	act   func(s *scene)
 }
 
@@ -78,25 +78,26 @@ func (d *directedSplit) scenario(w *World) scenario {
 	}}
 }
 
-// scene is the state of a directed split. Once the run has failed, no event runs any more and later
-// failures are ignored, so a scenario need not check each step.
+// scene is the state of a scripted split scenario. A scenario need not check each step for failure: once the run has
+// failed, no more events run, and later failures are ignored.
 type scene struct {
 	*World
-	// The roles in the parent, and the children of the latest attempt.
+	// These fields hold the leader and followers of the parent shard, and the children of the latest attempt to split
+	// it.
 	leader    *node
 	followers []*node
 	children  []ident.ShardID
 
-	// While holding, the instructions that end the parent or raise its fence are not delivered.
+	// holding is set while the instructions that end the parent or raise its fence are not delivered.
 	holding  bool
-	endShard *pdpb.Order // the first that was held
+	endShard *pdpb.Order // the first EndShard instruction that was held back
 	keys     int         // the number of keys that newKey has returned
 }
 
 // sceneTimeout bounds each wait of a scenario.
 const sceneTimeout = 5 * second
 
-// await runs events until the condition holds, and stops right after the event that caused it.
+// await runs events until the condition holds, and stops right after the event that made it true.
 func (s *scene) await(what string, holds func() bool) {
 	if !s.until(sceneTimeout, holds) {
 		s.fail("the scenario waits in vain until %s; %s", what, s.unfinishedSplit())
@@ -136,7 +137,7 @@ func (s *scene) awaitEnded() {
 	s.await("etcd has the end", func() bool { return s.parent().GetSplit().Ended() })
 }
 
-// castRoles waits until the shard has a leader and may split.
+// castRoles waits until the shard has a leader and may split, and then records its leader and followers.
 func (s *scene) castRoles() {
 	s.advance(s.between(20*millisecond, 80*millisecond))
 	s.awaitReported("the shard may split", func() bool {
@@ -173,7 +174,7 @@ func (s *scene) withholds(o *pdpb.Order) bool {
 	return o.GetEndShard() != nil || o.GetRaiseFence() != nil
 }
 
-// end delivers the EndShard that was held.
+// end gives the leader the EndShard instruction that was held back.
 func (s *scene) end() {
 	s.leader.store.Execute(s.endShard)
 	s.leader.kick()
@@ -184,7 +185,7 @@ func (s *scene) endOnlyOn(n *node) {
 	for _, other := range s.others(n) {
 		other.pause(applierLoop)
 	}
-	s.advance(s.shape.applierDelay) // a turn may be scheduled already
+	s.advance(s.shape.applierDelay) // an applier's turn may be scheduled already
 	s.end()
 	s.awaitReported("one store runs the children", func() bool { return s.runsChildren(n) })
 	for _, other := range s.others(n) {
@@ -284,7 +285,7 @@ func (n *node) reportOf(id ident.ShardID) *pdpb.ReplicaReport {
 
 func (n *node) hasEnded() bool { return n.reached(targetShard).conf.End != nil }
 
-// pause stalls the loops of a kind until resume or a restart.
+// pause stalls the store's loops of one kind, until node.resume is called or the store restarts.
 func (n *node) pause(kind loopKind) { n.stall(kind, 100*sceneTimeout) }
 
 func (n *node) resume(kind loopKind) {

@@ -9,19 +9,19 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// stream is a store's heartbeat stream to a driver. As in pd/client, a store has one at a
-// time, and messages arrive in order. After it breaks, the driver may still receive earlier
-// reports, but the store receives nothing. The next stream may reach a deposed driver.
+// stream is a store's heartbeat stream to a driver. As in pd/client, a store has one stream at a time, and messages
+// arrive in order. After a stream breaks, the driver may still receive earlier reports, but the store receives
+// nothing. The next stream may reach a deposed driver.
 type stream struct {
 	node        *node
 	incarnation int
 	driver      *driver
 	identity    *pdpb.RegisterRequest
 	session     cluster.Session
-	// The store first sends its identity, and reports once that is accepted.
+	// The store first sends its identity. It sends reports only after the driver has accepted the identity.
 	identitySent, accepted bool
 	broken                 bool
-	// When the last report and the last answer arrive.
+	// These are the arrival times of the last report and of the last answer. They keep the messages in order.
 	report, answer Time
 }
 
@@ -57,7 +57,7 @@ func (n *node) identity() *pdpb.RegisterRequest {
 	}
 }
 
-// driverFor is the driver that a store finds, nil if none.
+// driverFor returns the driver that a store reaches when it connects, or nil if it reaches none.
 func (p *pd) driverFor() *driver {
 	d := p.newest()
 	if w := p.world; !p.settling && (w.network.faulty || p.moving) && w.odds(0.3) {
@@ -175,7 +175,7 @@ func (s *stream) reply(o *pdpb.Orders) {
 	})
 }
 
-// execute passes instructions to the store unless it has restarted.
+// execute passes instructions to the store, unless the store has restarted since they were sent or they are outdated.
 func (n *node) execute(incarnation int, o *pdpb.Orders) {
 	if !n.up() || n.incarnation != incarnation || o.Copy.Version <= n.world.pd.loss.lostVersion || !n.store.AcceptsTerm(o.Term) {
 		return

@@ -26,7 +26,7 @@ type progress struct {
 
 	conf, durableConf fsm.Configuration
 	generation        uint32
-	since             uint64 // index of the snapshot that began its generation
+	since             uint64 // the index of the snapshot with which the replica entered its generation
 }
 
 // touched is what a batch does to one space.
@@ -39,13 +39,14 @@ type touched struct {
 type effect struct {
 	key, value string
 	deleted    bool
-	expiry     uint64 // of the record, 0 for none
-	version    uint64 // of the record
-	at         Time   // when a replica first applied it
-	// operation caused the write. It is nil for a delete that has not been matched to an operation yet.
+	expiry     uint64 // the record's expiry, or 0 for none
+	version    uint64 // the record's version
+	at         Time   // when a replica first applied the mutation
+	// operation is the client operation that caused the write. It is nil for a delete that has not been matched to an
+	// operation yet.
 	operation *operation
 	foreign   bool // foreign marks a placeholder for a write whose key went to the other child of a split.
-	reaped    bool // possibly removed by expiry, so it needs no operation
+	reaped    bool // the key may have expired, so no client operation need explain the delete
 
 	// These fields are set only for the keys of collections. The field value may then hold a collection's head.
 	typ      collection.Type
@@ -95,7 +96,7 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 type tappedBatch struct {
 	engine.Batch
 	touched []touched
-	rows    []*localpb.Replica // of the catalog
+	rows    []*localpb.Replica // the catalog rows that the batch writes
 	// deletedRows lists the shards deleted from the catalog.
 	deletedRows []ident.ShardID
 	kept        *localpb.Kept
@@ -104,8 +105,8 @@ type tappedBatch struct {
 // dataPrefix is the prefix of user keys in the engine.
 const dataPrefix = 'd'
 
-// isTapped reports whether the checker takes the writes of an engine key from the batch. It gets those of collections
-// through addObserved instead.
+// isTapped reports whether the checker takes the writes of an engine key from the batch. Writes to collections reach
+// the checker through addObserved instead.
 func isTapped(key []byte) bool {
 	return key[0] == dataPrefix && !isCollectionKey(string(keys.UserKey(key)))
 }
@@ -170,11 +171,11 @@ func (n *node) loadProgress() {
 		}
 		state, conf, err := n.load(s)
 		if err != nil {
-			continue // created but still empty
+			continue // the space exists but is still empty
 		}
 		id := n.shardIn(s)
 		if id == 0 {
-			continue // not in the catalog
+			continue // the space is not in the catalog
 		}
 		n.spaces[uint32(s)] = &progress{
 			shard: id, sequence: state.Sequence, index: state.Applied.Index, durable: state.Sequence, conf: conf, durableConf: conf, generation: state.Generation,

@@ -11,17 +11,18 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A transfer is a transaction over two accounts of one tag. If the first is unchanged, it credits
-// that one and debits the second; otherwise it writes a note. Both branches read both accounts.
+// A transfer is a transaction over two accounts with the same hash tag. If the first account is unchanged, the
+// transfer credits it and debits the second account. Otherwise the transfer writes a note. Both branches read both
+// accounts.
 //
-// For the first account a transfer is a guarded put, and is checked like any other. One that ends
+// For the first account, a transfer is a conditional put, and is checked like any other put. A transfer that ends
 // with a failing write is rolled back, and is checked as a get. This file checks the other keys.
 type transfer struct {
 	unchanged *kvpb.Condition
-	balance   int64 // of the first account afterwards; the sum of both is zero
+	balance   int64 // the first account's balance after the transfer; the two balances add up to zero
 }
 
-// The keys of a tag.
+// These suffixes follow a hash tag, and name the keys that a transfer uses.
 const (
 	firstAccount  = "}first"
 	secondAccount = "}second"
@@ -60,7 +61,7 @@ func counterpart(first string) string {
 	return accountValue(putNumber(first), -balance(first))
 }
 
-// inTag returns another key of the same tag.
+// inTag returns the key that has the given key's hash tag and the given suffix.
 func inTag(key, name string) string {
 	tag, _, _ := strings.Cut(key, "}")
 	return tag + name
@@ -101,7 +102,7 @@ func observedTransfer(r *kvpb.TxnResponse) observation {
 	return observation{absent: !first.Found, version: first.Version, value: string(first.Value), effect: r.Succeeded && r.Applied}
 }
 
-// checkTransfer checks that a response shows one moment, after the transfer's own writes.
+// checkTransfer checks that a response shows both accounts at the same moment, after the transfer's own writes.
 func (x *Checker) checkTransfer(o *operation, r *kvpb.TxnResponse) {
 	switch first, second := accountsRead(r); {
 	case r.Applied != (o.kind == put):
@@ -113,8 +114,8 @@ func (x *Checker) checkTransfer(o *operation, r *kvpb.TxnResponse) {
 	}
 }
 
-// attributeInTag reports whether e is a transfer's write to a key other than the first account. If so, it checks the
-// write.
+// attributeInTag reports whether an effect is a transfer's write to a key other than the first account. If so, it
+// checks the write.
 func (x *Checker) attributeInTag(h *history, e *effect) bool {
 	if !strings.HasPrefix(e.key, "{") || strings.HasSuffix(e.key, firstAccount) {
 		return false
@@ -143,7 +144,8 @@ func (x *Checker) checkTransferBatch(n *node, t *touched) {
 	}
 }
 
-// countExpiries reads the records that shard/fsm/expiry.go describes.
+// countExpiries returns a space's stored count of expiring keys, and the number of entries in its expiry index.
+// shard/fsm/expiry.go describes the format of both.
 func (n *node) countExpiries(s engine.Space) (stored, indexed uint64, err error) {
 	view, err := n.engine.View(s)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// TransactionSeeds is the first seed of the runs with transactions over shards. They end at
-// SplitSeeds.
+// TransactionSeeds is the lowest seed whose run has transactions over several shards. The range of such seeds ends
+// before SplitSeeds.
 const TransactionSeeds = 1 << 49
 
 // bank is the workload of a run with transactions over shards.
@@ -36,7 +36,7 @@ type bank struct {
 	accounts, notes []string
 	tellers         []*teller
 	routers         []*router // nil until the workload starts
-	follower        *follower // nil in most runs
+	follower        *follower // the continuous backup; nil in most runs
 	calls           []*bankCall
 	closed          bool // no further call begins
 
@@ -49,16 +49,16 @@ type bank struct {
 	// onStep, if set, is called when a store answers a transaction's step that needs a sync. It runs in the middle of
 	// an event, so it must schedule its actions instead of running them.
 	onStep func(kind request.Kind, n *node)
-	gates  []*gate // of a scene
+	gates  []*gate // the filters with which a scripted scenario holds requests back
 
 	counts TransactionCounts
 }
 
 // routerFaults holds the probabilities of the faults of routers and their messages.
 type routerFaults struct {
-	death, freeze float64 // of a router, before it sends a step
-	loss          float64 // of a response
-	late          float64 // of a request, which may then arrive after its repeat
+	death, freeze float64 // a router dies or freezes before it sends a step
+	loss          float64 // a response is lost
+	late          float64 // a request is delayed, and may arrive after its retry
 }
 
 // TransactionCounts show how much of the protocol a run has used.
@@ -67,8 +67,8 @@ type TransactionCounts struct {
 	Resolved int // old locks that a request met
 	Adopted  int // abandoned transactions that a store listed
 	Cuts     int // consistent backups that succeeded
-	Deltas   int // that were compared with their cut
-	Edits    int // edits of collections in those deltas
+	Deltas   int // backup deltas that were checked against their snapshot
+	Edits    int // edits of collections in backup deltas
 	Chains   int // chains of backup deltas that have ended
 }
 
@@ -118,7 +118,7 @@ func (s *shape) drawBank(w *World, p *bankScenario) {
 	}
 }
 
-// speedUp lets more calls fit into a run.
+// speedUp shortens the run's delays, so that more calls fit into the run.
 func (s *shape) speedUp() {
 	s.latency, s.workerDelay, s.applierDelay = 500*microsecond, 100*microsecond, min(s.applierDelay, millisecond)
 	s.syncDelay, s.readerDelay = min(s.syncDelay, 2*millisecond), min(s.readerDelay, millisecond)
@@ -153,7 +153,7 @@ func evenRange(i, shards int) *metapb.HashRange {
 	return &metapb.HashRange{First: uint32(r.First), Last: uint32(r.Last)}
 }
 
-// configure gives a store the timing of a bank.
+// configure sets a store's timeouts for the transactions and backups of the bank workload.
 func (b *bank) configure(c *store.Config) {
 	c.CutPause, c.CutWait, c.PinLifetime = cutPause.duration(), cutWait.duration(), pinLifetime.duration()
 	c.Announce, c.AnnounceEvery = b.announced, announceEvery.duration()
@@ -168,13 +168,13 @@ func (b *bank) shardOf(key string) ident.ShardID {
 	return b.checker.home(ident.ShardID(i+1), key)
 }
 
-// hop is the time of a message to or from a router.
+// hop draws the delay of a message to or from a router.
 func (b *bank) hop() Time { return b.between(50*microsecond, b.shape.latency) }
 
-// callTimeout is how long routers and tellers try.
+// callTimeout is how long routers and the bank's clients keep retrying a call.
 func (b *bank) callTimeout() Time { return 3 * b.limit }
 
-// open starts two routers and some tellers.
+// open starts two routers and the given number of clients (tellers).
 func (b *bank) open(tellers int) {
 	b.routers = make([]*router, 2)
 	b.poll(formTimeout, func() bool { return b.leader(targetShard) != nil })
@@ -249,8 +249,8 @@ func (b *bank) unsettled() string {
 	return ""
 }
 
-// openTransaction describes a stored part or decision that a replica should not keep, or returns "".
-// It reads the records that shard/fsm/txn_format.go describes.
+// openTransaction describes a transaction's part or decision that a replica still stores but should have removed. It
+// returns "" if there is none. shard/fsm/txn_format.go describes the records that it reads.
 func (n *node) openTransaction(id ident.ShardID) string {
 	space := engine.Space(n.rows[id].GetSpace())
 	state, _, err := n.load(space)

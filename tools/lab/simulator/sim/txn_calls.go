@@ -14,13 +14,13 @@ import (
 
 // bankCall is one call of a bank's client, with all its retries.
 //
-// The checker sees every call as a transaction: a plain write has one operation, and a scan reads
-// each key. Every value has the number of its call, and tells the branches apart.
+// The checker sees every call as a transaction: a plain write has one operation, and a scan reads each key. Every
+// written value contains the number of its call, and shows which branch wrote it.
 type bankCall struct {
 	number  int
 	kind    callKind
 	txn     *kvpb.TxnRequest
-	session *kvpb.Session // nil: a router's session covers its retries
+	session *kvpb.Session // if nil, the router's own session covers the router's retries
 	options transact.Options
 	// expected holds the value that each of the call's conditions demands, or "" for an absent key.
 	expected map[*kvpb.Condition]string
@@ -30,13 +30,13 @@ type bankCall struct {
 	answer        *kvpb.TxnResponse
 	answersDiffer bool // a retry got a different result
 
-	// unsynced lists the responses to the call that a power failure may undo. If one is undone, excused is set, and
-	// the call is checked as if its outcome were unknown.
+	// unsynced lists the responses to the call that a power failure may undo. If such a response is undone, the field
+	// excused is set, and the call is checked as if its outcome were unknown.
 	unsynced []unsyncedResponse
 	excused  bool
 
-	// collections marks a call on collections. adds says which of its operations add elements, and
-	// nodes are those that it has fetched.
+	// collections marks a call on collections. The field adds says which of the call's operations add elements. The
+	// field nodes holds the collection nodes that the call has fetched.
 	collections bool
 	adds        [maxOperations]bool
 	nodes       []*kvpb.CollectionNode
@@ -54,7 +54,7 @@ const (
 	nodeFetch // fetches the collection nodes that the call's op reads
 )
 
-// staleAge is what a stale read allows.
+// staleAge is the maximum age of the state that a stale read accepts.
 const staleAge = 30 * millisecond
 
 func (c *bankCall) String() string {
@@ -83,7 +83,7 @@ func (c *bankCall) isTransfer() bool {
 	return c.writes() && len(c.txn.Compare) > 0 && (c.collections || isAccount(string(c.txn.Compare[0].Key)))
 }
 
-// newCall numbers a call. The caller adds its operations.
+// newCall creates a call with the next number. The caller adds the call's operations.
 func (b *bank) newCall(kind callKind) *bankCall {
 	c := &bankCall{
 		number: len(b.calls) + 1, kind: kind, began: b.now,
@@ -119,7 +119,7 @@ func (b *bank) drawCall() *bankCall {
 	return b.reading(rangeDeletion, b.notes)
 }
 
-// some draws different keys.
+// some draws the given number of distinct keys.
 func (b *bank) some(keys []string, count int) []string {
 	keys = slices.Clone(keys)
 	b.rng.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
@@ -136,7 +136,8 @@ func (b *bank) reading(kind callKind, keys []string) *bankCall {
 	return c
 }
 
-// readSome reads keys at one moment, perhaps only if the first is unchanged.
+// readSome returns a transaction that reads all given keys but the first. Sometimes it does so only on condition that
+// the first key is unchanged.
 func (b *bank) readSome(keys []string) *bankCall {
 	c := b.reading(transaction, keys[1:])
 	if b.odds(0.4) {
@@ -168,7 +169,7 @@ func (b *bank) transfer(accounts []string) *bankCall {
 	switch note := pick(b.World, b.notes...); b.rng.IntN(8) {
 	case 0:
 		c.txn.ElseOps = append(c.txn.ElseOps, b.putOp(note, fmt.Sprint("else", c.number)))
-	case 1: // it may roll the transfer back
+	case 1: // this conditional put may fail and roll the transfer back
 		c.txn.ThenOps = append(c.txn.ThenOps, c.guarded(b, b.putOp(note, fmt.Sprint("v", c.number))))
 	case 2:
 		c.compare(b, note)
@@ -222,8 +223,8 @@ func (c *bankCall) noteOp(b *bank, key string) *kvpb.TxnOp {
 	return op
 }
 
-// compare adds the comparison that a key is unchanged, and returns the value that it demands. The
-// else branch reads the key, which shows whether the comparison had to fail.
+// compare adds the comparison that a key is unchanged, and returns the value that the comparison demands. It also
+// adds a read of the key to the else branch, so that the checker can tell whether the comparison had to fail.
 func (c *bankCall) compare(b *bank, key string) string {
 	condition := c.unchanged(b, key)
 	c.txn.Compare = append(c.txn.Compare, &kvpb.Compare{Key: []byte(key), Condition: condition})

@@ -13,15 +13,15 @@ import (
 
 // This file turns a bank's calls into the steps of a serial order (txn_order.go).
 //
-// A recovery may lose what a store had not synced, and so what a read or a write within one shard
-// has shown. It must lose nothing of a transaction over several shards (X22), and no loss may
-// change the sum.
+// A recovery may lose what a store had not synced. That includes states which a read or a write within one shard has
+// shown to a client. A recovery must lose nothing of a transaction over several shards (X22), and no loss may change
+// the sum of the accounts.
 
 // unsyncedResponse is a response that needed no sync.
 type unsyncedResponse struct {
 	by    *node
 	shard ident.ShardID
-	index uint64 // that the store had applied
+	index uint64 // the log index that the store had applied when it responded
 	at    Time
 }
 
@@ -195,8 +195,8 @@ func (b *bank) unknownSteps(c *bankCall) []*step {
 	return []*step{s}
 }
 
-// quietSteps returns the step of a transfer whose answer omits the results of its writes. It takes them from the
-// histories, as unknownSteps does.
+// quietSteps returns the step of a transfer whose answer omits the results of its writes. It takes those results from
+// the histories, as unknownSteps does.
 func (b *bank) quietSteps(c *bankCall) []*step {
 	if moved := slices.ContainsFunc(c.txn.ThenOps, b.tookEffect); moved != (c.answer.Succeeded && c.answer.Applied) {
 		b.fail("%v was answered with %v, and its effect is %v", c, c.answer, moved)

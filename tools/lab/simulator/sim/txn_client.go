@@ -19,7 +19,7 @@ import (
 type teller struct {
 	bank    *bank
 	session clientSession
-	idle    bool // the bank has closed
+	idle    bool // the teller has stopped, because the bank has closed
 }
 
 // next begins a call. When that call ends, the teller begins another, until the bank is closed.
@@ -70,7 +70,7 @@ type callRun struct {
 	call *bankCall
 	then func()
 	sent int // how often the call was sent
-	open int // how many of these attempts may take effect
+	open int // how many attempts may still take effect
 }
 
 func (a *callRun) send() {
@@ -103,8 +103,8 @@ func (a *callRun) sendTo(r *router) {
 	})
 }
 
-// receive handles a response, even one to an earlier attempt, or one that arrives after the teller has given up.
-// All of them must be consistent with what happened.
+// receive handles a response, even if it answers an earlier attempt or arrives after the client has given up. Every
+// response must be consistent with what happened.
 func (a *callRun) receive(sent int, response *kvpb.Response) {
 	c, d := a.call, response.GetError()
 	if d.GetKind() == kvpb.Kind_KIND_REFUSED {
@@ -212,7 +212,7 @@ func (c *bankCall) request() *kvpb.Request {
 	return r
 }
 
-// asTxn converts a response to that of the call's transaction.
+// asTxn converts the response to any kind of call into the response of an equivalent transaction.
 func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 	txn := &kvpb.TxnResponse{Succeeded: true, Applied: true}
 	switch a := r.Answer.(type) {
@@ -237,7 +237,7 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 	return txn
 }
 
-// servePage scans or deletes the call's keys in one shard, and drops the others from the call.
+// servePage scans or deletes the call's keys in one shard, and drops the keys of other shards from the call.
 func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
 	route := r.cache.Table().Find(pick(r.bank.World, c.txn.ThenOps...).GetGet().Key)
 	prefix := strings.SplitAfter(string(write.TxnKey(c.txn)), "/")[0]

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// A backup runs on the real router/routing/cut. The checker treats it as a transaction that reads all keys. Its
-// balances must therefore add up to zero, and it must hold a prefix of each teller's writes.
+// A backup runs on the real router/routing/cut. The checker treats a backup as a transaction that reads all keys. The
+// balances in a backup must therefore add up to zero, and the backup must hold a prefix of each client's writes.
 
 // The stores' timing of backups.
 const (
@@ -35,7 +35,7 @@ type backup struct {
 	router  *router
 	call    *bankCall
 	respond func(*kvpb.Response)
-	maker   *cut.Maker // nil once it has a result
+	maker   *cut.Maker // nil once the cut has succeeded or failed
 	cut     *cut.Cut
 	records []*kvpb.Record
 	readAll func() // begins to read the cut
@@ -170,7 +170,7 @@ func commitAfterDrain(s bankScene) {
 func deposedLeaderPins(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
 	s.beginBackup(pins)
-	s.advance(20 * millisecond) // until it has applied all its entries
+	s.advance(20 * millisecond) // time for the leader to apply all its entries
 	deposed := s.leader(homeShard)
 	if deposed == nil {
 		return

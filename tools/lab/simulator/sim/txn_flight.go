@@ -17,12 +17,12 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// flight carries the attempts of a router's request to the stores. The real router/routing/retry decides where
-// each goes, and what follows its failure.
+// flight carries the attempts of a router's request to the stores. The real router/routing/retry decides where each
+// attempt goes, and what follows a failed attempt.
 type flight struct {
 	step    *transact.Step
-	store   ident.StoreID // if not zero, the only one to ask
-	call    *bankCall     // optional
+	store   ident.StoreID // if not zero, the only store to ask
+	call    *bankCall     // the client's call that the request serves, or nil
 	respond func(*kvpb.Response)
 	// moved is called if other shards have replaced the shard to which the step is pinned.
 	moved func(doubt *kvpb.ErrorDetail)

@@ -21,10 +21,10 @@ import (
 // B10). When its router dies, the backup resumes from its last delta.
 type follower struct {
 	bank      *bank
-	positions []*kvpb.CutPosition // nil: the next cut begins a chain
+	positions []*kvpb.CutPosition // if nil, the next snapshot begins a new chain of deltas
 	keys      map[string]*savedKey
 	round     *followerRound
-	done      bool // a delta has followed the last call
+	done      bool // a delta has been read after the workload's last call
 }
 
 // savedKey is a string, or a collection with its elements.
@@ -228,8 +228,8 @@ func edited(old []collection.Element, runs []byte, now []collection.Element) (el
 	return append(elements, part(old, e.Rest, uint64(len(old)))...)
 }
 
-// compare fails the run unless the saved keys equal the whole cut. Only a key that has expired, and whose
-// removal no delta has shown yet, may be missing from the cut.
+// compare fails the run unless the backup's saved keys equal those of the whole snapshot. A saved key may be missing
+// from the snapshot only if the key has expired, and no delta has shown its removal yet.
 func (f *follower) compare(whole map[string]*savedKey) {
 	b := f.bank
 	latestMs := uint64(b.wallTime().UnixMilli() + b.mostSkew)

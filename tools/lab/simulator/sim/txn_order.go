@@ -10,27 +10,26 @@ import (
 
 // serialOrder checks strict serializability.
 //
-// The shards' histories give the order of each key's states, and every value names its writer. So
-// each step must follow the writers of what it read or replaced, and precede the writers of the
-// next states. It must also follow all steps that ended before it began. A serial order exists if
-// these edges form no cycle.
+// The shards' histories give the order of each key's states, and every value names its writer. Each step must follow
+// the writers of what it read or replaced, and precede the writers of the next states. It must also follow all steps
+// that ended before it began. A serial order exists if these edges form no cycle.
 //
-// Two things have no name. A deletion that no response shows is a step of its own, and so is the
-// moment at which a record expires. A read that finds nothing may fit several of a key's states;
-// it gets only the edges that hold for all of them.
+// An absent key has no value that could name its writer. A deletion that no response shows is therefore a step of its
+// own, and so is the moment at which a record expires. A read that finds nothing may fit several of a key's states.
+// Such a read gets only the edges that hold for all of these states.
 type serialOrder struct {
 	world  *World
 	steps  []*step
-	states map[string][]*keyState // by key, oldest first
-	// ambiguous are the reads that fit several states.
+	states map[string][]*keyState // each key's states, oldest first
+	// ambiguous lists the reads that fit several states of their key.
 	ambiguous []ambiguousRead
-	visit     int // numbers the searches
+	visit     int // the number of the current graph search
 }
 
 // step is something that must appear to happen at one moment.
 type step struct {
 	call         *bankCall // nil for a deletion, an expiry or a moment of real time
-	name         string    // of a step without a call; "" for a moment
+	name         string    // describes a step without a call; "" for a moment of real time
 	began, ended Time
 	reads        []keyRead
 	writes       []keyWrite
@@ -49,19 +48,19 @@ type step struct {
 const never = Time(math.MaxInt64)
 
 type keyRead struct {
-	key, value string // "" if the key was absent
+	key, value string // the value is "" if the key was absent
 	version    uint64 // 0: not known
 }
 
 // keyWrite is a put, or the deletion of the value that the same step has read.
 type keyWrite struct {
-	key, value      string // "" deletes
+	key, value      string // an empty value stands for a deletion
 	version, expiry uint64 // 0: not known
 }
 
 // keyState is a key's value, or its absence, between two changes.
 type keyState struct {
-	effect  *effect // nil: before the first
+	effect  *effect // nil for the state before the key's first change
 	expired bool    // the effect's record has expired
 	writer  *step
 }
@@ -90,8 +89,8 @@ func (s *step) read(key string) string {
 	return s.reads[i].value
 }
 
-// checkSerialOrder checks steps against the changes of each key. mayDelete reports whether a call
-// can have caused a deletion that no step claims.
+// checkSerialOrder checks steps against the changes of each key. The callback mayDelete reports whether a call can
+// have caused a deletion that belongs to no step.
 func (w *World) checkSerialOrder(steps []*step, keys []string, changes func(key string) []*effect, mayDelete func(*effect) bool) {
 	o := &serialOrder{world: w, steps: steps, states: map[string][]*keyState{}}
 	for _, key := range keys {
@@ -130,7 +129,7 @@ func (o *serialOrder) find(key, value string) int {
 	return slices.IndexFunc(o.states[key], func(s *keyState) bool { return !s.absent() && s.effect.value == value })
 }
 
-// claim makes a step the writer of the state that it says it wrote.
+// claim finds the state of a key that a step's write has produced, and records the step as the writer of that state.
 func (o *serialOrder) claim(s *step, write keyWrite) {
 	states, at := o.states[write.key], o.find(write.key, write.value)
 	if write.value == "" {

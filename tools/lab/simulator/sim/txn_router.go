@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// router stands in for one process of a router. The real router/routing/transact decides every step of a
-// transaction, and the real router/routing/routes and router/routing/retry where it goes and when it is repeated.
+// router stands in for one process of a router. The real router/routing/transact decides every step of a transaction.
+// The real router/routing/routes and router/routing/retry decide where a step goes and when it is retried.
 type router struct {
 	bank        *bank
 	number      int
@@ -24,8 +24,8 @@ type router struct {
 	forgetter   transact.Forgetter
 	session     *session.Session
 
-	// skew is how far the router's wall clock is ahead, in ms. correction is added to that clock for the times in its
-	// session.
+	// skew is how far the router's wall clock is ahead, in ms. The field correction is added to that clock for the
+	// timestamps in the router's session.
 	skew, correction int64
 	dead             bool
 	frozenUntil      Time
@@ -153,7 +153,7 @@ func (b *bank) announced(list *kvpb.Response) {
 	})
 }
 
-// forget queues a decision for the next TxnForget.
+// forget queues a finished transaction for the next TxnForget request, which deletes the record of its decision.
 func (r *router) forget(a *kvpb.TxnAttempt) {
 	if r.forgetter.Len() == 0 {
 		r.after(r.bank.between(0, forgetEvery), func() {
@@ -171,7 +171,7 @@ type machineRun struct {
 	machine transact.Machine
 	call    *bankCall // nil if the run resolves a transaction that another call began
 	respond func(*kvpb.Response)
-	done    func() // optional
+	done    func() // if set, called when the state machine is done
 	ended   bool
 }
 

@@ -12,9 +12,9 @@ import (
 type bankScenario struct {
 	name   string
 	splits bool
-	shape  func(w *World, s *shape) // sets what it needs, before the cluster is made; optional
+	shape  func(w *World, s *shape) // shape, if set, adjusts the run's parameters before the cluster is created.
 	act    func(b *bank)
-	chaos  bool // random faults follow
+	chaos  bool // random faults follow the scenario
 }
 
 // bankScenarios returns the scenarios in which the bank's clients make random calls.
@@ -35,7 +35,7 @@ func bankScenarios() []bankScenario {
 // seed still runs all scenarios.
 const bankPeriod = 49
 
-// bankScenarioOf returns nil for a seed without transactions over shards.
+// bankScenarioOf returns the bank scenario of a seed, or nil if the seed's run has no transactions over shards.
 func bankScenarioOf(seed uint64) *bankScenario {
 	if seed < TransactionSeeds || seed >= SplitSeeds {
 		return nil
@@ -101,7 +101,7 @@ func transactionsWithSkewedClocks(b *bank) {
 	}
 }
 
-// faultsAfterSteps aims faults at a store that has just answered a step.
+// faultsAfterSteps aims faults at a store that has just answered a step of a transaction.
 func faultsAfterSteps(b *bank) {
 	faults := &injector{world: b.World}
 	b.onStep = func(_ request.Kind, n *node) {
@@ -126,8 +126,8 @@ func anyPowerFailure(w *World, s *shape) {
 	}
 }
 
-// powerFailuresAfterSteps cuts the power of the store that has just answered a step, and of any
-// others. By then the next step may have reached another shard.
+// powerFailuresAfterSteps cuts the power of a store shortly after it has answered a step of a transaction. Some or
+// all other stores may lose power too. The transaction's next step may already have reached another shard.
 func powerFailuresAfterSteps(b *bank) {
 	b.openWithFewFaults()
 	for range 1 + b.rng.IntN(2) {
@@ -145,7 +145,8 @@ func powerFailuresAfterSteps(b *bank) {
 	b.advance(100 * millisecond)
 }
 
-// awaitStep returns the next store that answers a step of a kind or a TxnAbort, or nil.
+// awaitStep returns the next store that answers a request of the given kind or a TxnAbort. It returns nil after a
+// timeout.
 func (b *bank) awaitStep(kind request.Kind) (by *node) {
 	b.onStep = func(k request.Kind, n *node) {
 		if k == kind || k == request.TxnAbort {

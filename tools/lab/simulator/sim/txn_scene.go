@@ -11,11 +11,12 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// bankScene leads a few calls into one situation that random faults seldom reach. It holds requests
-// back in their routers, and fails the run if it does not get there. The checks at the end of the
-// run then judge what the calls saw.
+// bankScene leads a few calls into one situation that random faults seldom reach. It holds requests back in their
+// routers, and fails the run if the situation does not arise. The checks at the end of the run then judge what the
+// calls saw.
 //
-// A scene has two shards. A transaction that writes in both has its home in the first.
+// A scene has two shards. The first shard decides the outcome of a transaction that writes in both, and is called its
+// home.
 type bankScene struct{ *bank }
 
 // The shards of a scene.
@@ -24,7 +25,8 @@ const (
 	otherShard = targetShard + 1
 )
 
-// directed returns the scenario that prepares two shards and their keys, runs act, and then reads all accounts.
+// directed returns a scenario that prepares two shards and their keys, runs the given function, and then reads all
+// accounts.
 func directed(name string, act func(s bankScene)) bankScenario {
 	return bankScenario{name: name, shape: calmBank, act: func(b *bank) {
 		b.limit = 3 * second
@@ -50,7 +52,8 @@ func directed(name string, act func(s bankScene)) bankScenario {
 	}}
 }
 
-// calmBank is fast, and has two shards on the same stores or on different ones.
+// calmBank sets a run's parameters to short delays and two shards. The shards either share their stores or have one
+// store each.
 func calmBank(w *World, s *shape) {
 	w.releases.level = level.Newest
 	s.speedUp()
@@ -138,8 +141,8 @@ func (s bankScene) run(c *bankCall) {
 	s.advance(microsecond)
 }
 
-// set returns a transaction that writes keys blindly. An account keeps its balance. The answer does
-// not wait for TxnFinish.
+// set returns a transaction that writes keys without conditions. An account keeps its balance. The router answers
+// without waiting for TxnFinish.
 func (s bankScene) set(keys ...string) *bankCall {
 	c := s.newCall(transaction)
 	c.options = transact.Options{NoVersions: true}

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// In these scenes, even accounts and notes lie in homeShard, and odd ones in otherShard.
+// In these scenes, the accounts and notes with an even index lie in homeShard, and those with an odd index in
+// otherShard.
 
 func bankScenes() []bankScenario {
 	return []bankScenario{
@@ -94,7 +95,7 @@ func powerFailureAfterRepeat(s bankScene) {
 	for _, n := range s.storesOf(homeShard) {
 		n.pause(syncerLoop)
 	}
-	s.advance(s.shape.syncDelay) // a turn may be scheduled already
+	s.advance(s.shape.syncDelay) // a sync may be scheduled already
 	s.begin(s.pay(s.accounts[0], s.accounts[1]))
 	s.await("the home commits", func() bool { return !s.newest(s.accounts[0]).deleted })
 	s.begin(s.reading(plainCall, s.accounts[1:2]))
@@ -164,7 +165,7 @@ func absentInBothFetches(s bankScene) {
 	s.advance(20 * millisecond)
 	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	if s.odds(0.7) {
-		s.advance(30 * millisecond) // until the followers have applied it
+		s.advance(30 * millisecond) // time for the followers to apply the transfer
 		s.restart(homeShard)
 	}
 }
@@ -224,7 +225,7 @@ func slowFirstAttempt(s bankScene) {
 // been reported as abandoned, finished and forgotten. By then the router has no time for another attempt (X9, X10).
 func forgottenCommit(s bankScene) {
 	s.limit = 2 * abandonAfter
-	s.routers[0].dead = true // its successor has the new limit
+	s.routers[0].dead = true // the restarted router gets the new time limit
 	s.startRouter(0)
 	c := s.pay(s.accounts[0], s.accounts[1])
 	decides := s.hold(request.TxnDecide)

@@ -16,10 +16,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// verification tests the comparison of replicas (R49). Some runs compare them all through the random faults, and
-// every run does so at its end. No two digests of one index may differ, unless the run has planted a difference.
+// verification tests the comparison of replicas (R49). Some runs compare replicas continuously during the random
+// faults, and every run compares them at its end. Two digests for the same log index must be equal, unless the run
+// has damaged a replica on purpose.
 type verification struct {
-	records map[ident.ShardID]*pdpb.VerifyRecord // in etcd
+	records map[ident.ShardID]*pdpb.VerifyRecord // the verification records in etcd
 	digests map[digestPlace]*pdpb.VerifyReport
 	// continuous is set while the drivers start a new verification as soon as the previous one has ended.
 	continuous bool
@@ -40,7 +41,8 @@ func newVerification() verification {
 	return verification{records: map[ident.ShardID]*pdpb.VerifyRecord{}, digests: map[digestPlace]*pdpb.VerifyReport{}}
 }
 
-// install gives a driver its verifier. The ranges are so small that a pass takes several rounds.
+// install gives a driver its verifier. The verifier's key ranges are so small that verifying a shard takes several
+// rounds.
 func (v *verification) install(d *driver) {
 	records := map[ident.ShardID]*pdpb.VerifyRecord{}
 	for id, record := range v.records {
@@ -88,7 +90,8 @@ func (v *verification) observe(n *node, report *pdpb.VerifyReport) {
 	v.digests[place] = digest
 }
 
-// finish verifies all shards of a healed cluster. Some runs then plant a difference.
+// finish verifies all shards of a healed cluster. Some runs then damage one replica, and expect the verification to
+// find it.
 func (v *verification) finish(w *World) {
 	if w.failure != "" || w.releases.level < level.Verify || w.pd.newest().dead || w.pd.newest().frozen {
 		return
@@ -100,7 +103,7 @@ func (v *verification) finish(w *World) {
 	}
 }
 
-// expect repeats the verification until the verdicts other than good are the wanted ones.
+// expect repeats the verification until the description of its problems equals the given text.
 func (v *verification) expect(w *World, want string) {
 	req, got := &pdpb.VerifyShardsRequest{}, "no end"
 	matches := func() bool {

@@ -17,21 +17,21 @@ type World struct {
 	now  Time
 
 	events  queue
-	planned uint64 // events so far
+	planned uint64 // the number of events scheduled so far
 
 	shape          shape
 	nodes          []*node // store n is at index n-1
 	network        *network
 	clients        []*client
 	consumers      []*consumer
-	clientsPaused  bool // the clients pause
+	clientsPaused  bool // clients begin no new operations
 	snapshotsStall bool // no snapshot advances
 	pd             *pd
 	checker        *Checker
 	kept           keptChecker
 	membership     *membership
 	bank           *bank        // nil in a run without transactions over shards
-	collections    *collections // nil in a run without them
+	collections    *collections // nil in a run without collections
 
 	observer observer // nil unless the run is replayed against the model
 
@@ -41,16 +41,16 @@ type World struct {
 
 	verification verification
 
-	staged, installed, failedSnapshots int // snapshots
+	staged, installed, failedSnapshots int // numbers of snapshots
 	departed                           int // stores dropped from a shard
 	recovered                          int // generations after the first
 	localReads                         int // the number of local reads served
 
 	sessions            uint64 // the number of client sessions created
-	leastSkew, mostSkew int64  // of any clock, ever
+	leastSkew, mostSkew int64  // the lowest and highest skew that any store's clock has had, in ms
 
 	failure string
-	trace   io.Writer // nil: none
+	trace   io.Writer // nil if tracing is off
 	hash    uint64
 	steps   int
 }
@@ -173,7 +173,7 @@ func (w *World) fail(format string, args ...any) {
 	}
 }
 
-// FNV-1a, word by word.
+// These are the constants of the FNV-1a hash. The simulator hashes whole words instead of bytes.
 const (
 	fnvOffset = 14695981039346656037
 	fnvPrime  = 1099511628211
@@ -202,10 +202,10 @@ func (w *World) tracef(format string, args ...any) {
 	}
 }
 
-// String writes milliseconds.
+// String formats the time in milliseconds.
 func (t Time) String() string { return fmt.Sprintf("%d.%03d ms", t/millisecond, t%millisecond) }
 
-// Random choices.
+// odds returns true with the given probability.
 
 func (w *World) odds(p float64) bool { return p > 0 && w.rng.Float64() < p }
 

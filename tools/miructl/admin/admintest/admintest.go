@@ -31,7 +31,7 @@ func New(t *testing.T, policy *pdpb.AccessPolicy) Cluster {
 	return Cluster{keys, driver, &admin.Cluster{Endpoints: []string{driver.addr}, Timeout: time.Minute, Credentials: anonymous}}
 }
 
-// ExpectExit fails the test unless a command that returns err exits with the code, and its message has the text.
+// ExpectExit fails the test unless the error leads to the given exit code, and its message contains the given text.
 func ExpectExit(t *testing.T, err error, code int, text string) {
 	t.Helper()
 	if err == nil || exit.CodeOf(t.Context(), err) != code || !strings.Contains(err.Error(), text) {

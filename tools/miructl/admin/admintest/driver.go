@@ -52,7 +52,8 @@ func startDriver(t *testing.T, router string, policy *pdpb.AccessPolicy) *Driver
 	return d
 }
 
-// OnChange makes the driver call fn with "setting" or "policy" before each change. An error refuses the change.
+// OnChange sets a callback that the driver calls with "setting" or "policy" before each change. If the callback
+// returns an error, the change is refused.
 func (d *Driver) OnChange(fn func(what string) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,7 +74,7 @@ func (d *Driver) Value() string {
 	return d.value
 }
 
-// Discover names the driver and the router.
+// Discover returns the addresses of the fake driver and of the router.
 func (d *Driver) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	return &pdpb.DiscoverResponse{Cluster: 1, Pds: []string{d.addr}, Routers: []*pdpb.RouterReport{{GrpcAddr: d.router}}}, nil
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// readAttachments reads the settings, the namespaces and, if asked to, the users. It passes the outcome of each to
-// report and never fails, because a backup of the keys alone is better than none.
+// readAttachments reads the settings, the namespaces and, if asked to, the users. It passes the outcome of each read
+// to the callback. It never fails, because a backup of the keys alone is better than no backup.
 func readAttachments(ctx context.Context, c *admin.Cluster, users bool, report func(name string, err error)) backup.Attachments {
 	attached := backup.Attachments{}
 	attach := func(name string, save func(context.Context, *admin.Cluster) ([]byte, error)) {
@@ -56,8 +56,8 @@ func readSettings(ctx context.Context, c *admin.Cluster, pd *pdclient.Client) (b
 	return backup.SettingsOf(config, cluster), nil
 }
 
-// saveNamespaces returns the attachment with the records of the namespaces and the root's keyspace events,
-// or nil if there are none.
+// saveNamespaces returns the attachment with the records of the namespaces and the root namespace's setting for
+// keyspace events. It returns nil if there is neither.
 func saveNamespaces(ctx context.Context, c *admin.Cluster) ([]byte, error) {
 	listed, err := c.ListNamespaces(ctx)
 	if err != nil || len(listed.Namespaces) == 0 && listed.RootKeyspaceEvents == nil {

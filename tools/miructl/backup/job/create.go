@@ -34,9 +34,10 @@ type Create struct {
 	Shortfalls *exit.Shortfalls
 
 	To backup.Location
-	// Options has the user's choices. Run adds the origin, the attachments and the cut.
+	// Options has the user's choices. Run adds the cluster's ID, the number of shards, the attachments and the
+	// options for the cut.
 	Options backup.Options
-	// Users also saves the users, roles and quotas.
+	// Users makes the backup include the users, roles and quotas.
 	Users bool
 	Cut   CutMode
 }

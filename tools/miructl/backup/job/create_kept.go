@@ -57,7 +57,7 @@ func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
 // Incomplete reports whether Run has left out parts of the copy that were unreadable.
 func (b *SaveKept) Incomplete() bool { return b.incomplete }
 
-// describeOrigin completes the options with what a backup holds beside the keys.
+// describeOrigin adds the cluster's ID and its namespaces to the backup's options.
 func (b *SaveKept) describeOrigin(ctx context.Context) error {
 	namespaces, err := saveNamespaces(ctx, b.Cluster)
 	if err != nil {
@@ -76,7 +76,7 @@ func (b *SaveKept) describeOrigin(ctx context.Context) error {
 	})
 }
 
-// records yields the records of all pages.
+// records reads the data that the store has set aside page by page, and yields each record.
 func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) bool) {
 	for from := new(pdpb.KeptCursor); from != nil; {
 		ctx, cancel := context.WithTimeout(ctx, max(keptPageTimeout, b.Cluster.Timeout))

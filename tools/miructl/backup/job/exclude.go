@@ -21,7 +21,7 @@ func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backu
 	defer cancel()
 	listed, err := c.ListNamespaces(ctx)
 	if err != nil {
-		return // The backup itself reports it if the namespaces cannot be read.
+		return // The backup itself reports a failure to read the namespaces.
 	}
 	for _, name := range excluded {
 		if admin.FindNamespace(listed, name) == nil {
@@ -30,7 +30,7 @@ func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backu
 	}
 }
 
-// checkExcluded calls report for each excluded namespace that is not configured as a cache.
+// checkExcluded passes a message to the callback for each excluded namespace that is not configured as a cache.
 func checkExcluded(ctx context.Context, c *admin.Cluster, excluded backup.Excluded, report func(message string)) error {
 	if len(excluded) == 0 {
 		return nil

@@ -127,7 +127,7 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	if err == nil && r.unread == nil {
 		r.revision = revision
 	}
-	// A missing attachment means no change, so the removal of the last namespace needs an empty one.
+	// A missing attachment means no change, so the removal of the last namespace needs an empty attachment.
 	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
 		attached[backup.NamespacesAttachment] = []byte("{}")
 	}
@@ -135,7 +135,8 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	return attached
 }
 
-// warnOfDurableExcluded checks the excluded namespaces whenever the namespaces have changed.
+// warnOfDurableExcluded warns of the excluded namespaces that are not caches. It checks them only when the namespaces
+// have changed.
 func (r *Follow) warnOfDurableExcluded(ctx context.Context, namespaces []byte) {
 	if namespaces == nil || bytes.Equal(namespaces, r.checkedNamespaces) {
 		return
@@ -157,7 +158,7 @@ func (r *Follow) report(ctx context.Context, s backup.Status) {
 	status := &pdpb.BackupStatus{Location: ReportedName(r.To.String()), IntervalMs: uint64(r.Options.Every.Milliseconds()), LacksBase: !s.HasBase}
 	if s.Err != nil {
 		status.Error = fmt.Sprintf("%.1000s", s.Err.Error())
-	} else if r.unread != nil && s.HasBase { // without a base, health would show this error as the reason why it is missing
+	} else if r.unread != nil && s.HasBase { // without a base, health would blame this error for the missing base
 		status.Error = fmt.Sprintf("%.1000s", r.unread.Error())
 	}
 	if s.Newest != nil {
@@ -186,7 +187,7 @@ func (r *Follow) reportIdle(ctx context.Context, s backup.Status) {
 
 // describe returns what `miructl cluster check` needs to know about this process.
 func (r *Follow) describe(s backup.Status) *pdpb.BackupProcess {
-	host, _ := os.Hostname() // the name is only shown
+	host, _ := os.Hostname() // the name is only displayed, so it may be empty
 	return &pdpb.BackupProcess{
 		Location: ReportedName(r.To.String()), Name: fmt.Sprintf("%d on %s", os.Getpid(), strings.ToValidUTF8(host, "?")),
 		KeyIds: r.Options.Recipients.KeyIDs(), NeedsFormerKey: s.NeedsFormerKey,

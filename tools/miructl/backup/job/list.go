@@ -62,7 +62,8 @@ func (l *List) Add(ctx context.Context, at backup.Location) {
 	l.failures = append(l.failures, l.add(ctx, at))
 }
 
-// Check fails if any location that was added is damaged, missing or, with Verify, out of date.
+// Check fails if any location that was added is damaged or missing. If l.Verify is set, it also fails for a
+// continuous backup that is out of date.
 func (l *List) Check() error {
 	for _, c := range l.Listing.Chains {
 		if l.Verify && c.Behind != "" {
@@ -95,8 +96,8 @@ func (l *List) add(ctx context.Context, at backup.Location) error {
 	return err
 }
 
-// isFollowed reports whether a location holds a continuous backup. manifestErr is the result of reading the
-// manifest of a single backup there.
+// isFollowed reports whether a location holds a continuous backup. The argument manifestErr is the error from reading
+// the manifest of a single backup there.
 func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool {
 	if !errors.Is(manifestErr, backup.ErrNoBackup) {
 		return false

@@ -17,12 +17,12 @@ type ChainSummary struct {
 	State   string `json:"state"` // complete, verified, no base, damaged, unreadable
 	Error   string `json:"error,omitempty"`
 	Cluster string `json:"cluster,omitempty"`
-	// Every delta from From to To can be restored.
+	// The fields From and To bound the period in which every delta can be restored.
 	From      time.Time `json:"from,omitzero"`
 	To        time.Time `json:"to,omitzero"`
 	Bases     int       `json:"bases"`
 	Deltas    uint64    `json:"deltas"`
-	Keys      int64     `json:"keys"` // in the newest base
+	Keys      int64     `json:"keys"` // the number of keys in the newest base
 	Encrypted bool      `json:"encrypted"`
 	// Excluded are the namespaces whose keys are left out.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`

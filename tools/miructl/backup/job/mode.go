@@ -38,7 +38,7 @@ type Mode struct {
 // ModeStatus says whether a cluster accepts writes.
 type ModeStatus struct {
 	backup.ClusterMode
-	// Names has the name of each of the Kinds.
+	// Names has the name of each mode in ClusterMode.Kinds.
 	Names []string
 }
 
@@ -70,8 +70,8 @@ func (m *Mode) Run(ctx context.Context, mode string) (status ModeStatus, err err
 	return status, nil
 }
 
-// HandOver prepares a planned switch to a standby. It makes the cluster read-only, waits until the continuous
-// backup at a location has all writes, and returns the delta that has them.
+// HandOver prepares a planned switch to a standby. It makes the cluster read-only, and waits until the continuous
+// backup at a location has all writes. It returns the delta that completes the backup.
 func (m *Mode) HandOver(ctx context.Context, at backup.Location) (last *backup.Delta, err error) {
 	err = m.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		last, err = m.handOver(ctx, kv, at)

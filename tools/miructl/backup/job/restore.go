@@ -24,7 +24,7 @@ import (
 type Restore struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
-	// Shortfalls records a gap in the backup at the time At, and everything that could not be applied.
+	// Shortfalls records a gap in the backup at the requested time, and everything that could not be applied.
 	Shortfalls *exit.Shortfalls
 
 	From       backup.Location
@@ -42,9 +42,9 @@ type Restore struct {
 	// Settings says whether the backup's settings are applied. If it is nil, only a whole restore into an empty
 	// cluster applies them.
 	Settings *bool
-	// Users also restores the users, roles and quotas. NoKeys leaves out the keys.
+	// Users makes the restore include the users, roles and quotas. NoKeys makes it leave out the keys.
 	Users, NoKeys bool
-	// Confirmed overwrites keys and users without asking.
+	// Confirmed lets the restore overwrite keys and users without asking.
 	Confirmed bool
 
 	source   restoreSource

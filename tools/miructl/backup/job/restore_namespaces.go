@@ -21,7 +21,8 @@ import (
 
 // Scope selects the part of a backup that is restored, and renames it. The zero value restores everything.
 type Scope struct {
-	// Prefix selects the keys that begin with it, and ToPrefix replaces it. If both are equal, keys keep their names.
+	// Prefix selects the keys that begin with it. ToPrefix replaces that prefix in the restored keys. If both are
+	// equal, keys keep their names.
 	Prefix, ToPrefix string
 	// Namespace is the namespace whose keys are restored, and ToNamespace receives them. An empty Namespace means the
 	// root. If Namespace is set, ToNamespace must be set too.
@@ -29,10 +30,10 @@ type Scope struct {
 	// Spread, unless it is nil, is the layout that ToNamespace must have.
 	Spread *bool
 
-	// missing are the namespaces that the restored part needs, and that the cluster lacks.
+	// missing lists the namespaces that the restored keys or users need, and that the cluster lacks.
 	missing []*pdpb.Namespace
-	// obstacle is the reason why the cluster cannot have namespaces, such as a low feature level. It is empty if
-	// it can.
+	// obstacle is the reason why the cluster cannot have namespaces, such as a low feature level. It is empty if the
+	// cluster can have them.
 	obstacle string
 	// unrecorded collects the namespaces that appear in the prefixes of restored keys. It is used only if the
 	// backup has no list of namespaces.
@@ -45,7 +46,8 @@ func (s *Scope) partial() bool {
 	return s.Prefix != "" || s.ToPrefix != "" || s.ToNamespace != ""
 }
 
-// planNamespaces compares the backup's namespaces with the cluster's, and completes the selection.
+// planNamespaces compares the backup's namespaces with the cluster's. It sets r.Options.Selection, and notes which
+// namespaces must be created.
 func (r *Restore) planNamespaces(ctx context.Context) error {
 	s, selection := &r.Scope, &r.Options.Selection
 	*selection = backup.Selection{Prefix: []byte(s.Prefix), ToPrefix: []byte(s.ToPrefix), From: s.Namespace}
@@ -96,8 +98,8 @@ func (r *Restore) savedNamespaces() ([]*pdpb.Namespace, error) {
 	return saved.Namespaces, nil
 }
 
-// targetNamespace returns the settings with which ToNamespace should exist. saved may be empty, because a backup
-// that was made without a placement driver has the keys of namespaces, but no list of them.
+// targetNamespace returns the settings with which Scope.ToNamespace should exist. The list of the backup's namespaces
+// may be empty: a backup that was made without a placement driver has the keys of namespaces, but no list of them.
 func (r *Restore) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) (*pdpb.Namespace, error) {
 	s, source := &r.Scope, access.Find(saved, r.Scope.Namespace)
 	switch {
@@ -177,7 +179,7 @@ func (r *Restore) planUnrecorded(ctx context.Context) {
 // checkNothingSelected is called if a restore has selected no key. It fails if the prefix or the namespace was
 // probably mistyped. A namespace that the backup lists is accepted, because it may just be empty.
 func (r *Restore) checkNothingSelected() error {
-	saved, _ := r.savedNamespaces() // planNamespaces has checked them
+	saved, _ := r.savedNamespaces() // planNamespaces has already handled this error
 	if r.Scope.Prefix != "" || r.Scope.Namespace != "" && len(saved) == 0 {
 		return exit.Negative(errors.New("nothing was restored: the backup has no key with this --prefix or --namespace"))
 	}
@@ -213,7 +215,8 @@ func (r *Restore) restoreNamespaces(ctx context.Context) error {
 	return nil
 }
 
-// addMissing adds the missing namespaces to a policy. It skips those that the policy has, so it can be repeated.
+// addMissing adds the missing namespaces to a policy. It skips the namespaces that the policy already has, so the
+// call can be repeated.
 func (s *Scope) addMissing(p *pdpb.AccessPolicy) error {
 	for _, n := range s.missing {
 		existing := access.Find(p.Namespaces, n.Name)

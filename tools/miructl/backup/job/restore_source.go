@@ -19,7 +19,7 @@ type restoreSource struct {
 	bytes    int64
 	excluded backup.Excluded
 	point    *backup.Point // nil for a single backup
-	release  func()        // ends the hold on the point's files; may be nil
+	release  func()        // allows the point's files to be pruned again; may be nil
 }
 
 // openSource checks the files, and returns the attachments.
@@ -65,7 +65,8 @@ func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
 	return s.point.Attachments(ctx)
 }
 
-// minGap keeps a slow delta from counting as a gap if the interval is very short.
+// minGap is the time without a delta that a restore always tolerates. It keeps a slow delta from counting as a gap if
+// the interval is very short.
 const minGap = 2 * time.Second
 
 // noteGap adds to r.Shortfalls if the delta that will be restored is too much older than the requested time r.At.

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// restoreUsers merges the backup's users into the cluster's in one atomic change. Unless write is set, it only
-// checks the caller's permissions and returns what would change.
+// restoreUsers merges the backup's users into the cluster's in one atomic change. If the argument write is false, it
+// only checks the caller's permissions and returns what would change.
 func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backup.Change, err error) {
 	saved, err := r.savedUsers()
 	if err != nil {

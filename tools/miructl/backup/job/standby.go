@@ -29,8 +29,8 @@ type Standby struct {
 	Progress bulk.Progress
 
 	from backup.Location
-	// last is the previous status, and logged is when a status was last logged. unreported says that the last
-	// report to the placement driver has failed.
+	// last is the previous status, and the field logged is when a status was last logged. The field unreported says
+	// that the last report to the placement driver has failed.
 	last       backup.StandbyStatus
 	logged     time.Time
 	unreported bool
@@ -63,8 +63,8 @@ func (r *Standby) Follow(ctx context.Context) error {
 	return standbyError(err)
 }
 
-// checkRaftLog refuses a cluster whose Raft logs are in memory. After a power failure it could lack some writes of
-// a delta, and still record that delta as applied.
+// checkRaftLog refuses a cluster whose Raft logs are in memory. After a power failure such a cluster could lack some
+// writes of a delta, and still record that delta as applied.
 func (r *Standby) checkRaftLog(ctx context.Context) error {
 	return r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
@@ -79,7 +79,7 @@ func (r *Standby) checkRaftLog(ctx context.Context) error {
 	})
 }
 
-// run calls fn with a standby of the cluster.
+// run connects to the cluster, and passes a backup.Standby for it to the callback.
 func (r *Standby) run(ctx context.Context, fn func(context.Context, *backup.Standby) error) error {
 	o := backup.StandbyOptions{Attached: r.copyPolicy, Report: r.report, Progress: &r.Progress}
 	var err error
@@ -166,7 +166,7 @@ func (r *Standby) forget(ctx context.Context) {
 		}
 		return nil
 	})
-	if err != nil && !pdclient.Refused(err) { // another process may have been faster
+	if err != nil && !pdclient.Refused(err) { // A refusal may mean that another process has already removed the status.
 		r.Log.Warn("cluster health still shows a standby: run miructl standby promote again", "error", err)
 	}
 }

@@ -56,8 +56,8 @@ func HalfLoaded(at backup.StandbyStatus) string {
 	return "half loaded: some keys are of " + at.Time.Format(backup.TimeFormat) + ", and others are older or missing"
 }
 
-// Reload replaces all keys, namespaces and users by the newest state of the backup. It asks first, unless
-// confirmed is set.
+// Reload replaces all keys, namespaces and users by the newest state of the backup. It asks the user first, unless
+// the argument confirmed is true.
 func (r *Standby) Reload(ctx context.Context, confirmed bool) (result StandbyResult, err error) {
 	if err := r.checkRaftLog(ctx); err != nil {
 		return result, err

@@ -20,9 +20,9 @@ type core struct {
 	old Span
 }
 
-// listOps returns the ops for a list. They trim the list to its longest core, overwrite the replaced elements in it,
-// and push all other elements to the two ends. Lists have no op that inserts or removes at a rank, so such a change
-// costs as much as its distance from the nearer end.
+// listOps returns the ops that apply an edit to a list. The ops trim the list to the longest part that can stay in
+// place (type core), overwrite the replaced elements in that part, and push all other elements to the two ends. Lists
+// have no op that inserts or removes at a rank, so such a change costs as much as its distance from the nearer end.
 func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	runs := c.runs(toEnd)
 	kept, err := longestCore(runs, read)
@@ -73,8 +73,9 @@ func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	return ops.all, nil
 }
 
-// longestCore returns the core with the most elements. The last core reaches the end of the list, whose length is
-// unknown. To learn whether that core is the longest, longestCore reads one element of the list.
+// longestCore returns the longest part of a list that can stay in place during an edit. The last such part reaches
+// the end of the list, whose length is unknown. To learn whether that part is the longest, longestCore reads one
+// element of the list.
 func longestCore(runs []edit.Run, read Reader) (core, error) {
 	var longest, last core
 	replaced := uint64(0)
@@ -101,7 +102,7 @@ func longestCore(runs []edit.Run, read Reader) (core, error) {
 	return longest, nil
 }
 
-// popFront removes up to count elements from the front of a slice, and returns them.
+// popFront removes up to the given number of elements from the front of a slice, and returns them.
 func popFront(from *[]collection.Element, count uint64) []collection.Element {
 	taken := (*from)[:min(count, uint64(len(*from)))]
 	*from = (*from)[len(taken):]

@@ -13,10 +13,10 @@ const (
 	batchBytes = 512 << 10
 )
 
-// opList collects ops, and combines consecutive ones of the same kind.
+// opList collects ops, and combines consecutive ops of the same kind.
 type opList struct {
 	all []collection.Op
-	// bytes is the size of the arguments that extend has added to the last op.
+	// bytes is the size of the arguments that the method extend has added to the last op.
 	bytes int
 }
 
@@ -25,8 +25,8 @@ func (l *opList) add(op collection.Op) {
 	l.bytes = 0
 }
 
-// extend appends arguments to the last op if it has this code and is not full, and otherwise to a new op. It returns
-// that op.
+// extend appends arguments to the last op, if that op has the given code and is not full. Otherwise it starts a new
+// op. It returns the op that got the arguments.
 func (l *opList) extend(code collection.Code, args ...[]byte) *collection.Op {
 	if n := len(l.all); n == 0 || l.all[n-1].Code != code || len(l.all[n-1].Args) >= batchWords || l.bytes >= batchBytes {
 		l.add(collection.Op{Code: code})

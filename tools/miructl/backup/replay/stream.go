@@ -7,7 +7,8 @@ import (
 // streamChange builds the ops that apply an edit to a stream. It adds the new entries first, then changes the consumer
 // groups, and removes entries last, because only an existing entry can be made pending.
 type streamChange struct {
-	// removed and inserted are the entries, consumer groups and counters that the edit removes and inserts.
+	// removed holds the entries, consumer groups and counters that the edit removes. The field inserted holds what
+	// the edit inserts.
 	removed, inserted *streamPart
 	// oldest holds the stream's first entry before the edit. It is empty if the stream had no entries.
 	oldest []entry
@@ -157,13 +158,14 @@ func (g groupChange) surelyExists(id streamID) bool {
 	if s.changed[id] {
 		return true
 	}
-	if _, wasPending := g.removed.pending[id]; !wasPending { // it existed when it was delivered
+	if _, wasPending := g.removed.pending[id]; !wasPending { // the entry existed when it was delivered
 		return !isBefore(s.removed.last, id)
 	}
 	return len(s.oldest) > 0 && !isBefore(id, s.oldest[0].id) && isBefore(s.removed.maxDeleted, id)
 }
 
-// claim adds an op that assigns entries to the owner of a delivery, as if it ran at nowMs.
+// claim adds an XCLAIM op that assigns entries to the consumer of a delivery. The op behaves as if it ran at the
+// given time.
 func (g groupChange) claim(nowMs int64, d delivery, ids ...streamID) {
 	op := collection.Op{
 		Code: collection.XClaim, Flags: collection.XForce | collection.XJustID | collection.XDelivered,
@@ -175,7 +177,7 @@ func (g groupChange) claim(nowMs int64, d delivery, ids ...streamID) {
 	g.add(op, []byte(d.owner))
 }
 
-// add adds an op whose arguments are the group's name and then args.
+// add adds an op whose arguments are the group's name, followed by the given arguments.
 func (g groupChange) add(op collection.Op, args ...[]byte) {
 	op.Args = append([][]byte{g.name}, args...)
 	g.stream.ops.add(op)

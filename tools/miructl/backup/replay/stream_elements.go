@@ -15,7 +15,8 @@ func isBefore(a, b streamID) bool {
 
 // streamPart is the parsed form of the elements that an edit removes from a stream, or of those that it inserts.
 type streamPart struct {
-	// hasCounters says that the elements include the stream's counters: last, maxDeleted and added.
+	// hasCounters says that the elements include the stream's counters, which are in the fields last, maxDeleted and
+	// added.
 	hasCounters      bool
 	last, maxDeleted streamID
 	added            int64
@@ -33,7 +34,8 @@ type entry struct {
 
 // groupPart has the elements of a streamPart that belong to one consumer group.
 type groupPart struct {
-	// delivered is the group's last delivered ID. It is nil unless the part has the element of the group itself.
+	// delivered is the group's last delivered ID. It is nil unless the parsed elements include the element that
+	// describes the group itself.
 	delivered []byte
 	// read is the number of entries that the group has read.
 	read      int64
@@ -77,7 +79,7 @@ func (p *streamPart) add(e collection.Element) {
 	}
 }
 
-// group returns the part of the group with this name, and adds an empty one if there is none.
+// group returns the groupPart of the consumer group with this name. It adds an empty groupPart if there is none.
 func (p *streamPart) group(name string) *groupPart {
 	if p.groups[name] == nil {
 		p.groups[name] = &groupPart{consumers: map[string]consumer{}, pending: map[streamID]delivery{}}

@@ -33,8 +33,8 @@ type Options struct {
 	Region string
 	// CA is the path of a PEM file whose certificates replace the system's CAs.
 	CA string
-	// InstanceRole takes the credentials from the role of this machine, container or pod.
-	// Without it or roleVariable, no metadata service is contacted.
+	// InstanceRole takes the credentials from the role of this machine, container or pod. No metadata service is
+	// contacted unless this option or MIRUVOR_S3_INSTANCE_ROLE asks for the role.
 	InstanceRole bool
 	// Timeout bounds the opening of a connection. A request fails if no byte is transferred for three times as long.
 	// The default is 10 s.

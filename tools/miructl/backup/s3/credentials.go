@@ -14,7 +14,7 @@ import (
 	"gopkg.in/ini.v1"
 )
 
-// throughCLI is the advice for a profile that uses a feature which the library lacks.
+// throughCLI is the advice for an AWS profile that uses a feature which the S3 client library lacks.
 const throughCLI = `use a second profile with "credential_process = aws configure export-credentials --profile %s"`
 
 // roleVariable is the environment variable that selects the instance role for all commands in a pod. Access keys in
@@ -52,7 +52,7 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 	setting := func(key string) string {
 		return cmp.Or(shared.Section(name).Key(key).String(), config.Key(key).String())
 	}
-	if setting("role_arn") != "" { // the library would ignore it, and act as the profile's base user
+	if setting("role_arn") != "" { // The S3 library would ignore the role, and act as the profile's base user.
 		return nil, fmt.Errorf("the AWS profile %s has a role_arn, and miructl assumes no roles: "+throughCLI, name, name)
 	}
 	const setKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, put them into ~/.aws/credentials, or give --s3-instance-role"

@@ -16,7 +16,7 @@ type download struct {
 
 	// body is the body of the current response. It is nil after a failure, until the next request.
 	body io.ReadCloser
-	// position is the number of bytes read so far, and size is the size of the object.
+	// position is the number of bytes read so far, and the field size is the size of the object.
 	position, size int64
 }
 

@@ -52,9 +52,9 @@ func (p *Prefix) NamesAfter(ctx context.Context, after string) (names []string, 
 // listing reads the pages of one listing, and retries each page on its own.
 type listing struct {
 	of *Prefix
-	// after is the key after which the listing starts, and token is the server's token for the next page.
+	// after is the key after which the listing starts. The field token is the server's token for the next page.
 	after, token string
-	// ended says that the last page was read, and unsorted says that some page was not in key order.
+	// ended says that the last page was read. The field unsorted says that some page was not in key order.
 	ended, unsorted bool
 }
 

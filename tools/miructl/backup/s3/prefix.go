@@ -31,7 +31,7 @@ type Prefix struct {
 	prefix string
 }
 
-// connection is the client and its settings, which a Prefix shares with those that Sub derives from it.
+// connection holds the S3 client and its settings. A Prefix shares it with the locations that Prefix.Sub returns.
 type connection struct {
 	// client is replaced at most once, by followRegion.
 	client    atomic.Pointer[minio.Core]
@@ -83,7 +83,8 @@ func Open(location string, o Options) (*Prefix, error) {
 	return p, nil
 }
 
-// useRegion replaces the client by one for this region. With an empty region, the client asks the server for it.
+// useRegion creates a new client for the given region. If the region is empty, the client asks the server for the
+// bucket's region.
 func (p *Prefix) useRegion(region string) error {
 	options := p.options
 	options.Region = region
@@ -110,8 +111,8 @@ func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return d, nil
 }
 
-// WriteFile implements backup.Location. The server checks the data against both sums: the
-// signature covers the SHA-256, and a bucket with object lock demands the MD5.
+// WriteFile implements backup.Location. It sends two checksums, which the server verifies: the request's signature
+// covers the SHA-256, and a bucket with object lock demands the MD5.
 func (p *Prefix) WriteFile(ctx context.Context, name string, data []byte) error {
 	weak, strong := md5.Sum(data), sha256.Sum256(data)
 	return p.retry(ctx, "write", name, func() error {

@@ -70,7 +70,7 @@ func isWrongRegion(answer minio.ErrorResponse) bool {
 	return slices.Contains([]string{"AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect", "IllegalLocationConstraintException"}, answer.Code)
 }
 
-// temporary reports whether a request that has failed with err may succeed if it is repeated.
+// temporary reports whether a request that has failed with the given error may succeed if it is repeated.
 func temporary(err error) bool {
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
@@ -85,8 +85,8 @@ func temporary(err error) bool {
 	return answer.StatusCode >= http.StatusInternalServerError || answer.Code == "RequestTimeout"
 }
 
-// explain turns the error of a request into one with cause and remedy. It leaves out the server's text about
-// credentials, and any response that is not an S3 error, because these may quote the request's headers.
+// explain rewrites the error of a request so that it names cause and remedy. It leaves out the server's text about
+// credentials, and any response that is not an S3 error, because both may quote the request's headers.
 func (p *Prefix) explain(err error) error {
 	if failed, ok := errors.AsType[credentialsError](err); ok {
 		return failed
@@ -110,7 +110,8 @@ func (p *Prefix) explain(err error) error {
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("the clocks of this machine and of %s differ too much: run NTP", p.endpoint)
 	}
-	if answer.Code == "" || strings.Contains(answer.Code, " ") { // the library's stand-in, such as "400 Bad Request"
+	// Without an S3 error code, the library puts in the HTTP status, such as "400 Bad Request".
+	if answer.Code == "" || strings.Contains(answer.Code, " ") {
 		return fmt.Errorf("%s answers with HTTP status %d: is it an S3 server, and is the scheme of --s3-endpoint right?", p.endpoint, answer.StatusCode)
 	}
 	return fmt.Errorf("%s answers %.64s: %.200s", p.endpoint, answer.Code, answer.Message)
@@ -121,7 +122,7 @@ func (p *Prefix) explain(err error) error {
 func (p *Prefix) explainConnection(err error) error {
 	dialled := p.endpoint
 	if failed, ok := errors.AsType[*url.Error](err); ok {
-		err = failed.Err // without the long URL
+		err = failed.Err // drops the long URL from the message
 		if u, invalid := url.Parse(failed.URL); invalid == nil {
 			dialled = &url.URL{Scheme: u.Scheme, Host: u.Host}
 		}
