@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// This file has the metrics of routes and store connections. Those of requests are in dispatch.
+// This file has the metrics of routes and store connections. The metrics of requests are in package dispatch.
 
 // registerRoutes exports the state of the route table.
 func (r *Router) registerRoutes(registry *prometheus.Registry) error {

@@ -71,7 +71,8 @@ func (c Config) peerAddr(ctx context.Context, bound string) string {
 	}
 	dialer := net.Dialer{Timeout: time.Second}
 	for _, driver := range c.PD {
-		if conn, err := dialer.DialContext(ctx, "udp", driver); err == nil { // selects a route and sends nothing
+		// Dialing UDP only selects a network route, and sends nothing.
+		if conn, err := dialer.DialContext(ctx, "udp", driver); err == nil {
 			host, _, _ = net.SplitHostPort(conn.LocalAddr().String())
 			_ = conn.Close()
 			break

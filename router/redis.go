@@ -19,7 +19,7 @@ type redis struct {
 	listener net.Listener
 }
 
-// openRedis opens the frontend, if it has an address.
+// openRedis opens the frontend for Redis clients, unless its address is set to Off.
 func (r *Router) openRedis(registry *prometheus.Registry) error {
 	if r.config.RedisAddr == Off {
 		r.mesh.Handle(eval.ServeOnlyClaims(&r.claims))
@@ -68,7 +68,7 @@ func (r *Router) RedisAddr() string {
 // Serve serves until Drain.
 func (f *redis) Serve() error { return f.protocol.Serve(context.Background(), f.listener) }
 
-// Drain lets commands in flight end, but not beyond ctx.
+// Drain closes the listener, and lets the commands in flight finish until ctx ends.
 func (f *redis) Drain(ctx context.Context) {
 	f.Close()
 	f.protocol.Stop(ctx)

@@ -49,7 +49,8 @@ var internalCtx = guard.Trusted(context.Background())
 // StartInternal sends a request under the router's own identity. It works even while the router drains, so that
 // running scripts can commit.
 func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
-	// request.CheckOwn would refuse these kinds of requests, which only the router may send. So they skip it.
+	// Skip request.CheckOwn for the kinds of requests that only the router may send, because the check would refuse
+	// them.
 	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil {
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))
@@ -59,14 +60,14 @@ func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond f
 	s.calls.Dispatcher.StartInternal(internalCtx, r, o, s.until(o), respond)
 }
 
-// StartWait waits at the key's leader, for a blocking command.
+// StartWait asks a key's leader to respond when the key changes. It serves blocking commands.
 func (s redisStore) StartWait(ctx context.Context, key []byte, seen uint64, respond func(bool, uint64, *kvpb.ErrorDetail)) {
 	s.calls.Dispatcher.StartWait(ctx, key, seen, func(r *kvpb.Response) {
 		respond(r.GetWait().GetChanged(), r.GetWait().GetVersion(), r.GetError())
 	})
 }
 
-// Scan passes the records of all shards to yield, in key order, until yield returns false.
+// Scan passes the records of all shards to the callback, in key order, until the callback returns false.
 func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
 	return s.scanner.Each(ctx, r, yield)
 }
@@ -76,9 +77,9 @@ func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest)
 	return s.scanner.DeleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
 }
 
-// follow is a resp.Feed. It is one watch of all keys, whatever the number of clients.
+// follow implements resp.Feed. It runs a single watch of all keys, however many clients there are.
 func (s redisStore) follow(ctx context.Context, send func([]*kvpb.Change)) error {
-	// This watch needs no budget, because it holds only one message without values at a time. It must not wait
+	// This watch needs no memory limit, because it holds only one message without values at a time. It must not wait
 	// for slow clients to free memory.
 	unlimited := &budget.Budget{Max: math.MaxInt64}
 	return s.watches.Watch(guard.Trusted(ctx), &kvpb.WatchRequest{KeysOnly: true}, watch.Sink{
@@ -123,8 +124,8 @@ func (s redisStore) Status() resp.Status {
 	return st
 }
 
-// StartTxn runs a Txn or an atomic batch over any keys. A Txn must be within the size limits of transactions
-// over shards (X16), or of a wide job's commit (X30).
+// StartTxn runs a Txn or an atomic batch over any keys. A Txn must be within the size limits of transactions over
+// shards (X16), or within the limits for the commit of a job with very many keys (X30).
 func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	if d := cmp.Or(checkLarge(r), s.calls.CheckServing()); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})

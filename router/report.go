@@ -29,7 +29,7 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 	instance := strings.ToValidUTF8(net.JoinHostPort(host, port), "?")
 	kernel := pd.KernelID()
 	return p.ReportRouter(ctx, self, func() (*pdpb.RouterState, <-chan struct{}) {
-		changed := r.guard.Changed() // before the policy is read, so that no change is missed
+		changed := r.guard.Changed() // get the channel before reading the policy, so that no change is missed
 		state := &pdpb.RouterState{Instance: instance, Mode: r.grpc.ObservedMode(), Traffic: r.traffic(kernel)}
 		if policy := r.guard.Policy(); policy != nil {
 			state.AccessRevision = r.guard.SettledRevision()

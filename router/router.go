@@ -66,7 +66,7 @@ type Router struct {
 	scanner    *scan.Scanner
 	evictor    *eviction.Evictor
 	watches    *watch.Hub
-	unread     *budget.Budget // the large responses that gRPC clients have not read
+	unread     *budget.Budget // the memory budget for large responses that gRPC clients have not read
 	gathered   *calls.GatherLimiter
 
 	tracer      *tracing.Tracer // nil if disabled
@@ -81,7 +81,7 @@ type Router struct {
 	redis     *redis           // nil if disabled
 	http      *rest.Server     // nil if disabled
 	console   *console.Console // nil if disabled
-	frontends []frontend       // all enabled ones
+	frontends []frontend       // all frontends that are enabled
 	telemetry *telemetry.Server
 	leaving   chan struct{} // closed when Run's context ends
 	stopping  chan struct{} // closed when new requests are turned away
@@ -91,14 +91,14 @@ type Router struct {
 type frontend interface {
 	// Serve answers until Drain, and then returns nil.
 	Serve() error
-	// Drain stops accepting, waits for requests in flight until ctx ends, and aborts the rest. The
-	// router already rejects new requests.
+	// Drain stops accepting connections, waits for requests in flight until ctx ends, and aborts the rest. By the
+	// time of the call, the router already rejects new requests.
 	Drain(ctx context.Context)
 	// Close releases the port. After Serve it does nothing.
 	Close()
 }
 
-// New listens on the configured addresses and starts nothing. Run must follow.
+// New opens the configured ports, but does not serve yet. The caller must then call Run.
 func New(c Config) (*Router, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -189,7 +189,8 @@ func (r *Router) Run(ctx context.Context) error {
 		})
 	}
 	g.Go(func() error { return r.attach(ctx) })
-	// The tracer outlasts the requests that finish during the stop.
+	// Keep the tracer running after ctx ends, so that it exports the spans of requests that finish during the
+	// shutdown.
 	traces, endTraces := context.WithCancel(context.WithoutCancel(ctx))
 	g.Go(func() error {
 		r.tracer.Run(traces, cmp.Or(r.config.Advertise, r.Addr()))
@@ -359,7 +360,7 @@ func (r *Router) stop(cause error) {
 	_ = r.telemetry.Close(ctx) // an error only means that a request for metrics was cut off
 }
 
-// release frees the resources of New. It may be called after stop.
+// release frees the resources that New has acquired. It may be called after r.stop.
 func (r *Router) release() {
 	r.tracer.Close()
 	if r.mesh != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// openSentinel opens the frontend for Sentinel's clients, if it has an address.
+// openSentinel opens the frontend for Sentinel's clients, unless its address is set to Off.
 func (r *Router) openSentinel(registry *prometheus.Registry) error {
 	if r.config.SentinelAddr == Off {
 		return nil
@@ -50,14 +50,16 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 	return nil
 }
 
-// rolePort is a further listener of the Redis frontend, whose limits and metrics it shares.
+// rolePort is a further Redis port, which reports the role of a master or a replica to Sentinel's clients. It shares
+// the limits and metrics of the Redis frontend.
 type rolePort struct {
 	redis
 
 	serve func(context.Context, net.Listener) error
 }
 
-// openRolePorts opens the master port and the replica port, and adds their addresses to self.
+// openRolePorts opens the Redis ports that act as master and as replica for Sentinel's clients. It stores their
+// addresses in its argument.
 func (r *Router) openRolePorts(self *relaypb.Sentinel) (err error) {
 	self.MasterAddr, err = r.openRolePort(r.config.SentinelMasterAddr, "sentinel-master-addr", r.redis.protocol.ServeAsMaster)
 	if err != nil {
@@ -69,7 +71,8 @@ func (r *Router) openRolePorts(self *relaypb.Sentinel) (err error) {
 	return err
 }
 
-// openRolePort returns the address for clients, or "" if the port is off.
+// openRolePort opens a Redis port that acts as master or as replica for Sentinel's clients. It returns the address
+// for clients, or "" if the port is off.
 func (r *Router) openRolePort(addr, flag string, serve func(context.Context, net.Listener) error) (string, error) {
 	if addr == Off {
 		return "", nil

@@ -6,12 +6,12 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Apply is a run (a consecutive series) of committed entries. A replica hands it to its state machine, and gets it
-// back once it is applied.
+// Apply is a run (a consecutive series) of committed entries. A replica hands the run to its state machine, and gets
+// the run back once it is applied.
 type Apply struct {
 	fsm.Run
 	Replica *Replica
-	reply   []raftpb.Message // to the replica, once the run is applied
+	reply   []raftpb.Message // messages for the replica, to be delivered once the entries are applied
 }
 
 // Extend appends the replica's next run of entries to a, and reports whether it could. It cannot if either run has
@@ -20,13 +20,13 @@ func (a *Apply) Extend(next *Apply) bool {
 	if len(a.Bound)+len(next.Bound) > 0 || a.Boundary() || next.Boundary() || a.Bytes()+next.Bytes() > a.Replica.config.RunBytes {
 		return false
 	}
-	// bind has clipped the slice's capacity, so this append cannot overwrite entries of the log.
+	// The method bind has clipped the slice's capacity, so this append cannot overwrite entries of the log.
 	a.Entries = append(a.Entries, next.Entries...)
 	return true
 }
 
-// Abandon fails the proposals of a run that this process will not apply. The entries are
-// committed, so they still take effect.
+// Abandon fails the proposals of entries that this process will not apply. The entries are committed, so they still
+// take effect.
 func (a *Apply) Abandon() {
 	for _, b := range a.Bound {
 		for _, p := range b.Proposals {
@@ -46,5 +46,6 @@ func (a *Apply) AbandonRest() {
 	a.Beyond = nil
 }
 
-// Applicable returns the index up to which the replica has handed out runs, or applied a snapshot.
+// Applicable returns the index up to which the replica has handed entries to its state machine, or applied a
+// snapshot.
 func (r *Replica) Applicable() uint64 { return max(r.applicable, r.applied) }

@@ -20,41 +20,42 @@ type CatchUps struct {
 // CatchUps returns the part of the replica that helps lagging followers catch up.
 func (r *Replica) CatchUps() *CatchUps { return &r.catchUps }
 
-// catchUp is a leader's record of a follower that has fallen behind the log in memory (R43). It
-// lasts until the follower is close to the end of the log again.
+// catchUp is a leader's record of a follower that has fallen behind the log in memory (R43). It lasts until the
+// follower is close to the end of the log again.
 //
-// Raft reads its log synchronously, and a worker must not wait for a disk. So Raft never sees the
-// spilled entries. It asks for a snapshot, and then sends the follower nothing but heartbeats. The
-// replica answers that request in these steps:
+// Raft reads its log synchronously, and a worker must not wait for a disk. So Raft never sees the spilled entries.
+// Raft asks for a snapshot instead, and then sends the follower nothing but heartbeats. The replica answers that
+// request in these steps:
 //
 //  1. It sends an empty append at index 0, which a follower answers with its commit index.
-//  2. It asks the spill for the entries after the follower's match index. If there are none, it
-//     sends the snapshot after all.
-//  3. It sends them as one ordinary append, waits until it is acknowledged, and repeats step 2.
-//  4. Raft sees these acknowledgements too, and takes over when one reaches the log in memory.
+//  2. It asks the spill for the entries after the follower's match index. If there are none, it sends the snapshot
+//     after all.
+//  3. It sends those entries as one ordinary append, waits for the acknowledgement, and repeats step 2.
+//  4. Raft sees these acknowledgements too, and takes over when the follower reaches the log in memory.
 //
-// This is safe because the entries are committed, and each append is one that the leader of this
-// term could have sent from a longer log. Followers of all releases understand it. If a response is
-// overdue, the replica reports a failed snapshot, and Raft asks again once the follower responds.
+// This is safe because the entries are committed, and the leader of this term could have sent the same appends from a
+// longer log. Followers of all releases understand these appends. If a response is overdue, the replica reports a
+// failed snapshot, and Raft asks again once the follower responds.
 type catchUp struct {
 	// request is Raft's latest MsgSnap, which names the follower and the term.
 	request raftpb.Message
 	step    catchUpStep
 	// waitTicks counts the ticks since the last append.
 	waitTicks int
-	// loaded holds the result of a read until the next Ready.
+	// loaded holds the entries that were read from the spill, until the next Ready sends them.
 	loaded raftlog.Slice
 	// sentIndex is the index of the last entry in the last append. It is zero if that append was an empty probe.
 	sentIndex uint64
-	// uncountedBytes is the size of the last append that had entries, and uncountedIndex is its last index. The bytes
-	// count as received (see pace) once the follower acknowledges them, even if the acknowledgement is late, as on a
-	// slow link.
+	// uncountedBytes is the size of the last append that had entries, and uncountedIndex is the last index of that
+	// append. The bytes are added to pace.receivedBytes once the follower acknowledges them, even if the
+	// acknowledgement is late, as on a slow link.
 	uncountedBytes int
 	uncountedIndex uint64
 
-	// goal is a recent end of the log. A follower that reaches it has caught up.
+	// goal is a recent last index of the leader's log. A follower that reaches this index has caught up.
 	goal uint64
-	// match is the follower's match index at the last tick, and stalledTicks how long it has been so.
+	// match is the follower's match index at the last tick. The field stalledTicks counts the ticks since that index
+	// last advanced.
 	match        uint64
 	stalledTicks int
 	ticks        int
@@ -120,7 +121,8 @@ func (u *CatchUps) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
 	out.Sends = append(out.Sends, Message{Shard: r.shard, Generation: r.generation, Message: m})
 }
 
-// noteResponse reads further entries once the last ones are acknowledged. Raft has seen m already.
+// noteResponse handles a follower's message, which Raft has already seen. If the message acknowledges the last
+// append, it starts reading further entries from the spill.
 func (u *CatchUps) noteResponse(m *raftpb.Message) {
 	c := u.of(m.From)
 	if c == nil || c.step != stepSent || m.Type != raftpb.MsgAppResp || m.Reject || m.Term != c.request.Term {

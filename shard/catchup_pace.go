@@ -11,15 +11,17 @@ import (
 // pace slows the writers of a shard if a follower receives entries but does not get closer to the end of the log
 // (R44). Otherwise the shard would lack a replica for as long as the load lasts.
 type pace struct {
-	// The bytes that the follower has received, and that the log has grown by, in the current window.
+	// These fields count the bytes that the follower has received, and the bytes that were appended to the log, in
+	// the current measuring window. A window lasts paceWindowTicks ticks.
 	receivedBytes, writtenBytes int
 	windowTicks                 int
-	// losingWindows counts the windows in a row in which the follower did not get closer.
+	// losingWindows counts the consecutive measuring windows in which the follower received entries, but hardly got
+	// closer to the end of the log, or did so only while the writers were slowed.
 	losingWindows int
 
-	// bytesPerTick is the writers' rate. It is zero while they are not slowed.
+	// bytesPerTick is the rate to which the shard's writers are limited. It is zero while they are not slowed.
 	bytesPerTick int
-	// debtBytes is what the writers have written beyond that rate.
+	// debtBytes is what the writers have written beyond the rate bytesPerTick.
 	debtBytes int
 }
 

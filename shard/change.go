@@ -49,16 +49,16 @@ func (r *Replica) Change(c Change) error {
 	return nil
 }
 
-// demoted reports whether the changes make this replica a learner. It would then have a longer
-// log than every replica that can lead.
+// demoted reports whether the changes make this replica a learner. A leader must not demote itself, because it would
+// be left with a longer log than every replica that can lead.
 func (r *Replica) demoted(changes []raftpb.ConfChangeSingle) bool {
 	return slices.ContainsFunc(changes, func(c raftpb.ConfChangeSingle) bool {
 		return c.Type == raftpb.ConfChangeAddLearnerNode && c.NodeID == uint64(r.id)
 	})
 }
 
-// transition selects joint consensus whenever a voter leaves, even if none is added: see
-// removal.go.
+// transition selects joint consensus whenever a voter leaves, even if no voter is added. The file removal.go explains
+// why.
 func (r *Replica) transition(changes []raftpb.ConfChangeSingle) raftpb.ConfChangeTransition {
 	for i := range changes {
 		if changes[i].Type != raftpb.ConfChangeAddNode && r.conf.Votes(ident.PeerID(changes[i].NodeID)) {
@@ -77,7 +77,7 @@ func (r *Replica) RaiseFence(f command.Fence) {
 	r.Propose(&fsm.Proposal{Command: command.Command{Kind: command.RaiseFence, Fence: f}, Done: func(*fsm.Proposal) {}})
 }
 
-// changing reports whether the log holds a change that is not applied.
+// changing reports whether the log holds a configuration change that is not applied yet.
 func (r *Replica) changing() bool { return r.confInLog > r.applied }
 
 // noteChanges records the configuration changes among newly appended entries. If a later leader overwrites such an

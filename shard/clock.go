@@ -2,12 +2,12 @@ package shard
 
 import "sync/atomic"
 
-// leaderClock is the time that a leader stamps on its entries (R34): the wall clock at its
-// election plus the monotonic time since. It never falls behind the shard's time.
+// leaderClock is the time that a leader stamps on its entries (R34). That is the wall clock at the election, plus the
+// monotonic time since the election. The clock never falls behind the shard's time.
 //
-// Only the replica's owner sets it. Any goroutine may read it, and no reading is below an earlier one.
+// Only the replica's owner sets the clock. Any goroutine may read it, and the readings never decrease.
 type leaderClock struct {
-	wall, elapsed func() uint64 // ms
+	wall, elapsed func() uint64 // the wall clock and the monotonic clock, in ms
 	latest        func() uint64 // upper bound from the clocks of other stores
 
 	// Accessed atomically.
@@ -34,7 +34,7 @@ func (c *leaderClock) set(ms uint64) { atomic.StoreUint64(&c.offset, ms-c.elapse
 
 func (c *leaderClock) uncapped() uint64 { return atomic.LoadUint64(&c.offset) + c.elapsed() }
 
-// raiseFloor returns the new floor, which is at least ms.
+// raiseFloor raises c.floor to at least the given time, and returns the new value.
 func (c *leaderClock) raiseFloor(ms uint64) uint64 {
 	for {
 		floor := atomic.LoadUint64(&c.floor)

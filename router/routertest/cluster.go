@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Script lets a test respond in place of a store. If it returns false, the shard handles the request normally. If it
-// returns true, its response is sent, or nothing if the response is nil. It may call apply to execute the request
-// regardless of leadership.
+// Script lets a test respond in place of a store. If the Script returns false, the shard handles the request
+// normally. If it returns true, its response is sent, or nothing if the response is nil. The Script may call its
+// argument apply to execute the request regardless of leadership.
 type Script func(store ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool)
 
 // Cluster is a set of stores and shards, and the placement driver that knows
@@ -34,24 +34,24 @@ type Cluster struct {
 	oneHashOnly bool
 	// requests counts the requests that each store has received.
 	requests map[ident.StoreID]int
-	// waits cancels the Waits that stores hold, by their IDs.
+	// waits holds a cancel function for each Wait request that a store holds, by the ID of the Wait.
 	waits map[uint64]context.CancelFunc
 	// messages counts the messages that all stores have received.
 	messages atomic.Int64
 
-	// changed is closed and replaced when the placement driver has news.
+	// changed is closed and replaced when the placement driver has routes to send.
 	changed chan struct{}
 	pdTerm  uint64
 	version uint64
-	routes  []*pdpb.Route // as last published
+	routes  []*pdpb.Route // the routes that were last published
 }
 
-// shard is replicated on all stores.
+// shard is a fake shard, which appears to be replicated on all stores.
 type shard struct {
 	id     ident.ShardID
 	of     partition.Range
 	epoch  metapb.Epoch
-	leader ident.StoreID // zero while there is none
+	leader ident.StoreID // zero while the shard has no leader
 	term   uint64
 	data   *fsmtest.Store
 	// draining is set while a split waits for the shard's prepared transactions to end.
@@ -91,8 +91,8 @@ func newCluster(stores, shards int, newStore func(*Cluster, ident.StoreID) *Stor
 	return c
 }
 
-// Lead makes store the shard's leader in the next term; zero means no leader. The placement
-// driver reports it only after Publish.
+// Lead makes the given store the shard's leader in the next term; zero means no leader. The placement driver reports
+// the change only after Publish.
 func (c *Cluster) Lead(id ident.ShardID, store ident.StoreID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,7 +14,7 @@ func (c *Cluster) Waits() int {
 	return len(c.waits)
 }
 
-// beginWait returns a context that ends with the stream, or with endWait.
+// beginWait registers a Wait request. The returned context ends when the stream ends, or when endWait is called.
 func (c *Cluster) beginWait(stream context.Context, id uint64) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,8 +2,8 @@ package routertest
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// sharedFetchBytes repeats dispatch.LargeValueBytes. Importing dispatch would cause a cycle, because the tests
-// of its dependencies import this package.
+// sharedFetchBytes is a copy of dispatch.LargeValueBytes. Importing package dispatch would cause a cycle, because the
+// tests of its dependencies import this package.
 const sharedFetchBytes = 256 << 10
 
 // answer is like Cluster.Answer, but refuses shared fetches while the test has a Script. The router then sends

@@ -46,9 +46,9 @@ func (c *Cluster) split(parent *shard) (first, second ident.ShardID) {
 	return c.lastID - 1, c.lastID
 }
 
-// Return undoes a split, as a recovery of the parent during its split does. The parent serves again with the
-// data that it had at the split, and the children vanish with all that they have written. They must not have
-// split themselves. The placement driver reports the change only after Publish.
+// Return undoes a split, as a recovery of the parent during its split does. The parent serves again with the data
+// that it had at the split, and the children vanish with all that they have written. The children must not have split
+// in turn. The placement driver reports the change only after Publish.
 func (c *Cluster) Return(id ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

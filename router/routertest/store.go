@@ -72,12 +72,12 @@ func (s *Store) Kill() {
 	}
 }
 
-// fullMessageBytes ends a message of answers. The answers to many gets of large values could otherwise
-// exceed the limit of a message, which breaks the stream at each retry.
+// fullMessageBytes is the size at which a message of responses is full. The responses to many gets of large values
+// could otherwise exceed the size limit of a message, which would break the stream at each retry.
 const fullMessageBytes = 1 << 20
 
-// Serve answers each message with one message, or with several if the answers are large. It leaves out
-// those answers that the script keeps back.
+// Serve answers each message with one message, or with several if the responses are large. It leaves out the
+// responses that the test's Script withholds.
 func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	var sending sync.Mutex
 	send := func(answers *kvpb.Responses) error {

@@ -21,7 +21,8 @@ func needsTransactions(r *kvpb.Request) bool {
 	return kind == request.LargeTxn || kind == request.Fetch || request.NeedsSync(r) || request.Resolves(r)
 }
 
-// OpenTxns counts the prepared parts of all shards, and the commits that are not forgotten.
+// OpenTxns counts the prepared parts of transactions in all shards, and the commits whose decisions the shards still
+// store.
 func (c *Cluster) OpenTxns() (parts, commits int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,8 +49,8 @@ func (c *Cluster) ListAbandoned() {
 	}
 }
 
-// drain waits until a shard has no prepared part, and refuses new ones meanwhile (X11). The caller
-// holds the lock.
+// drain waits until a shard has no prepared transaction, and makes the shard refuse to prepare new transactions
+// meanwhile (X11). The caller holds the lock.
 func (c *Cluster) drain(s *shard) {
 	s.draining = true
 	for s.data.Txns().Locked() {
@@ -61,7 +62,7 @@ func (c *Cluster) drain(s *shard) {
 	s.draining = false
 }
 
-// track lets notify use a stream until the returned function is called.
+// track registers a stream, so that s.notify sends on it until the returned function is called.
 func (s *Store) track(send *func(*kvpb.Responses) error) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

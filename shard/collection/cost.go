@@ -4,7 +4,8 @@ package collection
 // only a few root-to-leaf paths of the B+tree for each argument, or removes whole subtrees.
 func IsOpenEnded(encoded []byte) bool { return isOpenEnded(CodeOf(encoded), firstInt(encoded)) }
 
-// isOpenEnded is IsOpenEnded for an op's code and its first integer, which for a pop is the count.
+// isOpenEnded is like IsOpenEnded, but takes an op's code and its first integer. For a pop, that integer is the
+// count.
 func isOpenEnded(code Code, count int64) bool {
 	switch code {
 	case HSet, HSetNX, HDel, HIncrBy, HIncrByFloat, HGet, HMGet, HExists, HStrLen, HLen,
@@ -33,8 +34,8 @@ func (op *Op) MayExceedLimits() bool {
 	}
 }
 
-// An op with at most fewArgs arguments stays within its limits even if each argument costs 64 node reads and 128 KiB
-// of work.
+// An op with at most fewArgs arguments stays within MaxNodes and MaxWork, even if each argument costs 64 node reads
+// and 128 KiB of work.
 const fewArgs = MaxNodes / 64
 
 // fewElements is the most elements that a pop may remove without counting as open-ended (see IsOpenEnded).
@@ -74,7 +75,7 @@ func countArgs(encoded []byte) int {
 func decoderAtInts(encoded []byte) decoder {
 	d := decoder{rest: encoded}
 	d.byte()
-	for range 3 { // flags, time and seed
+	for range 3 { // skip the flags, the time and the seed
 		d.number()
 	}
 	return d

@@ -9,10 +9,11 @@ import (
 
 // The ops that work on a collection of any type.
 const (
-	// Dump returns the piece that begins at the offset Ints[0] as a bulk, or null if the key is absent.
+	// Dump returns an encoded Piece with the elements from the offset Ints[0] on, as a bulk string. It returns null
+	// if the key is absent.
 	Dump Code = 1
-	// Load adds the piece Args[0]. The piece at offset 0 replaces the key, whatever it holds. Until the
-	// last piece, the key refuses all other ops.
+	// Load adds the elements of the encoded Piece in Args[0]. The piece at offset 0 replaces whatever the key holds.
+	// Until the last piece is loaded, other ops are refused, except Size and the ops that replace the key.
 	Load Code = 2
 	// DumpStretches is like Dump, but returns only some stretches of elements. The further Ints alternate between a
 	// number of elements to take and a number to skip.
@@ -37,7 +38,8 @@ func DumpOp(offset uint64, stretches ...uint64) Op {
 // MaxStretches bounds the numbers to take or skip in one DumpStretches op. That many are enough to fill a piece.
 const MaxStretches = 2 * maxPieceElements
 
-// maxStretch bounds the length of one stretch, so that the sum of all cannot overflow.
+// maxStretch bounds each number of elements that a DumpStretches op takes or skips, so that their sum cannot
+// overflow.
 const maxStretch = 1 << 40
 
 // LoadOp returns the op that adds an encoded piece.
@@ -75,7 +77,7 @@ func dumpPiece(c *call, op *Op) error {
 	return nil
 }
 
-// dumpStretch adds up to count elements to a piece. It clears p.Last if an element does not fit.
+// dumpStretch adds up to the given number of elements to a piece. It clears p.Last if an element does not fit.
 func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
 	if count == 0 {
 		return
@@ -87,8 +89,8 @@ func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
 	})
 }
 
-// PieceInHead returns all elements of a collection that is stored entirely in its head (C2). It returns false if the
-// collection has separate nodes, or if Dump would refuse the head.
+// PieceInHead returns all elements of a collection that is stored entirely in its head, the record under the
+// collection's key (C2). It returns false if the collection has separate nodes, or if Dump would refuse the head.
 func PieceInHead(t Type, body []byte) (Piece, bool) {
 	op := DumpOp(0)
 	result, err := Run(&op, Stored{Exists: true, Type: t, Body: body, Nodes: noNodes{}})

@@ -8,7 +8,8 @@ import (
 // An op on a large collection can report which elements it has changed, by their positions in a dump (B10). The tree
 // lists the changes to its entries (tree.Splice), and each collection type translates those to positions of elements.
 
-// maxEditBytes bounds the edit of one op: some 60,000 scattered elements. Changing it needs a new feature level.
+// maxEditBytes bounds the encoded edit.Edit of one op, and is enough for about 60,000 scattered elements. Changing
+// the limit needs a new feature level.
 const maxEditBytes = 256 << 10
 
 // HasEdits reports whether ops on this collection report which elements they change. If not, a backup must read the
@@ -27,13 +28,13 @@ func (c *call) hasEdits() bool {
 		return false // A standby cluster removes expired fields by its own clock, so its elements may have other positions.
 	}
 	if c.typ == Hash || c.typ == Set {
-		// A smaller collection is not dumped in the order of its tree.
+		// A collection with at most maxOrderedDump entries is not dumped in the order of its tree.
 		return c.loadedSoFar == 0 && c.tree.Len() > maxOrderedDump
 	}
 	return c.loadedSoFar == 0 && c.tree.HasNodes()
 }
 
-// encodeEdit returns the encoded edit.Edit of the op, or nil if the op has none. entriesBefore is the number of
+// encodeEdit returns the encoded edit.Edit of the op, or nil if the op has none. The argument is the number of
 // entries that the tree had before the op.
 func (c *call) encodeEdit(entriesBefore uint64) []byte {
 	if !c.hasEdits() {
@@ -69,9 +70,11 @@ func sortedSetSplices(all []tree.Splice, entriesBefore uint64) []tree.Splice {
 	return kept
 }
 
-// streamSplices translates the changes of a stream's tree to ranks in its dump. The dump begins with an element
-// for the counters, which always counts as replaced. The index of pending entries is not dumped. It lies after
-// all elements, so a removal from it that names no key is harmless.
+// streamSplices translates the changes of a stream's tree to ranks in the stream's dump. The dump begins with an
+// element for the counters, which always counts as replaced.
+//
+// The index of pending entries is not dumped, so changes to it are dropped. A change without a key cannot be
+// recognized, and is kept. That is harmless, because the index lies after all dumped elements.
 func streamSplices(all []tree.Splice, _ uint64) []tree.Splice {
 	kept := all[:0]
 	for _, s := range all {

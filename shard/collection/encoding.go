@@ -2,13 +2,13 @@ package collection
 
 import "encoding/binary"
 
-// appendWord encodes bytes with their length.
+// appendWord appends a byte string, preceded by its length.
 func appendWord[T string | []byte](b []byte, word T) []byte {
 	b = binary.AppendUvarint(b, uint64(len(word)))
 	return append(b, word...)
 }
 
-// appendWords encodes words with their number.
+// appendWords appends a list of byte strings, preceded by their count.
 func appendWords(b []byte, words [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(words)))
 	for _, word := range words {

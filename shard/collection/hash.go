@@ -26,10 +26,10 @@ const (
 	HScan        Code = 30 // Ints: cursor, count. The reply has the next cursor as an integer
 )
 
-// HashWithValues makes HRandField with a count return pairs.
+// HashWithValues makes HRandField return each field together with its value, if the op has a count.
 const HashWithValues = 1
 
-// hashLayout is described in hash_members.go and hash_expiry.go.
+// hashLayout implements the type Hash. The files hash_members.go and hash_expiry.go describe how a hash is stored.
 var hashLayout = layout{
 	ops: []spec{
 		{code: HSet, name: "hset", event: "hset", does: writes | grows, args: 2, valid: validFields, run: hashSet, remedy: fewerMembers},

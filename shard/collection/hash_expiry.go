@@ -40,8 +40,8 @@ const (
 const MaxFieldExpiry = 1<<46 - 1
 
 const (
-	// These prefixes sort after all fields: no key of a field begins with so many one bits, because its hash has
-	// only nameHashBits.
+	// These prefixes sort after the keys of all fields. A field's key begins with a hash of only nameHashBits bits,
+	// padded with zeros, so the key cannot begin with seven 0xff bytes.
 	byExpiry    = "\xff\xff\xff\xff\xff\xff\xff\x00"
 	byField     = "\xff\xff\xff\xff\xff\xff\xff\x01"
 	expiryBytes = 8
@@ -49,7 +49,7 @@ const (
 	reapWork = 4 << 20
 )
 
-// The counters of a hash that follow nextInsertion.
+// These are the indexes of a hash's further counters in header.counters.
 const (
 	expiringFields = nextInsertion + 1 + iota
 	firstExpiry
@@ -99,7 +99,8 @@ func ExpiresFields(encoded []byte) bool {
 	return false
 }
 
-// expiryEntries is the number of entries that follow the fields.
+// expiryEntries returns how many entries of the tree store the expiry times of fields. Those entries follow all
+// fields.
 func (c *call) expiryEntries() uint64 {
 	if c.typ != Hash {
 		return 0
@@ -233,7 +234,7 @@ func hashExpiries(c *call, op *Op) error {
 func hashReap(c *call, _ *Op) error {
 	due := func() bool { return c.expiryEntries() > 0 && c.counters[firstExpiry] <= c.now }
 	if afterExpired, _ := c.tree.Rank(expiryKey(c.now+1, nil)); afterExpired == 2*c.members() {
-		c.tree.Remove(0, c.tree.Len()) // all have expired, and their nodes need not be read
+		c.tree.Remove(0, c.tree.Len()) // all fields have expired, so their nodes need not be read
 		c.header = header{}
 	}
 	for first := true; due() && (first || c.tree.Work() < reapWork); first = false {

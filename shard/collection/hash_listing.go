@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/number"
 )
 
-// The replies of hashes and sets that hold several elements: all, a step of a scan, or random ones.
+// This file builds the replies that list several elements of a hash or set: all elements, one step of a scan, or
+// random elements.
 
 // memberWriter adds the values of one element to a reply.
 type memberWriter func(*Builder, tree.Entry)
@@ -68,7 +69,8 @@ type listed struct {
 	integer   int64
 }
 
-// listingOrder sorts a set of integers by value, and anything else by insertion.
+// listingOrder returns the order in which a reply lists the entries. A set of integers is sorted by value. Anything
+// else is listed in order of insertion.
 func (c *call) listingOrder(entries iter.Seq[tree.Entry]) (order []listed) {
 	byValue := c.typ == Set
 	for e := range entries {

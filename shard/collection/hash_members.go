@@ -19,8 +19,8 @@ import (
 // nextInsertion is the index of the counter that holds the next insertion number.
 const nextInsertion = 0
 
-// maxOrderedDump is the size up to which a dump, and so a copy or a backup, keeps the order of
-// insertion. Redis keeps it up to 128 elements by default.
+// maxOrderedDump is the number of elements up to which a dump keeps the order of insertion. Copies and backups are
+// made from dumps. By default, Redis keeps that order up to 128 elements.
 const maxOrderedDump = 1024
 
 func memberKey(name []byte) []byte { return nameKey("", name) }

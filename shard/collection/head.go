@@ -11,8 +11,9 @@ import (
 // ErrCorrupt is the error for stored bytes that no op can have written.
 var ErrCorrupt = tree.ErrCorrupt
 
-// header is what the body of a head holds before the state of its tree (C1). It is encoded as uvarints:
-// loadedSoFar, the number of counters without the zeros at their end, and those counters.
+// header is the first part of the body of a head, the record under a collection's key. The state of the tree follows
+// the header (C1). The header is encoded as uvarints: the field loadedSoFar, the number of counters without trailing
+// zeros, and those counters.
 type header struct {
 	// loadedSoFar is the offset of the next piece while the key is being loaded, otherwise zero.
 	loadedSoFar uint64
@@ -46,7 +47,8 @@ func parseHeader(body []byte) (h header, treeState []byte, err error) {
 	return h, d.rest, nil
 }
 
-// IsLoading reports whether a collection still waits for its last piece (C22).
+// IsLoading reports whether a collection is being restored or imported, and has not received its last piece yet
+// (C22).
 func IsLoading(body []byte) bool {
 	d := decoder{rest: body}
 	return d.number() != 0
@@ -73,7 +75,7 @@ func Len(t Type, body []byte) (uint64, error) {
 	return c.size(), nil
 }
 
-// Check reads a whole collection, reports the number of each node, and tests all invariants.
+// Check reads a whole collection, passes the number of each node to the callback, and tests all invariants.
 func Check(s Stored, visit func(number uint64)) error {
 	c, err := inspect(s)
 	if err != nil {

@@ -4,14 +4,16 @@ import "github.com/miruvor/miruvor/shard/collection/tree"
 
 // The limits of one op (C11). They decide outcomes, so changing one needs a feature level.
 const (
-	// MaxName bounds a field of a hash, and a member.
+	// MaxName bounds the length of a hash's field name, and of a member of a set or sorted set.
 	MaxName = 64 << 10
 	// MaxValue bounds the value of a field, an element of a list and an entry of a stream.
 	MaxValue = 4 << 20
-	// MaxOp and MaxReply bound the encoded forms. They leave room for a key in a message of 8 MiB.
+	// MaxOp and MaxReply bound the sizes of an encoded op and of an encoded reply. They leave room for a key in a
+	// message of 8 MiB.
 	MaxOp    = 8<<20 - 16<<10
 	MaxReply = MaxOp
-	// MaxNodes bounds the nodes that an op reads, and MaxWork all that it does in its tree.
+	// MaxNodes bounds the nodes that an op reads. MaxWork bounds the op's total work in its tree, as Tree.Work
+	// measures it.
 	MaxNodes = 1 << 16
 	MaxWork  = 128 << 20
 )

@@ -10,23 +10,23 @@ import (
 // The ops of lists. An index counts from the end if it is negative, and a range of indexes includes
 // both ends. The replies are those of the Redis commands.
 const (
-	// LPush and RPush add Args, one after another. They take ListIfExists.
+	// LPush and RPush add the elements in Args, one after another. They accept the flag ListIfExists.
 	LPush Code = 80
 	RPush Code = 81
 	// LPop and RPop return one element. If Ints[0] is given, they return an array of up to that many elements.
 	LPop Code = 82
 	RPop Code = 83
 	LLen Code = 84
-	// LRange returns the indexes from Ints[0] to Ints[1], and LTrim keeps only those.
+	// LRange returns the elements at the indexes from Ints[0] to Ints[1]. LTrim keeps only those elements.
 	LRange Code = 85
 	LTrim  Code = 86
 	// LIndex returns the element at Ints[0], and LSet replaces it with Args[0].
 	LIndex Code = 87
 	LSet   Code = 88
-	// LInsert puts Args[1] before the first element that equals Args[0]. It takes ListAfter.
+	// LInsert puts Args[1] before the first element that equals Args[0]. It accepts the flag ListAfter.
 	LInsert Code = 89
-	// LRem removes up to Ints[0] elements that equal Args[0]: from the end if that is negative, and
-	// all if it is zero.
+	// LRem removes up to Ints[0] elements that equal Args[0]. A negative Ints[0] removes from the end of the list,
+	// and zero removes all matches.
 	LRem Code = 90
 	// LPos finds Args[0]. Ints are RANK, MAXLEN and, if the reply is to be an array, COUNT.
 	LPos Code = 91
@@ -42,7 +42,7 @@ const (
 	ListAfter
 )
 
-// A list uses no keys: the rank of an entry is its index (C3).
+// The tree entries of a list have no keys. An entry's rank in the tree is the element's index in the list (C3).
 var listLayout = layout{
 	ops: []spec{
 		{code: LPush, name: "lpush", event: "lpush", does: writes | grows, args: 1, valid: validListValues, run: listPush},

@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// LINSERT, LREM and LPOS look for a value, and a list has no index of its values. They walk from one
-// end and stop at the last match that they need, so only the part before it counts towards the limits
-// of an op (C11).
+// LINSERT, LREM and LPOS look for a value, and a list has no index of its values. These ops walk from one end of the
+// list, and stop at the last match that they need. So only the elements up to that match count towards the limits of
+// an op (C11).
 
-// matches yields the ranks of the elements that equal a value. It searches from the start, or from the end if fromEnd
-// is set. depth is how many elements it examines at most.
+// matches yields the ranks of the elements that equal a value. It searches from the start, or from the end if the
+// argument fromEnd is true. The argument depth is the most elements that it examines.
 func (c *call) matches(value []byte, fromEnd bool, depth uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		size := c.tree.Len()

@@ -17,7 +17,8 @@ type metered struct {
 	meter Meter
 }
 
-// meter returns the nodes through which the op must read.
+// meter returns the Nodes through which the op must read. If s.Meter is set, each read and each growth of the reply
+// first asks that Meter.
 func (c *call) meter(s *Stored) Nodes {
 	if s.Meter == nil {
 		return s.Nodes

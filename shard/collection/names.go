@@ -15,7 +15,7 @@ const (
 	nameHashBytes = 7
 	// oneStepElements is the largest collection that a scan returns whole, as Redis does.
 	oneStepElements = 128
-	// A step of a scan ends after so many bytes or entries, whatever its count.
+	// A step of a scan ends after this many bytes or entries, whatever COUNT the client has given.
 	maxStepBytes   = 1 << 20
 	maxStepEntries = 1 << 14
 )
@@ -32,10 +32,11 @@ func nameKey(prefix string, name []byte) []byte {
 	return append(key, name...)
 }
 
-// nameOf is the inverse of nameKey.
+// nameOf returns the name in a key that nameKey has built.
 func nameOf(prefix string, key []byte) []byte { return key[len(prefix)+nameHashBytes:] }
 
-// hashKey returns the lowest key with a hash, with room for a name.
+// hashKey returns the lowest tree key that has the given hash. The argument room is spare capacity for appending a
+// name.
 func hashKey(prefix string, hash uint64, room int) []byte {
 	key := append(make([]byte, 0, len(prefix)+8+room), prefix...)
 	key = binary.BigEndian.AppendUint64(key, hash<<(64-nameHashBits))
@@ -48,9 +49,9 @@ func hashInKey(prefix string, key []byte) uint64 {
 	return binary.BigEndian.Uint64(b[:]) >> (64 - nameHashBits)
 }
 
-// scanNames performs one step of HSCAN, SSCAN or ZSCAN. total is the number of names in the collection. It visits
-// about count entries from the cursor on, and returns the next cursor, or zero at the end. Names with the same hash
-// are always visited in the same step.
+// scanNames performs one step of HSCAN, SSCAN or ZSCAN, and returns the next cursor, or zero at the end. The argument
+// total is the number of names in the collection, and the argument count is roughly how many entries to visit. Names
+// with the same hash are always visited in the same step.
 func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(tree.Entry)) (next uint64) {
 	if cursor >= 1<<nameHashBits {
 		return 0

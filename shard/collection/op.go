@@ -10,7 +10,7 @@ import (
 type Op struct {
 	Code  Code
 	Flags uint32
-	// Ints also holds floats; see FromFloat.
+	// Ints holds the numeric arguments. A float is stored as its bits, as FromFloat returns them.
 	Ints []int64
 	Args [][]byte
 	// Time is the current time in ms since 1970, as used for stream IDs and idle times. If it is zero, the op uses
@@ -20,13 +20,13 @@ type Op struct {
 	Seed uint64
 }
 
-// maxTime keeps sums of times from overflowing.
+// maxTime bounds Op.Time, so that sums of times cannot overflow.
 const maxTime = 1 << 62
 
 // FromFloat returns the form in which Op.Ints holds a float.
 func FromFloat(f float64) int64 { return int64(math.Float64bits(f)) }
 
-// Int returns one of Ints, or zero beyond their end.
+// Int returns op.Ints[i], or zero if the slice is too short.
 func (op *Op) Int(i int) int64 {
 	if i >= len(op.Ints) {
 		return 0
@@ -34,10 +34,10 @@ func (op *Op) Int(i int) int64 {
 	return op.Ints[i]
 }
 
-// Float returns one of Ints as a float.
+// Float returns the float that is stored in op.Ints[i].
 func (op *Op) Float(i int) float64 { return math.Float64frombits(uint64(op.Int(i))) }
 
-// Arg returns one of Args, or nil beyond their end.
+// Arg returns op.Args[i], or nil if the slice is too short.
 func (op *Op) Arg(i int) []byte {
 	if i >= len(op.Args) {
 		return nil
@@ -48,7 +48,7 @@ func (op *Op) Arg(i int) []byte {
 // Has reports whether the op has any of the flags.
 func (op *Op) Has(flags uint32) bool { return op.Flags&flags != 0 }
 
-// Size is at least the length of the encoded op.
+// Size returns an upper bound on the length of the encoded op.
 func (op *Op) Size() int {
 	const header, argHeader = 48, 4
 	size := header + binary.MaxVarintLen64*len(op.Ints)

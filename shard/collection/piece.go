@@ -2,8 +2,8 @@ package collection
 
 import "encoding/binary"
 
-// Piece is a run of the elements of a collection, as Dump returns and Load takes them (C22). Backups
-// store pieces, so their form does not depend on the tree.
+// Piece is a series of consecutive elements of a collection. The op Dump returns pieces, and the op Load takes them
+// (C22). Backups store pieces, so their format does not depend on the tree.
 type Piece struct {
 	Type Type
 	// Offset is the number of elements in the pieces before this one.
@@ -11,7 +11,7 @@ type Piece struct {
 	Last     bool
 	Elements []Element
 
-	bytes int // of the elements that Add has taken
+	bytes int // the size of the elements that Add has appended
 }
 
 // Element is one element of a collection, as a list of byte strings (words). Numbers are in decimal.
@@ -25,7 +25,8 @@ type Element [][]byte
 const (
 	// pieceBytes bounds a piece, unless it has only one element.
 	pieceBytes = 1 << 20
-	// maxPieceElements bounds the nodes that one Load rewrites, and so how long other writes wait for it.
+	// maxPieceElements bounds the elements in a piece. That bounds the nodes that one Load rewrites, and so how long
+	// other writes wait for the Load.
 	maxPieceElements = 2048
 )
 
@@ -43,8 +44,9 @@ func (p *Piece) Add(e Element) bool {
 	return true
 }
 
-// AppendPiece encodes a piece: a byte for its type, one that is 1 in the last piece, and as uvarints its
-// offset and the number of elements. Each element has the number of its words, and each word its length.
+// AppendPiece encodes a piece. The first byte is the type. The second byte is 1 in the last piece. The offset and the
+// number of elements follow as uvarints. Each element begins with the number of its words, and each word begins with
+// its length.
 func AppendPiece(b []byte, p *Piece) []byte {
 	last := byte(0)
 	if p.Last {
@@ -88,7 +90,7 @@ type Extent struct {
 	Last        bool
 }
 
-// ExtentOf reads only the header of a valid piece.
+// ExtentOf returns which elements an encoded piece holds. It reads only the header, and the piece must be valid.
 func ExtentOf(b []byte) Extent {
 	d := decoder{rest: b}
 	p := parsePieceHeader(&d)

@@ -6,13 +6,13 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// ranks is the half-open range of positions [from, to). from is never above to.
+// ranks is the half-open range of positions [from, to), where from <= to.
 type ranks struct{ from, to uint64 }
 
 func (r ranks) len() uint64 { return r.to - r.from }
 
-// window returns a part of r, as LIMIT offset count selects it. It counts from the start of r, or from the end if
-// fromEnd is set.
+// window returns the part of r that Redis's option "LIMIT offset count" selects. It counts from the start of r, or
+// from the end if the argument fromEnd is true.
 func (r ranks) window(offset, count uint64, fromEnd bool) ranks {
 	offset = min(offset, r.len())
 	count = min(count, r.len()-offset)
@@ -22,7 +22,7 @@ func (r ranks) window(offset, count uint64, fromEnd bool) ranks {
 	return ranks{r.from + offset, r.from + offset + count}
 }
 
-// first returns the first n ranks, or all unless n is positive.
+// first returns the first n ranks of r. If n is zero or negative, it returns all of r.
 func (r ranks) first(n int64) ranks {
 	if n <= 0 {
 		return r
@@ -30,7 +30,7 @@ func (r ranks) first(n int64) ranks {
 	return r.window(0, uint64(n), false)
 }
 
-// last returns the last n ranks, or all unless n is positive.
+// last returns the last n ranks of r. If n is zero or negative, it returns all of r.
 func (r ranks) last(n int64) ranks { return ranks{r.to - r.first(n).len(), r.to} }
 
 func (c *call) walk(r ranks, fromEnd bool) iter.Seq[tree.Entry] {
@@ -88,11 +88,12 @@ func magnitude(n int64) uint64 {
 	return uint64(n)
 }
 
-// maxDrawnRanks bounds the work of an op that may return an element many times.
+// maxDrawnRanks bounds the random elements that one op may return. Elements may repeat, so the collection's size does
+// not bound that work.
 const maxDrawnRanks = 1 << 20
 
-// drawRanks returns random ranks below size, which must not be zero. If count is positive, it returns that many
-// distinct ranks, and count must not exceed size. If count is negative, it returns -count ranks that may repeat.
+// drawRanks returns random ranks in [0, size). The argument size must not be zero. A positive count asks for that
+// many distinct ranks, and must not exceed the size. A negative count asks for -count ranks that may repeat.
 func (c *call) drawRanks(size uint64, count int64) ([]uint64, error) {
 	if magnitude(count) > maxDrawnRanks {
 		return nil, tooLarge("the count is above %d, the most random elements of one command: ask for fewer", maxDrawnRanks)

@@ -16,7 +16,7 @@ func permitRename(c *call, _ *Op) error {
 	return nil
 }
 
-// SourceOf returns the second key that an encoded op changes, or nil if it has none.
+// SourceOf returns the source key of an encoded Rename op, or nil for any other op.
 func SourceOf(encoded []byte) []byte {
 	if CodeOf(encoded) != Rename {
 		return nil

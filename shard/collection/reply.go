@@ -4,8 +4,8 @@ import "math"
 
 // Reply is one encoded Value. It does not depend on the version of the Redis protocol.
 //
-// A value begins with its Kind. An integer follows as a varint, a double as its 8 bytes, and text
-// with its length. An aggregate has the number of its values in 4 bytes, and then those.
+// A value begins with its Kind. An integer follows as a varint, a double as its 8 bytes, and text with its length. An
+// aggregate has the number of its values in 4 bytes, followed by the values.
 type Reply []byte
 
 // Kind is the kind of a Value. Its numeric values are stored on disk, and must not change.
@@ -35,8 +35,8 @@ type Value struct {
 	Kind  Kind
 	Int   int64
 	Float float64
-	Bytes []byte // of a bulk, a status or an error
-	// Len is the number of values in an aggregate. A map and pairs have two for each pair.
+	Bytes []byte // the text of a bulk string, a status or an error
+	// Len is the number of values in an aggregate. For KindMap and KindPairs, each pair counts as two values.
 	Len int
 	// Items holds the values of an aggregate. Only Decode sets it.
 	Items []Value

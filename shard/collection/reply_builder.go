@@ -14,12 +14,12 @@ type Builder struct {
 	open []aggregate
 	// bounded is set inside Run, where a reply above MaxReply aborts the op.
 	bounded bool
-	// grows, if set, is told of a new size of buf before that is allocated.
+	// grows, if set, is told the new size of the buffer before a larger buffer is allocated.
 	grows interface{ replyGrows(bytes int) }
 }
 
 type aggregate struct {
-	lenAt int // in buf
+	lenAt int // the offset of the aggregate's length in Builder.buf
 	len   uint32
 }
 
@@ -35,7 +35,7 @@ func (b *Builder) Int(n int64) {
 	b.buf = binary.AppendVarint(b.buf, n)
 }
 
-// Count adds a number of elements.
+// Count adds a count as an integer.
 func (b *Builder) Count(n uint64) { b.Int(int64(n)) }
 
 // Bool adds the integer 1 or 0.
@@ -125,7 +125,8 @@ func (b *Builder) kind(k Kind, textBytes int) {
 	b.buf = append(b.buf, byte(k))
 }
 
-// smallReplyBytes is the size up to which append grows a reply.
+// smallReplyBytes is the size up to which Go's append grows the buffer of a reply. Beyond this size, Builder.grow
+// takes over.
 const smallReplyBytes = 4 << 10
 
 // grow enlarges the buffer to hold the needed number of bytes. If a large reply grew by append instead, it would

@@ -15,7 +15,8 @@ type Stored struct {
 	// Exists is false if the key is absent or has expired.
 	Exists bool
 	Type   Type
-	// Body is the part of a head that belongs to this package, or the value of a string.
+	// Body is the value of a string. For a collection, it is the part of the key's record (the head) that this
+	// package encodes.
 	Body  []byte
 	Nodes Nodes
 	// Now is the shard's time in ms since 1970, for an op that has no Time of its own.
@@ -24,7 +25,7 @@ type Stored struct {
 	Meter Meter
 	// WantsEdit asks for Result.Edit.
 	WantsEdit bool
-	// NoFieldExpiry is set below level.FieldExpiry.
+	// NoFieldExpiry is set while the shard's feature level is below level.FieldExpiry.
 	NoFieldExpiry bool
 }
 
@@ -48,7 +49,7 @@ type Result struct {
 	Reply   Reply
 	Refused Reason
 	Effect  Effect
-	// Type, Body and Changes are set for Updated and Created. They may point into the op.
+	// Type, Body and Changes are set if the effect is Updated or Created. They may share memory with the op.
 	Type Type
 	Body []byte
 	tree.Changes

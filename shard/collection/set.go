@@ -18,13 +18,14 @@ const (
 	SRandMember Code = 55 // Ints: optional count
 	SScan       Code = 56 // Ints: cursor, count. The reply has the next cursor as an integer
 
-	// These replace whatever the key holds with a set of Args, which the router has computed.
+	// These ops replace whatever the key holds with a set of the members in Args. The router has computed those
+	// members.
 	SInterStore Code = 57
 	SUnionStore Code = 58
 	SDiffStore  Code = 59
 )
 
-// setLayout is described in hash_members.go.
+// setLayout implements the type Set. The file hash_members.go describes how a set is stored.
 var setLayout = layout{
 	ops: []spec{
 		setAddition(SAdd, "sadd", 0),

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// The ops of streams. An ID takes two Ints. An ID that Redis parses only after it has found the key
-// is text in Args instead.
+// The ops of streams. A stream ID takes two elements of Op.Ints. But if Redis parses an ID only after finding the
+// key, that ID is passed as text in Op.Args.
 const (
 	XAdd            Code = 160 // Ints: threshold (two), limit, ID. Args: fields and values
 	XTrim           Code = 161 // Ints: threshold (two), limit
@@ -19,10 +19,10 @@ const (
 	XRange          Code = 165 // Ints: first ID, last ID, count or -1
 	XRead           Code = 166 // Ints: the ID after which to read, count or 0. See streamRead
 	XGroupCreate    Code = 170 // Ints: entries read or -1. Args: group, ID or "$"
-	XGroupSetID     Code = 171 // the same
+	XGroupSetID     Code = 171 // Ints and Args as for XGroupCreate
 	XGroupDestroy   Code = 172 // Args: group
 	XCreateConsumer Code = 173 // Args: group, consumer
-	XDelConsumer    Code = 174 // the same
+	XDelConsumer    Code = 174 // Args: group, consumer
 	XHasGroup       Code = 175 // Args: group. It replies OK, or fails with NoStream or NoGroup
 	XReadGroup      Code = 176 // Ints: as XRead. Args: group, consumer. It replies null if nothing is new
 	XAck            Code = 177 // Args: group, IDs
@@ -44,13 +44,13 @@ const (
 	XMaxLen                       // XAdd, XTrim: the threshold is a length
 	XMinID                        // XAdd, XTrim: the threshold is an ID
 	XRoughly                      // XAdd, XTrim: "~"
-	XReverse                      // XRange
+	XReverse                      // XRange: in descending order
 	XNew                          // XRead: "$". XReadGroup: ">"
 	XCreate                       // XGroupCreate: MKSTREAM
-	XNoAck                        // XReadGroup
-	XRetry                        // XReadGroup: if nothing is new, it changes nothing
-	XJustID                       // XClaim, XAutoClaim
-	XForce                        // XClaim
+	XNoAck                        // XReadGroup: NOACK
+	XRetry                        // XReadGroup: change nothing if there is no new entry
+	XJustID                       // XClaim, XAutoClaim: JUSTID
+	XForce                        // XClaim: FORCE
 	XIdle                         // XClaim: the time is an idle time
 	XDelivered                    // XClaim: the time is a delivery time
 )
@@ -140,7 +140,7 @@ func (s stream) counterID(at int) StreamID { return StreamID{s.counters[at], s.c
 
 func (s stream) setCounterID(at int, id StreamID) { s.counters[at], s.counters[at+1] = id.Ms, id.Seq }
 
-// firstID is zero if the stream has no entries.
+// firstID returns the ID of the stream's first entry, or zero if the stream has no entries.
 func (s stream) firstID() StreamID {
 	if s.length() == 0 {
 		return StreamID{}
@@ -148,7 +148,7 @@ func (s stream) firstID() StreamID {
 	return streamIDOf(s.tree.At(0).Key)
 }
 
-// topID is the ID of the last entry, or zero. lastID may be higher.
+// topID returns the ID of the last entry that the stream still has, or zero. The result of s.lastID may be higher.
 func (s stream) topID() StreamID {
 	if s.length() == 0 {
 		return StreamID{}
@@ -160,7 +160,7 @@ func entryKey(id StreamID) []byte { return id.keyUnder([]byte{entryTag}) }
 
 func (s stream) ascend(r ranks) iter.Seq[tree.Entry] { return s.tree.Ascend(r.from, r.to) }
 
-// between finds the keys that consist of prefix and an ID from first to last.
+// between returns the ranks of the keys that consist of the given prefix and an ID in the range [first, last].
 func (s stream) between(prefix []byte, first, last StreamID) ranks {
 	from, _ := s.tree.Rank(first.keyUnder(prefix))
 	to, found := s.tree.Rank(last.keyUnder(prefix))
@@ -170,7 +170,7 @@ func (s stream) between(prefix []byte, first, last StreamID) ranks {
 	return ranks{from, max(from, to)}
 }
 
-// after finds the keys that consist of prefix and an ID above id.
+// after returns the ranks of the keys that consist of the given prefix and an ID above the given ID.
 func (s stream) after(prefix []byte, id StreamID) ranks {
 	first, ok := id.Next()
 	if !ok {
@@ -179,7 +179,8 @@ func (s stream) after(prefix []byte, id StreamID) ranks {
 	return s.between(prefix, first, MaxStreamID())
 }
 
-// under finds the keys that begin with prefix, whose first byte is a tag.
+// under returns the ranks of the keys that begin with the given prefix. The prefix must start with a tag byte, such
+// as entryTag.
 func (s stream) under(prefix []byte) ranks {
 	end := bytes.Clone(prefix)
 	for end[len(end)-1] == 0xff {
@@ -238,7 +239,7 @@ func entryWords(value []byte) iter.Seq[[]byte] {
 	}
 }
 
-// cutWord undoes appendWord.
+// cutWord decodes the length-prefixed byte string at the start of b, as appendWord has written it.
 func cutWord(b []byte) (word, rest []byte) {
 	d := decoder{rest: b}
 	word = d.word()

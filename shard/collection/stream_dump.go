@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// The first word of an element of a stream says what follows. A dump has the elements in this order.
-// IDs are "ms-seq", and times are ms since 1970.
+// In a dump of a stream, the first word of each element is one of these tags, and says which words follow. The dump
+// lists the kinds of elements in this order. IDs are "ms-seq", and times are ms since 1970.
 const (
 	StreamCounters = "stream"   // once: last ID, entries added, highest deleted ID
 	StreamEntry    = "entry"    // by ID: ID, fields and values

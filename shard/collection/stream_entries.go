@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// trimStep is the unit of trimming with "~". It is the number of entries in a node of Redis.
+	// trimStep is the unit, in entries, of approximate trimming ("~"). It is the number of entries in one node of a
+	// stream in Redis.
 	trimStep = 100
 
 	// One XRead or XReadGroup returns at most this many entries and bytes, but at least one entry. Truncating is
@@ -188,7 +189,7 @@ func (s stream) entriesAfter(id StreamID, count int64, extraBytes int) (entries 
 	return entries
 }
 
-// readRoom counts what a read returns.
+// readRoom counts the entries and bytes that a read of a stream returns, to enforce maxReadEntries and maxReadBytes.
 type readRoom struct{ entries, bytes int }
 
 // take reports whether another entry fits.

@@ -14,7 +14,7 @@ const (
 	neverActive = -1
 )
 
-// group is a consumer group. Changes of its fields take effect with save.
+// group is a consumer group. Changes to its fields are stored only by the method save.
 type group struct {
 	stream
 	name      []byte
@@ -29,7 +29,8 @@ type consumer struct {
 	seen, active int64
 }
 
-// validGroupNames checks the first n Args of an op that stores them.
+// validGroupNames returns a function that checks the first n Args of an op as names of groups or consumers. It is for
+// ops that store those names.
 func validGroupNames(n int) func(*Op) error {
 	return func(op *Op) error { return checkGroupNames(op.Args[:n]...) }
 }
@@ -43,7 +44,8 @@ func checkGroupNames(names ...[]byte) error {
 	return nil
 }
 
-// onGroup runs an op on the group that its first argument names.
+// onGroup returns a handler that looks up the consumer group named by the op's first argument, and calls the given
+// function on that group.
 func onGroup(run func(*group, *Op) error) func(*call, *Op) error {
 	return func(c *call, op *Op) error {
 		switch g := (stream{c}).group(op.Arg(0)); {
@@ -116,7 +118,8 @@ func (g *group) see(name []byte, active bool) {
 	g.saveConsumer(m)
 }
 
-// encodeNumbers gives each number a fixed width, so that an update does not grow its leaf.
+// encodeNumbers encodes each number in 8 bytes. The width is fixed, so that updating a number does not grow the
+// tree's leaf.
 func encodeNumbers(numbers ...int64) []byte {
 	b := make([]byte, 0, 8*len(numbers))
 	for _, n := range numbers {
@@ -284,8 +287,8 @@ func (g *group) redeliver(name []byte, after StreamID, count int64) {
 	}
 }
 
-// advance moves the group's position to the next entry, which has the given id. first is the ID of the stream's first
-// entry.
+// advance moves the group's position to the next entry, which has the given id. The argument first is the ID of the
+// stream's first entry.
 func (g *group) advance(id, first StreamID) {
 	if g.read != unknownRead && !g.delivered.less(first) && !g.hasGapsFrom(g.delivered, first) {
 		g.read++
@@ -295,7 +298,8 @@ func (g *group) advance(id, first StreamID) {
 	g.delivered = id
 }
 
-// lag counts the entries that were added after the group's position, if that is possible.
+// lag counts the entries that were added after the group's position. The second result is false if that number cannot
+// be determined.
 func (g *group) lag() (lag int64, known bool) {
 	first, read := g.firstID(), g.read
 	switch {
@@ -309,14 +313,15 @@ func (g *group) lag() (lag int64, known bool) {
 	return g.added() - read, read != unknownRead
 }
 
-// hasGapsFrom reports whether XDel may have left a gap in the stream at or after the given id. first is the ID of the
-// stream's first entry.
+// hasGapsFrom reports whether XDel may have left a gap in the stream at or after the given id. The argument first is
+// the ID of the stream's first entry.
 func (s stream) hasGapsFrom(id, first StreamID) bool {
 	deleted := s.maxDeleted()
 	return s.length() > 0 && !deleted.less(first) && !deleted.less(id)
 }
 
-// addedUpTo counts the entries ever added up to id. Like Redis, it can do so only at the ends of the stream.
+// addedUpTo counts the entries that were ever added up to the given ID. Like Redis, it can do so only for an ID at
+// either end of the stream, and otherwise returns unknownRead.
 func (s stream) addedUpTo(id, first StreamID) int64 {
 	removed := s.added() - int64(s.length())
 	switch {

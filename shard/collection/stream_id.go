@@ -22,7 +22,8 @@ const (
 // MaxStreamID returns the last possible ID.
 func MaxStreamID() StreamID { return StreamID{math.MaxUint64, math.MaxUint64} }
 
-// ParseStreamID reads "ms-seq", or "ms", which stands for "ms-missingSeq".
+// ParseStreamID parses an ID of the form "ms-seq" or "ms". For the second form, the sequence number is the argument
+// missingSeq.
 func ParseStreamID(text []byte, missingSeq uint64) (id StreamID, ok bool) {
 	if len(text) > maxStreamIDText {
 		return id, false
@@ -36,7 +37,7 @@ func ParseStreamID(text []byte, missingSeq uint64) (id StreamID, ok bool) {
 	return id, ok
 }
 
-// ParseStreamBound is ParseStreamID, and also reads "-" and "+" as the ends of all IDs.
+// ParseStreamBound is like ParseStreamID, but also accepts "-" for the lowest ID and "+" for the highest ID.
 func ParseStreamBound(text []byte, missingSeq uint64) (id StreamID, ok bool) {
 	switch string(text) {
 	case "-":
@@ -92,7 +93,7 @@ func (id StreamID) AppendInts(ints []int64) []int64 {
 	return append(ints, int64(id.Ms), int64(id.Seq))
 }
 
-// streamIDAt returns the ID in Ints i and i+1.
+// streamIDAt returns the ID that is stored in op.Ints[i] and op.Ints[i+1].
 func streamIDAt(op *Op, i int) StreamID { return StreamID{uint64(op.Int(i)), uint64(op.Int(i + 1))} }
 
 // parseStreamIDs reads the IDs of an op that carries them as text.
@@ -107,7 +108,8 @@ func parseStreamIDs(texts [][]byte) ([]StreamID, error) {
 	return ids, nil
 }
 
-// keyUnder returns a new key of prefix and the ID, in a form that sorts like IDs.
+// keyUnder returns a new key that consists of the given prefix and the ID. Keys with the same prefix sort in the
+// order of their IDs.
 func (id StreamID) keyUnder(prefix []byte) []byte {
 	key := append(make([]byte, 0, len(prefix)+streamIDBytes), prefix...)
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(key, id.Ms), id.Seq)

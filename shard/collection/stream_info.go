@@ -14,7 +14,7 @@ func streamInfo(c *call, _ *Op) error {
 	return nil
 }
 
-// field writes a key of a map. The caller writes its value.
+// field writes the key of a map entry to the reply. The caller writes the entry's value to the returned Builder.
 func (s stream) field(name string) *Builder {
 	s.reply.Text(name)
 	return &s.reply

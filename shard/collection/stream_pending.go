@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// claimAttempts is how many pending entries XAutoClaim examines for each that it may claim.
+// claimAttempts is how many pending entries XAutoClaim examines for each entry that its count allows it to claim.
 const claimAttempts = 10
 
 // pending is an entry that was delivered to a consumer, and not acknowledged. The entry itself may
@@ -16,8 +16,8 @@ const claimAttempts = 10
 type pending struct {
 	id    StreamID
 	owner []byte
-	time  int64 // of the last delivery
-	count int64 // of deliveries
+	time  int64 // the time of the last delivery
+	count int64 // the number of deliveries
 }
 
 func (g *group) pendingKey(id StreamID) []byte { return id.keyUnder(g.prefix(pendingTag)) }
@@ -195,7 +195,7 @@ func groupClaim(g *group, op *Op) error {
 	return nil
 }
 
-// claim returns a pending entry as delivered to the op's consumer.
+// claim returns a copy of a pending entry, updated for a delivery to the op's consumer.
 func (g *group) claim(p pending, op *Op) pending {
 	p.owner, p.time = op.Arg(1), int64(g.now)
 	if !op.Has(XJustID) {
@@ -247,8 +247,8 @@ func groupAutoClaim(g *group, op *Op) error {
 	return nil
 }
 
-// autoClaim claims the pending entries that have been idle long enough, and drops those whose stream entry was
-// deleted. cursor is the ID of the first pending entry that it has not examined, or zero.
+// autoClaim claims the pending entries that have been idle long enough, and drops the pending entries whose stream
+// entry was deleted. The result cursor is the ID of the first pending entry that was not examined, or zero.
 func (g *group) autoClaim(op *Op) (claimed, deleted []StreamID, cursor StreamID) {
 	count := min(max(1, op.Int(1)), maxReadEntries)
 	attempts := min(count*claimAttempts, maxReadEntries)

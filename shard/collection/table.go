@@ -10,7 +10,7 @@ import (
 // Type is the type of value that a key holds. Its numeric values are stored on disk, and must not change.
 type Type uint8
 
-// The types. A string is no collection.
+// These are the types of values. All but String are collections.
 const (
 	String Type = iota
 	Hash
@@ -42,15 +42,16 @@ func (t Type) IsCollection() bool { return t != String && int(t) < len(typeNames
 // layout is the implementation of one type: how it keeps its elements in a tree (C3).
 type layout struct {
 	ops []spec
-	// size returns the number of elements, without reading a node. If nil, it is the tree's length.
+	// size returns the number of elements, without reading a node. If this function is nil, the number of elements is
+	// the tree's length.
 	size func(c *call) uint64
 	// keepsEmpty is set if the key continues to exist after its last element is removed.
 	keepsEmpty bool
-	// dump calls add for each element, starting at the given position, until add returns false.
+	// dump calls the callback for each element, starting at the given position, until the callback returns false.
 	dump func(c *call, from uint64, add func(Element) bool)
 	// load adds an element of a dump. It must validate the element, because any client may have sent it.
 	load func(c *call, e Element) error
-	// splices, if set, translates the changes of an op from the ranks of the tree to those of dump.
+	// splices, if set, translates the changes of an op from ranks in the tree to positions in a dump.
 	splices func(ofTree []tree.Splice, entriesBefore uint64) []tree.Splice
 	// check, if set, tests the invariants of the type.
 	check func(c *call) error
@@ -58,7 +59,7 @@ type layout struct {
 
 var layouts = [...]*layout{Hash: &hashLayout, Set: &setLayout, SortedSet: &sortedSetLayout, List: &listLayout, Stream: &streamLayout}
 
-// Code says what an op does. The numbers are stored. Those below 16 work on any type, hashes have 16
+// Code says what an op does. Its numeric values are stored on disk. Codes below 16 work on any type. Hashes have 16
 // to 47, sets 48 to 79, lists 80 to 111, sorted sets 112 to 159, and streams 160 to 207.
 type Code uint8
 
@@ -66,11 +67,12 @@ type Code uint8
 type spec struct {
 	code  Code
 	name  string
-	event string // of Redis's keyspace events, if the op writes
+	event string // the name of the Redis keyspace event, if the op writes
 	does  actions
-	// also lists further types on which an op that only reads works.
+	// also lists further types of keys on which the op works. It is only for ops that do not write.
 	also []Type
-	// ints and args are the minimum numbers of Ints and Args that the op needs. valid, if set, checks the rest.
+	// ints and args are the minimum lengths of Op.Ints and Op.Args. The function in the field valid, if set, makes
+	// any further checks.
 	ints, args int
 	valid      func(op *Op) error
 	// run writes exactly one value to the reply, or returns a *Refusal.
@@ -82,15 +84,16 @@ type spec struct {
 	typ Type // set by newTable; String if the op works on all collections
 }
 
-// actions decide the rights that an op needs, and whether a full disk or quota refuses it (C24).
+// actions is a set of flags that say what an op may do. They decide which permissions the op needs, and whether it is
+// refused when a disk or quota is full (C24).
 type actions uint8
 
 const (
 	reads    actions = 1 << iota // the reply holds stored data
-	writes                       // it may change the key
-	grows                        // it may add data
-	delivers                     // it may add a consumer and pending entries
-	replaces                     // it ignores what the key holds, and must add an element
+	writes                       // the op may change the key
+	grows                        // the op may add data
+	delivers                     // the op may add a consumer and pending entries
+	replaces                     // the op ignores what the key holds, and must add an element
 )
 
 var table = newTable()

@@ -1,6 +1,7 @@
 package collection
 
-// Usage estimates the bytes of all elements from the first few. It returns 0 if the key is absent.
+// Usage estimates the total bytes of a collection's elements from its first few elements. It returns 0 if the key is
+// absent.
 const Usage Code = 3
 
 // Footprint is like Usage, but works on a key of any type. For a string it returns the length. For an absent key it

@@ -9,33 +9,34 @@ const (
 	// of Args[0].
 	ZAdd  Code = 112
 	ZIncr Code = 113
-	// ZRem removes the members Args.
+	// ZRem removes the members in Args.
 	ZRem  Code = 114
 	ZCard Code = 115
-	// ZScore returns the score of Args[0], and ZMScore those of all Args.
+	// ZScore returns the score of Args[0]. ZMScore returns the scores of all members in Args.
 	ZScore  Code = 116
 	ZMScore Code = 117
-	// ZRank returns the rank of Args[0]. It takes ZReverse and ZWithScores.
+	// ZRank returns the rank of Args[0]. It accepts the flags ZReverse and ZWithScores.
 	ZRank Code = 118
-	// ZCount counts a range.
+	// ZCount counts the members in a range.
 	ZCount Code = 119
-	// ZRange returns a range. It takes ZReverse and ZWithScores. If there are Ints[2] and Ints[3], they
-	// are the offset and the count of LIMIT.
+	// ZRange returns the members in a range. It accepts the flags ZReverse and ZWithScores. Ints[2] and Ints[3], if
+	// present, are the offset and the count of LIMIT.
 	ZRange Code = 120
-	// These three remove a range. They differ only in their events.
+	// These three ops remove the members in a range. They differ only in their keyspace events.
 	ZRemRangeByRank  Code = 121
 	ZRemRangeByScore Code = 122
 	ZRemRangeByLex   Code = 123
 	// ZPopMin and ZPopMax return a member and its score. If Ints[0] is given, they return up to that many such pairs.
 	ZPopMin Code = 124
 	ZPopMax Code = 125
-	// ZRandMember returns one random member, or as many as Ints[0] says if that is given. It takes ZWithScores.
+	// ZRandMember returns random members. Ints[0] is the count; without it, the op returns one member. The op accepts
+	// the flag ZWithScores.
 	ZRandMember Code = 126
 	// ZScan returns the next cursor and about Ints[1] members and scores, from the cursor Ints[0] on.
 	ZScan Code = 127
 
-	// These four replace whatever the key holds with the members Args and their scores Ints. They differ
-	// only in their events.
+	// These four ops replace whatever the key holds with a sorted set. Its members are in Args, and their scores in
+	// Ints. The ops differ only in their keyspace events.
 	ZUnionStore Code = 128
 	ZInterStore Code = 129
 	ZDiffStore  Code = 130

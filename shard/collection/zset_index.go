@@ -61,10 +61,10 @@ func (z zset) remove(member []byte) bool {
 	return found
 }
 
-// removeRanks removes the members with the given ranks. Their entries in the index by score are contiguous, but those
-// in the index by name are scattered. So if most members are removed, it drops all entries at once and writes the
-// remaining members again. The time is thus proportional to the removed or the remaining members, whichever are
-// fewer.
+// removeRanks removes the members with the given ranks. Their entries are contiguous in the index by score, but
+// scattered in the index by name. So if most members are removed, the whole index by name is dropped, and rebuilt
+// from the remaining entries by score. The time is thus proportional to the removed or the remaining members,
+// whichever are fewer.
 func (z zset) removeRanks(r ranks) {
 	size := z.len()
 	if r.len() <= size-r.len() {
@@ -103,7 +103,7 @@ func (z zset) scoreKeys(from, to uint64) [][]byte {
 	return keys
 }
 
-// below counts the members that sort before a score and a member.
+// below counts the members that sort before the given pair of score and member.
 func (z zset) below(score uint64, member []byte) uint64 {
 	rank, _ := z.tree.Rank(scoreKey(score, member))
 	return rank - z.len()

@@ -165,7 +165,7 @@ func zsetRandom(c *call, op *Op) error {
 	return nil
 }
 
-// zsetScan returns a small set whole and in the order of its scores, as Redis does.
+// zsetScan serves ZSCAN. It returns a small set whole and in the order of its scores, as Redis does.
 func zsetScan(c *call, op *Op) error {
 	z := c.zset()
 	var keys [][]byte
@@ -200,7 +200,7 @@ func bytesOf(keys [][]byte) (sum int) {
 	return sum
 }
 
-// setScore is the score of every member of a set that is the input of a sorted set.
+// setScore is the score that every member of a plain set has when the set is an input of ZUNION, ZINTER or ZDIFF.
 const setScore = 1
 
 func zsetInputScores(c *call, op *Op) error {

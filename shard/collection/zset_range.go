@@ -33,7 +33,8 @@ func zsetRange(c *call, op *Op) error {
 	z := c.zset()
 	r := z.ranksOf(op)
 	if len(op.Ints) > 3 {
-		// As unsigned numbers, a negative offset skips all and a negative count takes all.
+		// Negative values become huge as unsigned numbers. So a negative offset skips all members, and a negative
+		// count takes all members.
 		r = r.window(uint64(op.Ints[2]), uint64(op.Ints[3]), op.Has(ZReverse))
 	}
 	c.replyScored(z.members(r, op.Has(ZReverse)), op.Has(ZWithScores))
@@ -97,7 +98,8 @@ func (z zset) ranksOf(op *Op) ranks {
 	return ranks{from, max(from, to)}
 }
 
-// belowScore counts the members with a lower score, and those with the same one if orEqual is set.
+// belowScore counts the members whose score is below the given score. If the argument orEqual is true, it also counts
+// the members with exactly that score.
 func (z zset) belowScore(score float64, orEqual bool) uint64 {
 	switch {
 	case orEqual && math.IsInf(score, 1):
@@ -108,8 +110,8 @@ func (z zset) belowScore(score float64, orEqual bool) uint64 {
 	return z.below(sortable(score), nil)
 }
 
-// belowLexBound counts the members that sort before a bound. orEqual is '[' or '('. If the bound begins with that
-// byte, a member equal to the bound is counted too.
+// belowLexBound counts the members that sort before a bound. The argument orEqual is '[' or '('. If the bound begins
+// with that byte, a member equal to the bound is counted too.
 func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 	switch {
 	case bound[0] == '-', z.len() == 0:

@@ -17,7 +17,7 @@ func ParseScore(arg []byte) (float64, bool) {
 	return score, ok && inRange
 }
 
-// ParseScoreBound reads an end of a range of scores, for which Redis accepts more: no text at all,
+// ParseScoreBound parses one end of a range of scores. As in Redis, it accepts more than ParseScore does: empty text,
 // leading blanks, and a number that a double cannot hold.
 func ParseScoreBound(arg []byte) (float64, bool) {
 	if len(arg) == 0 {
@@ -37,7 +37,7 @@ func parseDouble(arg []byte) (f float64, inRange, ok bool) {
 	if bytes.ContainsAny(arg, "xX") {
 		exponentMark = "pP"
 		if !strings.ContainsAny(text, exponentMark) {
-			text += "p0" // C needs no exponent in a hexadecimal number
+			text += "p0" // unlike C, Go requires an exponent in a hexadecimal number
 		}
 	}
 	f, err := strconv.ParseFloat(text, 64)

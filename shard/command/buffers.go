@@ -2,10 +2,11 @@ package command
 
 import "sync"
 
-// Buffers is memory that a Decoder uses for one command after the other. A nil Buffers allocates.
+// Buffers is memory that a Decoder reuses for each command. With a nil *Buffers, the Decoder allocates new memory
+// instead.
 type Buffers struct {
 	step   Step
-	writes []Command // as many as any command has used
+	writes []Command // its length is the most writes that any decoded command has used
 }
 
 var freeBuffers = sync.Pool{New: func() any { return new(Buffers) }}
@@ -28,7 +29,7 @@ func (b *Buffers) newStep() *Step {
 	return &b.step
 }
 
-// newWrites returns commands that the caller must overwrite.
+// newWrites returns a slice of n commands. They may hold old data, so the caller must overwrite them.
 func (b *Buffers) newWrites(n int) []Command {
 	if b == nil || n > MaxBatch {
 		return make([]Command, n)

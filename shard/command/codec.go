@@ -43,7 +43,7 @@ const (
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
 
-	standbyBit = 0b1000_0000 // in the kind
+	standbyBit = 0b1000_0000 // set in the kind byte if the command has a standby's epoch
 
 	guardBits     = 0b0000_0111
 	previousBit   = 0b0000_1000
@@ -64,7 +64,7 @@ var ErrNewerFormat = errors.New("the entry has a format of a later version")
 // effect on any of them.
 var ErrMalformed = errors.New("malformed entry")
 
-// AppendHeader begins an entry; Count commands must follow.
+// AppendHeader begins a log entry. The caller must then append h.Count commands.
 func AppendHeader(b []byte, h Header) []byte {
 	format := byte(level.Of(h.Level)) + 1
 	b = append(b, format)
@@ -303,7 +303,8 @@ func (d *Decoder) command(c *Command) {
 	}
 }
 
-// writes decodes the commands of a Batch or Txn. It rejects nesting without recursing.
+// writes decodes the commands of a Batch or Txn. It rejects a nested batch or transaction before decoding it, which
+// bounds the recursion.
 func (d *Decoder) writes(c *Command) {
 	n := d.uvarint()
 	if n > uint64(c.Kind.maxWrites()) || n > uint64(len(d.rest)) {

@@ -15,7 +15,7 @@ const (
 	RefuseHeads Heads = iota
 	// OmitHeads reports the type and no value.
 	OmitHeads
-	// ReturnHeads reports the head as the value.
+	// ReturnHeads returns the collection's head, which is the record under its key, as the value.
 	ReturnHeads
 )
 

@@ -17,7 +17,7 @@ import (
 // Fence orders the instructions of placement drivers: by the driver's term, then by number.
 type Fence struct{ Term, Number uint64 }
 
-// Less reports whether f is older than other.
+// Less reports whether f is older than the given fence.
 func (f Fence) Less(other Fence) bool {
 	if f.Term != other.Term {
 		return f.Term < other.Term
@@ -43,8 +43,8 @@ const (
 // Condition guards the write of a key.
 type Condition struct {
 	Guard   Guard
-	Version uint64 // with IfVersion
-	Value   []byte // with IfValue
+	Version uint64 // the expected version, if the guard is IfVersion
+	Value   []byte // the expected value, if the guard is IfValue
 }
 
 // Lifetime is the kind of an expiry.
@@ -64,7 +64,7 @@ const (
 // commands leave its expiry alone.
 type Expiry struct {
 	Lifetime Lifetime
-	Ms       uint64 // with For and Until
+	Ms       uint64 // a duration if the lifetime is For, and a time if it is Until
 }
 
 // Timed reports whether the expiry gives a duration or a time.
@@ -80,7 +80,7 @@ const (
 	IfHasTTL
 	IfLater
 	IfSooner
-	// IfExpiresSooner: the record has an expiry, and the new one is sooner (Redis: XX LT).
+	// IfExpiresSooner applies if the record has an expiry, and the new expiry is sooner (Redis: XX LT).
 	IfExpiresSooner
 )
 
@@ -88,7 +88,7 @@ const (
 type Session struct {
 	Client   uint64 // 0: no session
 	Sequence uint64
-	// AnsweredBelow: the client will not retry lower sequences.
+	// AnsweredBelow says that the client will not retry any write with a lower sequence number.
 	AnsweredBelow uint64
 	// FirstSent is when the write was first sent, in ms since 1970.
 	FirstSent uint64
@@ -97,7 +97,7 @@ type Session struct {
 // Command is one mutation: of one key, of several, or of the shard as a whole.
 type Command struct {
 	Kind           Kind
-	Atomic         bool // of a Batch or Txn
+	Atomic         bool // a Batch or Txn applies all of its writes or none
 	ReturnPrevious bool
 	When           When
 	// Quiet applies to a LargeTxn, or to one shard's part of a transaction. If it is set, only reads have results
@@ -105,18 +105,22 @@ type Command struct {
 	Quiet bool
 	// AsBatch applies to one shard's part of a transaction. It says that the part belongs to an atomic batch, so
 	// every write is tried (X13).
-	AsBatch      bool
-	Heads        Heads // of a Read; it shapes only the response, so entries do not hold it
-	Key          []byte
-	Value        []byte
-	Number       int64
-	Fence        Fence // of RaiseFence, Mark and EndShard
-	Condition    Condition
-	Expiry       Expiry
-	Session      Session
-	StandbyEpoch uint64 // of a write that a standby copies from its primary; see Mode
+	AsBatch bool
+	// Heads says how a Read reports a collection. It affects only the response, so it is not encoded in log entries.
+	Heads     Heads
+	Key       []byte
+	Value     []byte
+	Number    int64
+	Fence     Fence // the fence that a RaiseFence, Mark or EndShard command carries
+	Condition Condition
+	Expiry    Expiry
+	Session   Session
+	// StandbyEpoch is set in a write that a standby cluster copies from its primary. It is the epoch of the standby's
+	// Mode.
+	StandbyEpoch uint64
 	Writes       []Command
-	Step         *Step // of the steps of a transaction over shards; nil for all other kinds
+	// Step holds the operands of a step of a transaction over shards. It is nil for all other kinds of commands.
+	Step *Step
 }
 
 // Reads reports whether the command needs the key's previous record, for its outcome or to update the index of
@@ -136,9 +140,11 @@ func (c *Command) MayAmplify() bool {
 	}
 }
 
-// Header starts an envelope. The i-th command of the entry belongs to proposal (Proposer,
-// First+i). Proposal IDs are unique: peer IDs are never reused, and a replica that resumes its
-// ID starts at a sequence with the new boot in its upper bits.
+// Header is the beginning of a log entry. The i-th command of the entry belongs to the proposal with the ID
+// (Proposer, First+i).
+//
+// Proposal IDs are unique. Peer IDs are never reused, and a replica that keeps its ID over a restart numbers its
+// proposals with the new boot in the upper bits.
 type Header struct {
 	Proposer ident.PeerID
 	First    uint64
@@ -146,8 +152,8 @@ type Header struct {
 	// shard. It alone decides expiry (R34).
 	Time  uint64
 	Count int
-	// Level selects the format: the highest Level of the commands. Zero is
-	// written as the first level.
+	// Level is the highest feature level that any of the entry's commands needs, and selects the entry's format. Zero
+	// is written as the first level.
 	Level level.Level
 	// Boundary marks an entry with a single command that must be alone in its entry; see Command.Boundary.
 	Boundary bool

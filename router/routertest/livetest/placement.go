@@ -38,7 +38,7 @@ type ListingPlacement struct {
 	routers []*pdpb.RouterReport
 }
 
-// List adds a router to the list and publishes it.
+// List adds a router to the list of routers, and publishes the list.
 func (p *ListingPlacement) List(r *pdpb.RouterReport) {
 	p.mu.Lock()
 	p.routers = append(p.routers, r)
@@ -52,7 +52,7 @@ func (p *ListingPlacement) AttachRouter(ctx context.Context, self *pdpb.RouterRe
 	return p.Placement.AttachRouter(ctx, self)
 }
 
-// WatchRoutesAndAccess sends the policy, and the routers with each table of routes.
+// WatchRoutesAndAccess sends the policy and then the route tables. It adds the list of routers to each table.
 func (p *ListingPlacement) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	enforce(p.Policy)
 	return p.WatchRoutes(ctx, func(u *pdpb.RouteUpdate) {
@@ -68,13 +68,15 @@ func (p *ListingPlacement) EditAccess(ctx context.Context, edit func(*pdpb.Acces
 	return FixedPolicy{}.EditAccess(ctx, edit)
 }
 
-// ChangingPolicy enforces each policy that is sent to it.
+// ChangingPolicy is a placement driver that makes the router enforce each policy that a test sends on the channel
+// Next.
 type ChangingPolicy struct {
 	FixedPolicy
 	Next chan *pdpb.AccessPolicy
 }
 
-// WatchRoutesAndAccess sends the first policy, and each further one until Next is closed.
+// WatchRoutesAndAccess sends the initial policy, and then each policy from the channel p.Next until that channel is
+// closed.
 func (p ChangingPolicy) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	enforce(p.Policy)
 	go func() {

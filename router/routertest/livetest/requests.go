@@ -29,7 +29,7 @@ func (h *Fixture) Get(t testing.TB, key string) string {
 	return string(got.Value)
 }
 
-// ReasonOf returns the reason of a failed call, and fails the test if it has none.
+// ReasonOf returns the reason of a failed call. It fails the test if the error carries no reason.
 func ReasonOf(t testing.TB, err error) kvpb.Reason {
 	t.Helper()
 	d := kvpb.DetailOf(err)
@@ -58,7 +58,7 @@ func PutOf(key, value string) *kvpb.Write {
 	return &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(key), Value: []byte(value)}}}
 }
 
-// HashPiece returns a piece of a hash with the fields from offset to end.
+// HashPiece returns a piece of a Redis hash with the numbered fields in the range [offset, end).
 func HashPiece(offset, end int, last bool) client.Piece {
 	p := client.Piece{Type: client.TypeHash, Offset: uint64(offset), Last: last}
 	for i := offset; i < end; i++ {
@@ -77,7 +77,7 @@ func MustLoad(t *testing.T, c *client.Client, key string, p client.Piece, option
 	return w
 }
 
-// ScanPage reads one page, and returns the token of the next one.
+// ScanPage reads one page of a scan, and also returns the token for the next page.
 func (h *Fixture) ScanPage(t testing.TB, r *kvpb.ScanRequest) (all []*kvpb.Record, next []byte, err error) {
 	t.Helper()
 	s, err := h.KV.Scan(Within(t, 20*time.Second), r)

@@ -23,7 +23,8 @@ func (h *Fixture) Stream(t testing.TB) KVStream {
 	return s
 }
 
-// NumberedGets returns n gets whose IDs begin at first. Each reads "key" followed by its ID.
+// NumberedGets returns n gets with consecutive IDs, starting at the given ID. Each get reads "key" followed by its
+// ID.
 func NumberedGets(first, n int) *kvpb.Requests {
 	m := &kvpb.Requests{}
 	for i := range n {

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/router/routertest"
 )
 
-// TwoRouters serve one cluster. Its users are admin, the monitor mon, and ann and bob, who may use
-// the keys that begin with their names.
+// TwoRouters holds two routers that serve one cluster. The users are "admin", the monitor "mon", "ann" and "bob". The
+// last two may use the keys that begin with their names.
 type TwoRouters struct {
 	T         *testing.T
 	A, B      *Fixture

@@ -64,7 +64,7 @@ func (w *Watch) Receive() (*kvpb.WatchResponse, error) {
 	return m, err
 }
 
-// Until receives messages until done returns true.
+// Until receives messages until the given function returns true.
 func (w *Watch) Until(done func() bool) {
 	w.T.Helper()
 	for !done() {

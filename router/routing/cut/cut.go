@@ -28,14 +28,14 @@ type Pin struct {
 	Shard  ident.ShardID
 	Hashes partition.Range
 	Store  ident.StoreID
-	// Index is that of the last log entry in the snapshot.
+	// Index is the index of the last log entry in the snapshot.
 	Index uint64
-	// Position is where the shard's change history stood, if the cut holds that history for a continuous backup
-	// (B8). It is not part of the token.
+	// Position is the position of the snapshot in the shard's change history. It is set if the shards keep their
+	// history for a continuous backup (B8). Cut.Token does not encode this field.
 	Position *kvpb.FeedPosition
 }
 
-// Pieces divides a scan among the pins that have some of the hashes.
+// Pieces divides a scan into one piece for each shard's snapshot that contains some of the given hashes.
 func (c *Cut) Pieces(hashes partition.Range) (pieces []parts.Piece) {
 	for _, p := range c.Pins {
 		if p.Hashes.First <= hashes.Last && hashes.First <= p.Hashes.Last {
@@ -50,10 +50,10 @@ func (c *Cut) Page(p Pin, page *kvpb.ScanPageRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, Page: page}}}
 }
 
-// PinOf returns the pin that has a key.
+// PinOf returns the pinned snapshot of the shard that owns a key.
 func (c *Cut) PinOf(key []byte) Pin { return c.PinAt(partition.Of(key)) }
 
-// PinAt returns the pin that has a hash.
+// PinAt returns the pinned snapshot of the shard that owns a hash.
 func (c *Cut) PinAt(hash partition.Hash) Pin {
 	return c.Pins[sort.Search(len(c.Pins), func(i int) bool { return c.Pins[i].Hashes.Last >= hash })]
 }
@@ -79,17 +79,17 @@ func (c *Cut) Changes(p Pin, after *kvpb.CutPosition) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, ChangedAfter: after}}}
 }
 
-// ChangesOf converts the answer to Changes.
+// ChangesOf converts a store's response to a request from Cut.Changes into the response for the client.
 func ChangesOf(page *kvpb.ScanPageResponse) *kvpb.CutChangesResponse {
 	return &kvpb.CutChangesResponse{Records: page.GetRecords(), Edits: page.GetEdits(), Reached: page.GetReached()}
 }
 
-// Renewals returns the steps that restart the expiry of all pins (B5).
+// Renewals returns the requests that postpone the expiry of all pinned snapshots of the cut (B5).
 func (c *Cut) Renewals(deadline time.Time) []*Step {
 	return c.steps(kvpb.CutStep_CUT_STEP_RENEW, deadline)
 }
 
-// Releases returns the steps that release all pins.
+// Releases returns the requests that release all pinned snapshots of the cut.
 func (c *Cut) Releases(deadline time.Time) []*Step {
 	return c.steps(kvpb.CutStep_CUT_STEP_RELEASE, deadline)
 }
@@ -113,7 +113,8 @@ func (c *Cut) step(step kvpb.CutStep, p Pin, deadline time.Time) *Step {
 const (
 	tokenFormat = 1
 	tokenHead   = 5
-	// maxTokenBytes has room for 25,000 shards. It bounds what decoding a client's token may take.
+	// maxTokenBytes bounds the size of a client's token, and thus the cost of decoding it. The size is enough for
+	// 25,000 shards.
 	maxTokenBytes = 1 << 20
 )
 

@@ -17,7 +17,8 @@ type Config struct {
 	// waits for open transactions. StepTimeout bounds each other step. Its default of 500 ms is longer than a
 	// store pauses writes.
 	DrainTimeout, StepTimeout time.Duration
-	// FirstBackoff follows the first failed attempt, and doubles up to MaxBackoff: 100 ms and 5 s.
+	// FirstBackoff is the wait after the first failed attempt. The wait doubles with each failure, up to MaxBackoff.
+	// The defaults are 100 ms and 5 s.
 	FirstBackoff, MaxBackoff time.Duration
 	// HoldHistory makes the shards keep their changes from the cut on, as a continuous backup needs (B8).
 	HoldHistory bool
@@ -33,22 +34,23 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Maker makes one cut. It is not safe for concurrent use.
+// Maker makes one cut, a consistent snapshot of all shards. It is not safe for concurrent use.
 //
-// Shards have no common clock or log, so no position in one says anything about another. Instead
-// each leader takes a snapshot, and later confirms that its shard has not changed since. An attempt
-// has three steps. Each goes to all shards at once, and only after all have answered the one before:
+// Shards have no common clock or log, so a position in one shard says nothing about another shard. Instead each
+// leader takes a snapshot, and later confirms that its shard has not changed since. An attempt has three steps. Each
+// step goes to all shards at once, and only after all shards have answered the previous step:
 //
-//  1. Drain (B1) lets the open transactions end. It also finds the leaders, so that no plain write
-//     waits while a shard has none.
+//  1. Drain (B1) lets the open transactions end. It also finds the leaders, so that no plain write is paused while
+//     some shard has no leader.
 //  2. Pin (B2) pauses writes and takes the snapshot.
 //  3. Confirm (B3) checks the snapshot, and ends the pause.
 //
-// Safety rests on one order alone: every pin is taken before any confirmation is sent. Between the
-// two steps all shards were then as pinned. Drain and pause only make it likely that all confirm.
+// Safety rests on one rule: every snapshot is taken before any Confirm is sent. If all shards confirm, they all had
+// the state of their snapshots between those two steps. Draining and pausing only make it likely that all shards
+// confirm.
 //
-// A failed attempt is released, and the next has another ID, so their pins never mix. If the router
-// dies, the stores end drain and pause by their own timers.
+// The snapshots of a failed attempt are released. The next attempt has another ID, so the snapshots of two attempts
+// never mix. If the router dies, the stores end the drain and the pause by their own timers.
 type Maker struct {
 	config   Config
 	deadline time.Time
@@ -57,12 +59,12 @@ type Maker struct {
 	wakeAt   time.Time // when the next attempt begins
 }
 
-// attempt is one run of the three steps.
+// attempt is one run of the steps Drain, Pin and Confirm.
 type attempt struct {
 	cut      Cut
-	released []bool // by pin
+	released []bool // for each element of cut.Pins, whether Release has been sent
 	step     kvpb.CutStep
-	open     int // unanswered requests of the step
+	open     int // the number of unanswered requests in the current step
 	failure  *kvpb.ErrorDetail
 	moment   time.Time
 	pause    time.Duration
@@ -70,9 +72,9 @@ type attempt struct {
 
 // Work is what the caller of Next must do.
 type Work struct {
-	// Steps are to be sent, also if there is a Result.
+	// Steps holds the requests to send. They must be sent even if the field Result is set.
 	Steps []*Step
-	// WakeAt, unless zero, is when to call Next again. No step is unanswered then.
+	// WakeAt, unless zero, is when to call Next again. It is set only if all steps have been answered.
 	WakeAt time.Time
 	Result *Result
 }
@@ -89,13 +91,13 @@ type Step struct {
 	at      int      // the index of the step's shard in the attempt's pins
 }
 
-// Result ends a Maker with a cut or an error.
+// Result is the outcome of a Maker: a cut or an error.
 type Result struct {
 	Cut *Cut
 	Err *kvpb.ErrorDetail
 	// Time is a moment at which every shard had exactly the state of its snapshot.
 	Time time.Time
-	// Pause is the longest for which a shard held writes back.
+	// Pause is the longest time for which any shard held writes back.
 	Pause    time.Duration
 	Attempts int
 }
@@ -141,7 +143,7 @@ func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 	return work
 }
 
-// ask returns the current step for one pin.
+// ask returns the request of the current step for the shard at the given index in a.cut.Pins.
 func (a *attempt) ask(at int, deadline time.Time) *Step {
 	step := a.cut.step(a.step, a.cut.Pins[at], deadline)
 	step.attempt, step.at = a, at
@@ -251,7 +253,7 @@ func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 	}
 }
 
-// Moved says that other routes have replaced the shard of a step.
+// Moved reports that the shard of a step has been replaced, as by a split.
 func (m *Maker) Moved(s *Step) {
 	m.Answered(s, kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard %v has split", s.Pin.Shard)))
 }

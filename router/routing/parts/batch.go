@@ -9,24 +9,24 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Batch is the progress of a batch that is not atomic. Its owner sends the parts that Next returns, reports
-// the end of each with Answered or Moved, and calls Next again, until there is a Response.
+// Batch is the progress of a batch that is not atomic. Its owner sends the parts that Next returns, reports the end
+// of each with Answered or Moved, and calls Next again, until there is a Response.
 //
-// All parts carry one sequence of one session. A shard applies one command with that sequence, and
-// answers any other with the outcome of the first. Hence the invariant (S20):
+// All parts carry the same sequence number of one session. A shard applies one command with that number, and answers
+// any further such command with the outcome of the first. Hence the invariant (S20):
 //
 //	A part holds all writes of the batch that lie in its shard's range, in their order.
 //
-// After a split, each child thus gets the writes whose results it has inherited. When routes return
-// to a parent, the parts of its children become one again. That part waits until both have ended,
-// and includes writes that a child has answered.
+// After a split, each child thus gets the writes whose results it has inherited. When a split is undone, the
+// children's parts are joined into one part for the parent. The joined part waits until the parts of both children
+// have ended, and includes the writes that a child has already answered.
 type Batch struct {
 	request *kvpb.BatchWriteRequest
 	writes  []batchWrite
 	answers []*kvpb.WriteAnswer
 
 	unsent, inFlight int // the number of writes in each of these states
-	room             int // bytes left for previous values
+	room             int // bytes left in the response for the keys' previous values
 }
 
 // batchWrite is the state of one write.
@@ -53,10 +53,11 @@ type BatchPart struct {
 	// Doubt is nil unless an earlier attempt at one of the writes may have taken effect.
 	Doubt *Doubt
 
-	indexes []int // of the writes in the batch
+	indexes []int // the index in the batch of each write of this part
 }
 
-// NewBatch begins a valid batch. Its response omits previous values beyond maxResponseBytes.
+// NewBatch begins a batch, which must be valid. The batch's response omits the previous values that would make it
+// larger than maxResponseBytes.
 func NewBatch(r *kvpb.BatchWriteRequest, maxResponseBytes int) *Batch {
 	n := len(r.Writes)
 	b := &Batch{
@@ -117,7 +118,7 @@ func (b *Batch) start(p *BatchPart) {
 	b.inFlight += len(p.indexes)
 }
 
-// Moved records that other routes have replaced the shard of a part. doubt is nil if no attempt
+// Moved records that the shard of a part has been replaced, as by a split. The argument doubt is nil if no attempt
 // can have taken effect.
 func (b *Batch) Moved(p *BatchPart, doubt *Doubt) {
 	b.inFlight -= len(p.indexes)

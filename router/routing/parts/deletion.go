@@ -20,19 +20,21 @@ type Deletion struct {
 	// remaining holds the hashes that are not done.
 	remaining partition.Range
 	done      bool
-	// checkpoints are those of the current shard and of its ancestors, the narrowest last.
+	// checkpoints holds the progress in the current shard, and in the shards from which that shard was split off. The
+	// checkpoint with the narrowest hash range is last.
 	checkpoints []Checkpoint
 	deleted     uint64
 }
 
-// Checkpoint says that the deletion is done for all hashes below Hashes, and within Hashes for the
-// keys before Key.
+// Checkpoint records how far a deletion has come. All hashes below the range in the field Hashes are done. Within
+// that range, the keys before the field Key are done.
 type Checkpoint struct {
 	Hashes partition.Range
 	Key    []byte
 }
 
-// NewDeletion begins a deletion of the keys whose hashes are in the given range. start is the first key to delete.
+// NewDeletion begins a deletion of the keys whose hashes are in the given range. The argument start is the first key
+// to delete.
 func NewDeletion(hashes partition.Range, start []byte) *Deletion {
 	return &Deletion{start: start, remaining: hashes}
 }

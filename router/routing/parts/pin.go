@@ -12,10 +12,10 @@ type Pin struct {
 	Version uint64
 }
 
-// PinOf returns the shard of a route with its present range.
+// PinOf returns a Pin for the route's shard at its current range version.
 func PinOf(r *routes.Route) Pin { return Pin{Shard: r.Shard, Version: r.Epoch.Version} }
 
-// Route returns the route of the pinned shard, or nil if other routes have replaced it.
+// Route returns the route of the pinned shard, or nil if the table no longer has that shard at that range version.
 func (p Pin) Route(table *routes.Table) *routes.Route {
 	route := table.Shard(p.Shard)
 	if route == nil || route.Epoch.Version != p.Version {
@@ -24,18 +24,19 @@ func (p Pin) Route(table *routes.Table) *routes.Route {
 	return route
 }
 
-// Doubt records an attempt at a write that may have taken effect before its shard was replaced, as by a split. If it
-// did, the new shards have inherited its outcome. Only their responses can tell (R36).
+// Doubt records an attempt at a write that may have taken effect before its shard was replaced, as by a split. If the
+// write took effect, the new shards have inherited its outcome. Only their responses can tell (R36).
 type Doubt struct {
-	// Err is why the outcome is unknown. It replaces any later refusal.
+	// Err is why the outcome is unknown. If a later attempt is refused, the client gets this error instead.
 	Err *kvpb.ErrorDetail
-	// Session is that of the attempt. Later attempts must repeat it unchanged.
+	// Session is the session that the attempt carried. Later attempts must repeat it unchanged.
 	Session *kvpb.Session
 }
 
-// earlier returns the doubt whose write was first sent earlier. Either may be nil. The earlier time is the safe
-// one for a retry: a shard that has dropped a stored result refuses the writes that were first sent up to that
-// result's time, and so cannot apply one twice.
+// earlier returns the doubt whose write was first sent earlier. Either argument may be nil.
+//
+// A retry is safe only with the earlier time. A shard that has dropped a stored result refuses all writes that were
+// first sent up to that result's time, which keeps the shard from applying such a write twice.
 func earlier(a, b *Doubt) *Doubt {
 	if a == nil || b != nil && b.Session.GetFirstSentMs() < a.Session.GetFirstSentMs() {
 		return b

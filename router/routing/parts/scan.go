@@ -13,7 +13,7 @@ import (
 // HashesOf returns the hashes that keys with a prefix can have.
 func HashesOf(prefix []byte) partition.Range {
 	if tag := partition.Tag(prefix); len(tag) < len(prefix) {
-		h := partition.Of(prefix) // all its keys share the tag
+		h := partition.Of(prefix) // all keys with this prefix share its hash tag
 		return partition.Range{First: h, Last: h}
 	}
 	return partition.Whole
@@ -27,7 +27,7 @@ func HashesOf(prefix []byte) partition.Range {
 type Piece struct {
 	Pin    Pin
 	Hashes partition.Range
-	// partial is set if the shard also has other hashes.
+	// partial is set if the shard also owns hashes outside this piece.
 	partial bool
 	// route is nil unless Divide made the piece.
 	route *routes.Route
@@ -55,8 +55,8 @@ func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 // maxGroup bounds the shards of one request.
 const maxGroup = 256
 
-// ByLeader groups the pieces that one store can merge into a page: whole shards that it leads, in
-// ascending order. Each other piece is a group of its own.
+// ByLeader groups the pieces that one store can merge into a page. Those are the pieces that cover a whole shard
+// which the store leads. Each group is in ascending order. Every other piece is a group of its own.
 func ByLeader(pieces []Piece) (groups [][]Piece) {
 	filling := map[ident.StoreID]int{} // for each leader, the index of the group that is being filled
 	for i, p := range pieces {
@@ -93,8 +93,8 @@ func Others(group []Piece, target ident.ShardID) *kvpb.Targets {
 	return others
 }
 
-// Covered divides a group into the pieces that a page from target covers, and those that it leaves
-// out. It reuses the memory of the group.
+// Covered divides a group into the pieces that a page covers, and the pieces that the page leaves out. The argument
+// target is the shard to which the request went. The result reuses the memory of the group.
 func Covered(group []Piece, target ident.ShardID, page *kvpb.ScanPageResponse) (covered, leftOut []Piece) {
 	if page.Merged && len(page.LeftOut) == 0 {
 		return group, nil

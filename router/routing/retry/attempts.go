@@ -37,11 +37,11 @@ const (
 // Held reports whether a store may hold the request for as long as nothing happens.
 func (k Kind) Held() bool { return k == FeedPage || k == KeyWait }
 
-// Attempts is the state of one request over all its attempts. The request's sender owns it.
+// Attempts is the state of one request over all its attempts. The request's sender owns this state.
 //
-// All attempts of a write carry the same session and sequence, so the shard applies one of them and
-// answers the others with its outcome. Once an attempt may have taken effect, only such an outcome
-// settles the write. A later refusal says nothing about that attempt (R36).
+// All attempts of a write carry the same session and sequence number, so the shard applies one attempt and answers
+// the others with the stored outcome. Once an attempt may have taken effect, only an outcome from the shard's log can
+// tell what happened to the write. A later refusal says nothing about the earlier attempt (R36).
 type Attempts struct {
 	// The sender sets these fields before the first attempt.
 	Kind Kind
@@ -57,9 +57,9 @@ type Attempts struct {
 	// Doubt is the error of an attempt that may have taken effect, or nil. The sender may set it from an earlier
 	// request with the same writes.
 	Doubt *kvpb.ErrorDetail
-	// LastErr is why the last attempt has failed. It is nil before the first.
+	// LastErr is why the last attempt has failed. It is nil until an attempt fails.
 	LastErr *kvpb.ErrorDetail
-	// Route and Store are those of the last attempt.
+	// Route and Store say where the last attempt was sent.
 	Route *routes.Route
 	Store ident.StoreID
 	// Count counts the attempts that had a store to go to.
@@ -69,9 +69,9 @@ type Attempts struct {
 	write, stale bool
 
 	backoffs int
-	// failed counts the attempts since the known leader changed, and selects the next replica.
+	// failed counts the failed attempts since the known leader changed. The count selects the next replica to try.
 	failed int
-	// hinted, unless zero, is the store that the next attempt must go to. followedHint is set if the last
+	// hinted, unless zero, is the store that the next attempt must go to. The field followedHint is set if the last
 	// attempt went to such a store.
 	hinted       ident.StoreID
 	followedHint bool
@@ -89,7 +89,7 @@ func (a *Attempts) Begin(r *kvpb.Request) {
 	a.stale = request.Stale(r) != nil
 }
 
-// Writes reports whether the request needs a session.
+// Writes reports whether the request may write, and so needs a session.
 func (a *Attempts) Writes() bool { return a.write }
 
 // Choose sets a.Store for the next attempt. It returns false if the shard has no store. The leader is tried first.
@@ -106,7 +106,9 @@ func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 		a.Store = a.hinted
 		a.hinted = 0
 	}
-	merged := a.request.GetScanPage().GetOthers() != nil // only the leader's store is known to have all these shards
+	// A scan page that merges several shards must go to the leader, whose store is the only one known to have all
+	// those shards.
+	merged := a.request.GetScanPage().GetOthers() != nil
 	if a.Count == 0 && a.stale && !merged && len(route.Stores) > 0 {
 		a.Store = route.Stores[c.Random()%uint64(len(route.Stores))]
 	}

@@ -11,8 +11,8 @@ import (
 const (
 	// maxFastRetries bounds the retries in a row without a backoff.
 	maxFastRetries = 4
-	// maxFaults bounds the attempts of a read that fails with FAULT. Corruption is permanent, and the
-	// other keys of a batch wait for this one.
+	// maxFaults bounds the attempts of a read that fails with FAULT. It is low because corruption is permanent, and
+	// the other keys of a batch wait for the failing key.
 	maxFaults = 3
 
 	// During a search for the leader, the first electionBackoffs backoffs last at most electionBackoff each, so
@@ -20,9 +20,10 @@ const (
 	// slowly.
 	electionBackoff  = 50 * time.Millisecond
 	electionBackoffs = 20
-	// The children of a split elect within tens of milliseconds, so an exponential backoff could double
-	// the pause (S19). The first maxShortBackoffs backoffs at such a shard last about shortBackoff each,
-	// and 0.3 s in all. A waiting request then costs a store less than if it were served.
+	// The children of a split elect their leaders within tens of milliseconds, so an exponential backoff could double
+	// the time for which requests wait (S19). The first maxShortBackoffs backoffs at such a shard therefore last
+	// about shortBackoff each, and 0.3 s in all. At that rate, a waiting request costs a store less than if it were
+	// served.
 	shortBackoff     = 6 * time.Millisecond
 	maxShortBackoffs = 50
 	// keyWaitBackoff is the shortest backoff of a Wait. It is long because a failed store may have held thousands of
@@ -30,7 +31,7 @@ const (
 	keyWaitBackoff = 100 * time.Millisecond
 )
 
-// Config is what the requests of one router share. Safety depends on none of its times.
+// Config is shared by all requests of one router. Safety depends on none of its durations.
 type Config struct {
 	// Routes, Reachable and Random are required.
 	Routes *routes.Cache
@@ -38,7 +39,7 @@ type Config struct {
 	Reachable func(ident.StoreID) bool
 	Random    func() uint64
 
-	// Each backoff is twice the one before, from FirstBackoff up to MaxBackoff. Default 2 ms and 200 ms.
+	// The backoff starts at FirstBackoff, and doubles each time up to MaxBackoff. The defaults are 2 ms and 200 ms.
 	FirstBackoff, MaxBackoff time.Duration
 	// LeaderlessAfter is how long a request looks for a leader before it marks the shard's route as leaderless (X26).
 	// Default 150 ms: the election after a crash usually takes less.

@@ -17,7 +17,7 @@ type Action uint8
 const (
 	// Fail ends the request with the error that Attempts.Failure returns for LastErr.
 	Fail Action = iota
-	// GiveUp ends the request as its deadline would, because its shard has no leader.
+	// GiveUp ends the request as if its deadline had passed. It is chosen when the shard has no leader.
 	GiveUp
 	// Now makes the next attempt at once, because something has changed.
 	Now
@@ -32,12 +32,13 @@ const (
 type Decision struct {
 	Action Action
 	Wait   time.Duration
-	// Lock, if set, is the transaction lock that has blocked the request. If it is old enough to count as
-	// abandoned, the sender starts a resolver for it (X7).
+	// Lock, if set, is the transaction lock that has blocked the request. If the lock is old enough to count as
+	// abandoned, the sender starts a transact.Resolver to release it (X7).
 	Lock *kvpb.TxnLock
 }
 
-// AfterError decides what to do after an error response. It may modify d. age is the time since the request began.
+// AfterError decides what to do after an error response. It may modify d. The argument age is the time since the
+// request began.
 func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration) Decision {
 	a.LastErr = d
 	if d.Store == 0 {
@@ -58,8 +59,8 @@ func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration)
 	return a.afterOtherError(c, age)
 }
 
-// Mistimed reports whether a write may be sent again with the store's time. If no earlier attempt
-// can have taken effect, SESSION_EXPIRED only means that the router's clock lags.
+// Mistimed reports whether a write was refused for its timestamp, and may be sent again with the store's time. If no
+// earlier attempt can have taken effect, SESSION_EXPIRED only means that the router's clock lags.
 func Mistimed(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_CLOCK_SKEW || d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && d.NowMs > 0
 }
@@ -78,9 +79,9 @@ func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.
 	return a.now(Now)
 }
 
-// afterBusy decides after a BUSY. The request fails if its transaction holds locks, or if the store is shedding
-// load. Any other request is retried. The lock that it has met is removed from the error, because clients must
-// not see it (X21).
+// afterBusy decides what to do after a BUSY. The request fails if its transaction holds locks, or if the store is
+// shedding load. Any other request is retried. If the error names a lock that has blocked the request, the lock is
+// removed from the error, because clients must not see locks (X21).
 func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 	d := a.LastErr
 	// A step of a cut (a consistent snapshot) is retried even if it was shed, until the shard accepts cuts again.
@@ -97,7 +98,7 @@ func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 func (a *Attempts) afterOtherError(c *Config, age time.Duration) Decision {
 	d := a.LastErr
 	if d.IsOutcome() {
-		a.Doubt = nil // the error came from the log, so it is the write's result
+		a.Doubt = nil // the error came from the shard's log, so it is the write's real result
 	}
 	if d.Kind == kvpb.Kind_KIND_FAULT {
 		a.faults++
@@ -157,8 +158,8 @@ func isResolvable(d *kvpb.ErrorDetail) bool {
 // yet.
 func (a *Attempts) WaitsAtStore() bool { return a.whereAfter(a.LastErr) == sameStore }
 
-// hasBetterRoute reports whether the table has learned, during the last attempt, where the request
-// belongs: at another shard, or at a leader where none was known.
+// hasBetterRoute reports whether the route table has learned of a better destination during the last attempt. That is
+// either another shard, or a leader for a shard that had no known leader.
 func (a *Attempts) hasBetterRoute(c *Config) bool {
 	if a.Kind == AtStore {
 		return false
@@ -167,16 +168,16 @@ func (a *Attempts) hasBetterRoute(c *Config) bool {
 	return now == nil || a.Route.Leader == 0 && now.Leader != 0 && now.Leader != a.Store
 }
 
-// noteHint remembers a leader hint that did not change the routes. During a leader transfer it
-// names the transferee, which may have been tried too early. Only every other attempt follows
-// such a hint, so two stores that name each other cannot trap the request.
+// noteHint remembers a leader hint that did not change the routes. During a leader transfer the hint names the
+// transferee, which the request may have tried too early. Only every second attempt follows such a hint, so two
+// stores that name each other cannot trap the request.
 func (a *Attempts) noteHint(c *Config, leader ident.StoreID) {
 	if !a.followedHint && leader != a.Store && slices.Contains(a.Route.Stores, leader) && c.Reachable(leader) {
 		a.hinted = leader
 	}
 }
 
-// AfterLoss decides after an attempt that may have arrived, and got no response.
+// AfterLoss decides what to do after an attempt that may have reached the store, but got no response.
 func (a *Attempts) AfterLoss(c *Config, why *kvpb.ErrorDetail, age time.Duration) Decision {
 	a.LastErr = why
 	if a.write {

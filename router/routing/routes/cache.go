@@ -28,17 +28,17 @@ type Source interface {
 type Cache struct {
 	table atomic.Pointer[Table] // nil until the first full update
 
-	// mu serializes writers, so no update is lost between load and store.
+	// mu serializes writers, so that no update is lost between reading the table and replacing it.
 	mu sync.Mutex
-	// reject is why the last update was not taken, nil if it was.
+	// reject is why the last update was rejected, or nil if that update was applied.
 	reject error
 }
 
 // Table returns the current table, or nil before the first update.
 func (c *Cache) Table() *Table { return c.table.Load() }
 
-// Cluster is the cluster of the first table and of all later ones. It is zero
-// while there is no table.
+// Cluster returns the ID of the cluster, which is the same in all route tables. It returns zero while there is no
+// table.
 func (c *Cache) Cluster() ident.ClusterID {
 	if t := c.Table(); t != nil {
 		return t.Cluster
@@ -66,8 +66,8 @@ func (c *Cache) Watch(ctx context.Context, from Source, learned func(*Table), lo
 	}
 }
 
-// watchOnce returns when the source fails or sends an invalid update. The next watch starts
-// with a full table.
+// watchOnce applies updates until the source fails or sends an invalid update. The next call starts with a full
+// table.
 func (c *Cache) watchOnce(ctx context.Context, from Source, learned func(*Table), pause backoff.BackOff) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -104,8 +104,8 @@ func (c *Cache) Apply(u *pdpb.RouteUpdate) error {
 	return nil
 }
 
-// Hint applies a store's leader hint if it is newer than the route. It reports whether the
-// leader changed.
+// Hint applies a store's leader hint if the hint is newer than the cached route. It reports whether the leader
+// changed.
 func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 	if hint.GetStore() == 0 {
 		return false
@@ -170,7 +170,7 @@ func (c *Cache) amend(shard ident.ShardID, change func(*Route) bool) bool {
 	return next.Leader != old.Leader
 }
 
-// Ready is nil once there are routes; before that it says what is missing.
+// Ready returns nil once there are routes. Until then it returns an error that says what is missing.
 func (c *Cache) Ready(from Source) error {
 	if c.Table() != nil {
 		return nil

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Split replaces a shard by the successors that a store has named, all at once (S19). It does
-// nothing if the table lacks the shard or has a later version of it. It returns an error if the
-// successors do not divide the shard's range among them.
+// Split replaces a shard by the successors that a store has named, all at once (S19). It does nothing if the table
+// lacks the shard or has a later version of the shard. It returns an error if the successors do not divide the
+// shard's range among them.
 func (c *Cache) Split(shard ident.ShardID, successors []*kvpb.Successor) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,11 +51,11 @@ func (t *Table) split(parent *Route, successors []*kvpb.Successor) (*Table, erro
 	return &next, next.setRoutes(t.merge(children))
 }
 
-// merge returns the table's routes with the offered ones in place of those that they overlap.
+// merge returns the table's routes, in which each offered route replaces the cached routes that it overlaps.
 //
-// It ignores an offered route if the table has one that supersedes it for any of its hashes. Stores
-// name the children of a split before the placement driver knows of its end, so even a full table
-// can be outdated (S19).
+// An offered route is ignored if a cached route supersedes it for any hash. Stores name the children of a split
+// before the placement driver knows that the split has ended, so even a full table from the driver can be outdated
+// (S19).
 func (t *Table) merge(offered []*Route) []*Route {
 	var routes []*Route
 	replaced := map[*Route]bool{}
@@ -77,10 +77,12 @@ func (t *Table) merge(offered []*Route) []*Route {
 	return routes
 }
 
-// supersedes reports whether r is newer than the overlapping route other. A higher range version is not enough
-// between different shards: r also needs a higher generation. Children begin one generation above their parent,
-// and a parent whose split is complete is never recovered. So if a parent has reached its children's generation,
-// the split was undone, even if a rebuilt placement driver has not raised the parent's range version.
+// supersedes reports whether r is newer than the given route, which overlaps r. A higher range version is not enough
+// between different shards: r also needs a higher generation.
+//
+// Children begin one generation above their parent, and a parent whose split is complete is never recovered. So if a
+// parent has reached its children's generation, the split was undone, even if a rebuilt placement driver has not
+// raised the parent's range version.
 func (r *Route) supersedes(other *Route) bool {
 	return r.Epoch.Version > other.Epoch.Version && (r.Shard == other.Shard || r.Epoch.Generation > other.Epoch.Generation)
 }

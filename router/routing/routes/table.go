@@ -21,11 +21,11 @@ type Table struct {
 	Cluster ident.ClusterID
 	PDs     []string
 	Routers []*pdpb.RouterReport
-	// BackupID is passed on to tools; see pdpb.DiscoverResponse.
+	// BackupID, if not zero, names the cluster in backups. The router passes it on to tools in pdpb.DiscoverResponse.
 	BackupID uint64
 
 	cover     *partition.Table
-	routes    []*Route // sorted by hash, with the same indexes as cover
+	routes    []*Route // sorted by hash, with the same indexes as the field cover
 	positions map[ident.ShardID]int
 	addrs     map[ident.StoreID]string
 }
@@ -42,7 +42,7 @@ type Route struct {
 	// Leader is zero if unknown.
 	Leader ident.StoreID
 	Term   uint64
-	// Leaderless is set if requests have looked for a leader in vain, and none has found one since.
+	// Leaderless is set if requests have looked for a leader without success, and no leader has been found since.
 	Leaderless bool
 }
 
@@ -52,7 +52,7 @@ func (t *Table) Find(key []byte) *Route { return t.FindHash(partition.Of(key)) }
 // FindHash returns the route of a hash.
 func (t *Table) FindHash(h partition.Hash) *Route { return t.routes[t.cover.Find(h)] }
 
-// Overlapping lists the routes that own a hash of a range, in order. Do not change it.
+// Overlapping lists the routes that own a hash of a range, in order. The caller must not change the slice.
 func (t *Table) Overlapping(r partition.Range) []*Route {
 	return t.routes[t.cover.Find(r.First) : t.cover.Find(r.Last)+1]
 }
@@ -66,17 +66,17 @@ func (t *Table) Shard(id ident.ShardID) *Route {
 	return t.routes[i]
 }
 
-// Routes lists all routes in the order of their ranges. Do not change it.
+// Routes lists all routes in the order of their ranges. The caller must not change the slice.
 func (t *Table) Routes() []*Route { return t.routes }
 
 // Addr is where a store listens, "" if that is not known.
 func (t *Table) Addr(store ident.StoreID) string { return t.addrs[store] }
 
-// Addrs says where every known store listens. Do not change it.
+// Addrs returns the address of every known store. The caller must not change the map.
 func (t *Table) Addrs() map[ident.StoreID]string { return t.addrs }
 
-// with returns the table after an update from the placement driver. The
-// receiver is nil at first.
+// with returns the table that results from an update from the placement driver. The receiver is nil for the first
+// update.
 func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	next := &Table{Version: u.Version, Learned: now, Cluster: ident.ClusterID(u.Cluster), PDs: u.Pds, Routers: u.Routers, BackupID: u.BackupId}
 	if t != nil && t.Cluster.Conflicts(next.Cluster) {
@@ -102,7 +102,7 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	}
 	for _, s := range u.Stores {
 		if s.State == metapb.StoreState_STORE_STATE_REMOVED {
-			delete(next.addrs, ident.StoreID(s.Id)) // or the router would dial it for ever
+			delete(next.addrs, ident.StoreID(s.Id)) // otherwise the router would dial the store forever
 			continue
 		}
 		next.addrs[ident.StoreID(s.Id)] = s.Addr
@@ -121,7 +121,7 @@ func (t *Table) precedesRebuild(u *pdpb.RouteUpdate) bool {
 	return u.Full && u.Version.GetRevision()/ident.DriverTermJump > t.Version.GetRevision()/ident.DriverTermJump
 }
 
-// carryOver copies what a delta does not mention.
+// carryOver copies from the old table the fields that the update leaves out.
 func (t *Table) carryOver(old *Table, u *pdpb.RouteUpdate) {
 	if t.Cluster == 0 {
 		t.Cluster = old.Cluster
@@ -192,7 +192,7 @@ func newRoute(r *pdpb.Route, old *Route) *Route {
 			next.Stores = append(next.Stores, ident.StoreID(p.Store))
 		}
 	}
-	// A hint may be newer than the placement driver's update.
+	// The cached leader may come from a store's hint that is newer than the placement driver's update.
 	if old != nil && !newer(next.Epoch.Generation, next.Term, next.Leader, old) {
 		next.Leader, next.Term = old.Leader, old.Term
 		next.Leaderless = old.Leaderless
@@ -223,7 +223,8 @@ func (r *Route) Candidate(failedAttempts int) ident.StoreID {
 	return r.Stores[(first+failedAttempts)%len(r.Stores)]
 }
 
-// SameLeader reports whether other, which may be nil, has the same view of the leader.
+// SameLeader reports whether the given route names the same shard, generation, term and leader as r. The argument may
+// be nil.
 func (r *Route) SameLeader(other *Route) bool {
 	return other != nil && r.Shard == other.Shard && r.Leader == other.Leader && r.Term == other.Term &&
 		r.Epoch.Generation == other.Epoch.Generation

@@ -12,26 +12,27 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// attempt is one run of the protocol over shards (X2), under one ID.
+// attempt is one run of the commit protocol over several shards (X2), under one ID. The home is the shard that
+// decides whether the attempt commits.
 //
 //	preparing ──all prepared──> deciding ──the home's decision──> finishing
 //	    │                        │    └─no response─> asking ──decision──^
 //	    └─a part is refused──────┴─refused: no effect────────────────────^
 //
-// The parts are committed only by a decision of the home. They are dropped by such a decision, or
-// if no TxnDecide can reach the home's log: none was sent, or each try was refused. While neither is
-// known they stay prepared, even if the router has to give up. A Resolver then ends them.
+// The parts in the other shards are committed only by a decision of the home. They are dropped by such a decision, or
+// if no TxnDecide can reach the home's log, because none was sent or each try was refused. In any other case the
+// parts stay prepared, even if the router has to give up. A Resolver ends them later.
 type attempt struct {
 	id       *kvpb.TxnAttempt
 	division *write.Division
 	home     parts.Pin
 	others   []participant
 	stage    stage
-	// thenBytes and elseBytes count the values that the prepared parts return.
+	// thenBytes and elseBytes are the sizes of the values that the prepared parts return for each branch.
 	thenBytes, elseBytes int
 
-	// decide is the TxnDecide. If its outcome is unknown, ask is the latest TxnAbort, whose response shows that
-	// outcome.
+	// decide is the TxnDecide request. If its outcome is unknown, the field ask is the latest TxnAbort request, whose
+	// response shows that outcome.
 	decide, ask *Step
 	askAt       time.Time // when to send the next TxnAbort, if a.ask is nil
 	lastAsk     bool      // lastAsk is set if the client already has its result. A failed TxnAbort is then not repeated.
@@ -42,7 +43,7 @@ type attempt struct {
 	background bool
 }
 
-// participant is the transaction's part in a shard other than its home shard.
+// participant is the transaction's part in a shard other than the home shard, which decides on the commit.
 type participant struct {
 	*write.Part
 	prepare, finish *Step
@@ -130,9 +131,9 @@ func (a *attempt) accept(p participant) {
 	a.elseBytes = limitValues(p.Prepared.ElseBranch, a.elseBytes)
 }
 
-// limitValues returns sum plus the size of the values that one shard has returned for a branch. Once the total
-// exceeds the limit it drops the values, because the home shard will refuse that branch anyway. So the router's
-// memory does not grow with the number of shards.
+// limitValues adds the size of the values that one shard has returned for a branch to the given sum, and returns the
+// total. If the total exceeds command.MaxTxnReturned, the values are dropped, because the home shard will refuse that
+// branch anyway. So the router's memory does not grow with the number of shards.
 func limitValues(b *kvpb.TxnBranch, sum int) int {
 	for _, r := range b.GetResults() {
 		sum += len(r.Previous.GetValue())
@@ -197,7 +198,7 @@ func (a *attempt) askHome(t *Txn) bool {
 	return true
 }
 
-// unknown is the error for a TxnDecide whose fate the router could not learn.
+// unknown returns the error for a TxnDecide whose outcome the router could not learn.
 func (a *attempt) unknown() *kvpb.ErrorDetail {
 	cause := a.decide.err
 	d := kvpb.Detail(cause.Reason, "%s; the transaction has taken effect as a whole or not at all: read its keys to find out", cause.Message)
@@ -237,7 +238,8 @@ func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	}
 }
 
-// awaitsVersions reports whether the result needs the responses to TxnFinish.
+// awaitsVersions reports whether the client's result must wait for the responses to TxnFinish, which carry the
+// versions of the writes.
 func (a *attempt) awaitsVersions(t *Txn) bool {
 	if !a.decision.Committed || t.call.NoVersions || t.call.Quiet {
 		return false
@@ -301,8 +303,8 @@ func (a *attempt) finish(t *Txn) bool {
 	return ended
 }
 
-// end runs once every TxnFinish has ended. It gives the client its result, if that has waited for the versions
-// of the writes. Parts that could not be finished are left to a Resolver.
+// end runs once every TxnFinish has ended. If the client's result was waiting for the versions of the writes, end
+// sets that result now. Parts that could not be finished are left to a Resolver.
 func (a *attempt) end(t *Txn) {
 	finished := true
 	for _, p := range a.others {
@@ -311,7 +313,7 @@ func (a *attempt) end(t *Txn) {
 			a.noteLock(t, p.prepare.err.GetLock())
 		case p.finish.succeeded():
 			p.Finished = p.finish.response.GetTxnFinish()
-		case p.finish.Deadline.Equal(t.call.Deadline): // the client's deadline cut it short, so try again
+		case p.finish.Deadline.Equal(t.call.Deadline): // The client's deadline cut the TxnFinish short, so send it again.
 			finished = false
 			t.send(&Step{Request: p.finish.Request, Hash: p.Hash, Deadline: t.limit()})
 		default:
@@ -321,7 +323,9 @@ func (a *attempt) end(t *Txn) {
 	if !a.decision.GetCommitted() {
 		return
 	}
-	if finished { // the home must keep its decision until every part has applied it (X8)
+	// The home shard must keep its decision until every other shard of the transaction has applied that decision
+	// (X8).
+	if finished {
 		t.work.Forget = a.id
 	}
 	if !t.answered && t.writes() {

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// Config configures a Coordinator. Safety depends on none of its times.
+// Config configures a Coordinator. Safety depends on none of its durations.
 type Config struct {
-	// Limit bounds an attempt (X1), and each step that cleans up. Default 5 s.
+	// Limit bounds the duration of an attempt (X1), and of each request that cleans up after an attempt. The default
+	// is 5 s.
 	Limit time.Duration
 	// FirstPause is the wait after the first abort. It doubles with each further abort, up to MaxPause. Default
 	// 1 ms and 50 ms.
@@ -17,8 +18,8 @@ type Config struct {
 	// Unavailable is how long the router remembers that a shard's feature level is too low for transactions over
 	// shards (X13). Default 1 s.
 	Unavailable time.Duration
-	// Random is the source of IDs and pauses. It is required, and must be safe for the Coordinator's
-	// callers.
+	// Random is the source of attempt IDs and of the jitter in pauses. It is required. If the Coordinator is used
+	// concurrently, Random must be safe for concurrent use.
 	Random func() uint64
 }
 
@@ -33,9 +34,9 @@ func (c Config) withDefaults() Config {
 
 // For attempt.go.
 const (
-	// maxBackgroundBytes is the size of the largest transaction whose TxnFinish responses the stores may delay.
-	// A transaction holds its memory in the router until they arrive, and other requests may be waiting for the
-	// memory of a larger one.
+	// maxBackgroundBytes is the size of the largest transaction whose TxnFinish responses the stores may delay. A
+	// transaction holds its memory in the router until those responses arrive. Other requests may be waiting for the
+	// memory of a larger transaction.
 	maxBackgroundBytes = 64 << 10
 )
 

@@ -59,8 +59,8 @@ func (c *Coordinator) syncClock(a *kvpb.TxnAttempt, storeMs uint64, now time.Tim
 	return true
 }
 
-// pause returns how long to wait after a number of earlier pauses. It is random, so that two
-// transactions that have aborted each other do not meet again.
+// pause returns how long to wait before a retry, given the number of earlier pauses. The duration is random, so that
+// two transactions that have aborted each other do not collide again.
 func (c *Coordinator) pause(before int) time.Duration {
 	return backoff.Delay(c.config.FirstPause, c.config.MaxPause, before, c.config.Random())
 }

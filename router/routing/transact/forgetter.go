@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Forgetter collects the commits whose parts are all finished, so that one log entry deletes many
-// decisions (X2). The zero value is ready for use.
+// Forgetter collects the committed transactions that all their shards have applied. Their stored decisions can be
+// deleted, and collecting them lets one log entry delete many decisions (X2). The zero value is ready for use.
 type Forgetter struct{ attempts []*kvpb.TxnAttempt }
 
 // Add queues a commit that a machine has returned in Work.Forget.
@@ -20,8 +20,8 @@ func (f *Forgetter) Add(a *kvpb.TxnAttempt) { f.attempts = append(f.attempts, a)
 // Len counts the commits since the last Flush.
 func (f *Forgetter) Len() int { return len(f.attempts) }
 
-// Flush returns a TxnForget for each home shard. Their responses do not matter: if one fails, the shard later
-// lists the decision as abandoned, and a router forgets it then (X9).
+// Flush returns a TxnForget for each shard that stores decisions of the queued commits. The responses do not matter.
+// If a request fails, the shard later lists its decisions as abandoned, and a router sends another TxnForget (X9).
 func (f *Forgetter) Flush(deadline time.Time, table *routes.Table) (steps []*Step) {
 	open := map[*routes.Route]*kvpb.TxnForgetRequest{}
 	for _, a := range f.attempts {

@@ -53,8 +53,8 @@ func (w leaderWait) advance(t *Txn) bool {
 	return true
 }
 
-// givesUpAt fails the transaction if it has the option FailFast and the shard has no leader, and reports whether
-// it did. It must be called only while no attempt can still commit.
+// givesUpAt fails the transaction and returns true if the option FailFast is set and the given shard has no leader.
+// It must be called only while no attempt can still commit.
 func (t *Txn) givesUpAt(shard ident.ShardID) bool {
 	if route := t.table.Shard(shard); !t.call.FailFast || t.doubt != nil || route == nil || !route.Leaderless {
 		return false

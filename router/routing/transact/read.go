@@ -13,24 +13,25 @@ import (
 
 // read runs a transaction that cannot write, without a log entry or a lock (X12).
 //
-// It fetches the keys from all shards. Once all have answered, it fetches them again without their
-// values. If no key has changed between its two fetches, all values held together when the first
-// round ended, and the router evaluates the transaction on them. The reply of an op counts as
-// a value: the version of a collection's head stands for all its elements (C6).
+// In a first round, it fetches the keys from all shards. Once all shards have answered, a second round fetches the
+// keys again, without their values. If no key has changed between its two fetches, all values were current at the
+// moment when the first round ended. The router then evaluates the transaction on those values. The reply of an op on
+// a collection counts as a value, because the version of the collection's key covers all its elements (C6).
 type read struct {
 	txn     *kvpb.TxnRequest
 	items   map[item]position
 	fetches []*fetch
-	resized bool // the first round was repeated with room for the values
-	second  bool // the second round is sent
-	// unconfirmed says that the records of the first round may be outdated (X23).
+	resized bool // the first round of fetches was repeated with a higher size limit for values
+	second  bool // the second round of fetches has been sent
+	// unconfirmed says that the records from the first round of fetches may be outdated (X23).
 	unconfirmed bool
 }
 
 func (t *Txn) beginRead() phase {
 	r := newRead(t.call.Request.GetTxn(), t.table)
 	t.result.Shards = len(r.fetches)
-	if slices.ContainsFunc(r.fetches, func(f *fetch) bool { return len(f.keys) > command.MaxTxnKeys }) { // many ops on few keys
+	// A key is fetched once for each distinct op on it, so many ops on few keys can exceed this limit.
+	if slices.ContainsFunc(r.fetches, func(f *fetch) bool { return len(f.keys) > command.MaxTxnKeys }) {
 		t.failedReads = maxReads
 		return nil
 	}
@@ -40,7 +41,8 @@ func (t *Txn) beginRead() phase {
 			return nil
 		}
 	}
-	// The shards share the limit of a response, so that the router's memory does not grow with their number.
+	// The size limit of the response is divided among the shards, so that the router's memory does not grow with
+	// their number.
 	share := max(minFetchBytes, command.MaxTxnReturned/len(r.fetches))
 	r.unconfirmed = r.needsSecondRound() && t.failedReads == 0
 	for _, f := range r.fetches {
@@ -109,7 +111,8 @@ func (r *read) handleFailure(t *Txn, s *Step) {
 	}
 }
 
-// fail ends the transaction, unless outdated records may have caused the error. It then reads again (X23).
+// fail ends the transaction with an error. But if outdated records may have caused the error, the transaction reads
+// again instead (X23).
 func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
 	if r.unconfirmed && why.Reason == kvpb.Reason_REASON_TOO_LARGE {
 		t.failedReads++
@@ -118,7 +121,7 @@ func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
 	t.fail(why)
 }
 
-// handleFirstRound acts on the responses of the first round, and reports whether the read is over.
+// handleFirstRound acts on the responses to the first fetch from each shard, and reports whether the read is over.
 func (r *read) handleFirstRound(t *Txn) bool {
 	for _, f := range r.fetches {
 		f.first = f.step.response.GetFetch()
@@ -141,7 +144,8 @@ func (r *read) handleFirstRound(t *Txn) bool {
 	return false
 }
 
-// lacksHead reports whether a get wants the head of a collection, which only a shard's log returns.
+// lacksHead reports whether a get asks for the head of a collection, which is the record under the collection's own
+// key. A fetch does not return the head; only a command in the shard's log does.
 func (r *read) lacksHead() bool {
 	lacks := func(op *kvpb.TxnOp) bool {
 		get := op.GetGet()
@@ -150,9 +154,9 @@ func (r *read) lacksHead() bool {
 	return slices.ContainsFunc(r.txn.ThenOps, lacks) || slices.ContainsFunc(r.txn.ElseOps, lacks)
 }
 
-// resize fetches again from the shards whose values exceeded their share of the response. It returns false if
-// the values cannot fit. The transaction then fails, or runs with locks, where shards evaluate it themselves and
-// return only the values that it needs.
+// resize fetches again from the shards whose values exceeded their share of the response. It returns false if the
+// values cannot fit. In that case the transaction fails, or runs with locks. With locks, the shards evaluate the
+// transaction themselves, and return only the values that are needed.
 func (r *read) resize(t *Txn) bool {
 	var total uint64
 	for _, f := range r.fetches {
@@ -214,7 +218,7 @@ func (f *fetch) hasChanged(table *routes.Table) bool {
 	return false
 }
 
-// answer evaluates the transaction on the records of the first round.
+// answer evaluates the transaction on the records from the first fetch of each key, and sets the result.
 func (r *read) answer(t *Txn) {
 	got, branch := &kvpb.TxnResponse{Succeeded: true, Applied: true}, r.txn.ThenOps
 	var failedHash partition.Hash

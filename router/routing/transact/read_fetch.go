@@ -15,10 +15,11 @@ type fetch struct {
 	ops    [][]byte // nil if no key has an op; otherwise one element for each key
 	values bool     // the value of at least one key is needed
 	first  *kvpb.FetchResponse
-	step   *Step // of the current round
+	step   *Step // the latest request to the shard
 }
 
-// item is a key, with the op that is run on it, if any. A key has a record for each of its items.
+// item is a key, together with the op that is run on the key, if any. A fetch returns a separate record for each
+// item.
 type item struct{ key, op string }
 
 // position locates an item in the fetches.
@@ -47,8 +48,9 @@ func (f *fetch) lacksValues() bool {
 	return f.values && slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.Length > uint64(len(got.Value)) })
 }
 
-// knownVersion returns the shard's version at the first fetch, with which the store can answer the second one as
-// unchanged. It returns zero if a record has an expiry, because that record can vanish without a write.
+// knownVersion returns the shard's version at the first fetch. With that version, the store can answer the second
+// fetch with "unchanged". The result is zero if a record has an expiry, because that record can vanish without a
+// write.
 func (f *fetch) knownVersion() uint64 {
 	if slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.ExpiryMs != 0 }) {
 		return 0

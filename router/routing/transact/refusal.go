@@ -10,7 +10,7 @@ const (
 	NotRefused Refusal = iota
 	// LockedOut means that the request gave up because other transactions held locks on its keys (X18).
 	LockedOut
-	// ResultNotKept means that a shard could not keep its result for a retry (C12).
+	// ResultNotKept means that a shard could not store the request's result, which a retry would need (C12).
 	ResultNotKept
 	// Unavailable means that a shard's feature level is too low for transactions over arbitrary keys (X13).
 	Unavailable

@@ -21,7 +21,8 @@ import (
 type Resolver struct {
 	machine
 	id *kvpb.TxnAttempt
-	// hashes locate the parts to finish, unless the Resolver is to finish all.
+	// hashes holds a hash in each shard whose part is to be finished. If the field all is set, the hashes come from
+	// the home shard's decision.
 	hashes []uint32
 	all    bool
 
@@ -37,8 +38,9 @@ func (c *Coordinator) Resolve(lock *kvpb.TxnLock) *Resolver {
 	return &Resolver{machine: machine{coordinator: c}, id: lock.Attempt, hashes: []uint32{lock.Hash}}
 }
 
-// Adopt returns a Resolver for a transaction that a store has listed as abandoned. Even if the list shows it as
-// committed, the Resolver first asks the home shard, because only a response proves that the commit is durable (X22).
+// Adopt returns a Resolver for a transaction that a store has listed as abandoned. Even if the list shows the
+// transaction as committed, the Resolver first asks the home shard, because only a response proves that the commit is
+// durable (X22).
 func (c *Coordinator) Adopt(open *kvpb.OpenTxn) *Resolver {
 	return &Resolver{machine: machine{coordinator: c}, id: open.Attempt, hashes: open.Hashes, all: open.Committed}
 }
@@ -54,7 +56,9 @@ func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
 	}
 	if r.decision != nil && !r.resolved && !slices.ContainsFunc(r.finishes, func(s *Step) bool { return !s.succeeded() }) {
 		r.resolved = true
-		if r.all && len(r.finishes) > 0 { // the home may forget its decision once every part has applied it (X8)
+		// The home shard may forget its decision once every other shard of the transaction has applied that decision
+		// (X8).
+		if r.all && len(r.finishes) > 0 {
 			r.work.Forget = r.id
 		}
 	}
@@ -64,7 +68,7 @@ func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
 func (r *Resolver) finish(decision *kvpb.TxnDecision) {
 	r.decision = decision
 	if r.all {
-		r.hashes = decision.Participants // none if the commit has been forgotten meanwhile
+		r.hashes = decision.Participants // empty if the home shard has forgotten the commit meanwhile
 	}
 	for _, h := range r.hashes {
 		hash := partition.Hash(h)
@@ -72,5 +76,6 @@ func (r *Resolver) finish(decision *kvpb.TxnDecision) {
 	}
 }
 
-// Outcome reports, once the work is done, whether all steps succeeded and what the home decided.
+// Outcome reports whether all steps have succeeded, and whether the transaction has committed. It is valid once Next
+// has returned Work.Done.
 func (r *Resolver) Outcome() (resolved, committed bool) { return r.resolved, r.decision.GetCommitted() }

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// answer sets the result, unless it is already set. Unlike fail it ignores t.doubt, because a response from a
+// answer sets the result, unless a result is already set. Unlike t.fail it ignores t.doubt, because a response from a
 // shard's log is the true outcome.
 func (t *Txn) answer(r *kvpb.Response) {
 	if t.answered {
@@ -32,8 +32,8 @@ func (t *Txn) answer(r *kvpb.Response) {
 	t.work.Result = &t.result
 }
 
-// answerTxn is like answer, for the response to a Txn. If a comparison has failed, failedHash is the hash of its
-// key.
+// answerTxn is like t.answer, for the response to a Txn. If a comparison has failed, the argument failedHash is the
+// hash of the compared key.
 func (t *Txn) answerTxn(got *kvpb.TxnResponse, failedHash partition.Hash) {
 	t.answer(&kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: &kvpb.LargeTxnResponse{Txn: got, FailedHash: uint32(failedHash)}}})
 }
@@ -48,7 +48,7 @@ func (t *Txn) fail(d *kvpb.ErrorDetail) {
 	t.answer(kvpb.ErrorResponse(d))
 }
 
-// expire fails a transaction that has no time for another phase.
+// expire fails a transaction that was canceled, or has no time left for another try.
 func (t *Txn) expire() {
 	switch {
 	case t.canceled:
@@ -60,7 +60,7 @@ func (t *Txn) expire() {
 	}
 }
 
-// conflict handles an attempt that has met a lock.
+// conflict handles an attempt that has run into another transaction's lock.
 func (t *Txn) conflict(lock *kvpb.TxnLock) {
 	t.result.Conflicts++
 	t.result.Conflict = new(partition.Hash(lock.Hash))
@@ -81,7 +81,7 @@ func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && !request.HasOps(t.call.Request)
 }
 
-// unavailable ends a transaction that needs a higher level than a shard has (X13).
+// unavailable ends a transaction that needs a higher feature level than a shard has (X13).
 func (t *Txn) unavailable(shard ident.ShardID) {
 	d := t.refusalBelowLevel()
 	d.Message += fmt.Sprintf(", or wait until shard %v has feature level %d (miructl cluster level)", shard, level.Transactions)

@@ -15,19 +15,19 @@ type Machine interface {
 	Next(now time.Time, table *routes.Table) Work
 	// Answered ends a step with the store's response, or with the error of its last try.
 	Answered(*Step, *kvpb.Response)
-	// Moved ends a pinned step whose shard has been replaced. doubt is nil unless a try may have
-	// taken effect.
+	// Moved ends a step that was tied to a shard which has been replaced, as by a split. The argument doubt is nil
+	// unless a try may have taken effect.
 	Moved(s *Step, doubt *kvpb.ErrorDetail)
 }
 
 // Work is what the owner of a Machine must do, in the order of the fields.
 type Work struct {
-	// Resolve holds abandoned locks, for Coordinator.Resolve.
+	// Resolve holds abandoned locks. The owner must pass each lock to Coordinator.Resolve.
 	Resolve []*kvpb.TxnLock
 	Steps   []*Step
-	// Result is for the client. A Txn has exactly one, and further steps may follow it.
+	// Result is the result for the client. A Txn returns it exactly once, and may return further steps afterwards.
 	Result *Result
-	// Forget is a commit whose parts are all finished, for a Forgetter.
+	// Forget is a committed attempt that all its shards have applied. The owner must pass it to Forgetter.Add.
 	Forget *kvpb.TxnAttempt
 	// WakeAt is when a pause ends, or zero.
 	WakeAt time.Time
@@ -36,23 +36,24 @@ type Work struct {
 	Done    bool
 }
 
-// Step is one request to one shard. Its sender finds the leader, and retries as for any request:
-// a write with one sequence of a session, and never beyond the deadline.
+// Step is one request to one shard. Its sender finds the leader and retries, as for any other request. All tries of a
+// write carry the same sequence number of one session, and no try is made after the deadline.
 //
-// The machines rely on R36: a step ends with an error of the kind "refused" only if none of its
-// tries has taken effect or still can.
+// The machines rely on R36: a step ends with an error of the kind "refused" only if none of its tries has taken
+// effect or still can.
 type Step struct {
-	// Request has no target yet. If it writes and has no session, the sender numbers it in the sender's own
-	// session.
+	// Request is the request to send, without its field Target. If the request writes and has no session, the sender
+	// gives it a sequence number in the sender's own session.
 	Request *kvpb.Request
-	// Pin is the only shard that may get the request. If Pin is zero, the request goes to the shard that owns Hash.
+	// Pin is the only shard that may get the request. If Pin is zero, the request goes to the shard that owns the
+	// hash in the field Hash.
 	Pin      parts.Pin
 	Hash     partition.Hash
 	Deadline time.Time
 	// NoWait says that BUSY or a shard without a leader ends the step, because the transaction holds
 	// locks (X3).
 	NoWait bool
-	// FailFast says that a shard without a leader ends the step, unless it may have taken effect.
+	// FailFast says that the step fails if its shard has no leader, unless a try may have taken effect.
 	FailFast bool
 	// FirstTry may be set by the sender before Answered, if no earlier try can have taken effect.
 	FirstTry bool
@@ -80,7 +81,7 @@ type machine struct {
 	coordinator *Coordinator
 	inFlight    int
 
-	// Valid during Next.
+	// The following fields are valid only during a call of Next.
 	now   time.Time
 	table *routes.Table
 	work  Work

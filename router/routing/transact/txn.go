@@ -31,40 +31,42 @@ type Options struct {
 	// NoVersions makes the router respond as soon as the transaction has committed. The response then has no versions
 	// for the writes outside the home shard.
 	NoVersions bool
-	// Validate says that the caller has read the compared versions before the call. If they all still hold, they
-	// held together when the call began. A transaction with only comparisons then needs just one read of each
-	// shard.
+	// Validate says that the caller has read the compared versions before the call. If each version is still current
+	// when it is read again, all were current at the moment when the call began. With this option, a transaction that
+	// has only comparisons needs just one read of each shard.
 	Validate bool
-	// MaxAborts ends the transaction with BUSY once so many attempts have met a lock (X18). Zero means
-	// no limit but the deadline.
+	// MaxAborts ends the transaction with BUSY once this many attempts have run into a lock (X18). With zero, only
+	// the deadline limits the attempts.
 	MaxAborts int
-	// FailFast ends the transaction with NO_QUORUM as soon as one of its shards is known to have no
-	// leader, unless it may have taken effect (X26).
+	// FailFast ends the transaction with NO_QUORUM as soon as one of its shards is known to have no leader, unless
+	// the transaction may have taken effect (X26).
 	FailFast bool
-	// Until, if set, is the deadline that the caller asks of the router in place of the default one.
+	// Until, if set, replaces the router's default deadline.
 	Until time.Time
 	// CostlyFor, if set, names the user for whom the router makes this write, and says that the write is expected to
 	// take at least CostlyWork. The write is then throttled together with the user's other costly writes.
 	CostlyFor string
 }
 
-// CostlyWork is the least work (C11) of a costly write: about 15 ms.
+// CostlyWork is the amount of work, in the units that stores report (C11), from which a write counts as costly. That
+// much work takes about 15 ms.
 const CostlyWork = 1 << 20
 
 // Result is how a transaction has ended.
 type Result struct {
-	// Response is of the request's kind, or an error.
+	// Response is the response to the Txn or BatchWrite, or an error.
 	Response *kvpb.Response
-	// Unavailable says that a shard lacks the feature level, and that nothing has run (X13). Response
-	// is then the refusal that the transaction gets at that level.
+	// Unavailable says that a shard's feature level is too low for the transaction, and that nothing has run (X13).
+	// The field Response then holds the refusal that the transaction gets at the shard's level.
 	Unavailable bool
-	// Conflict is the hash of a comparison that failed, or of the lock that caused a BUSY. Otherwise
-	// it is nil.
+	// Conflict is the hash of the key whose comparison has failed, or the hash of the lock that has caused a BUSY.
+	// Otherwise it is nil.
 	Conflict *partition.Hash
 
 	// Shards is the number of shards that held the transaction's keys.
 	Shards int
-	// Attempts counts the runs of the protocol over shards, and Conflicts those that met a lock.
+	// Attempts counts the runs of the commit protocol over several shards. Conflicts counts the runs that ran into a
+	// lock.
 	Attempts, Conflicts int
 	// LockedRead says that the transaction only read, and had to take locks.
 	LockedRead bool
@@ -72,17 +74,17 @@ type Result struct {
 
 // Txn is one transaction, from its call until its last lock is released.
 //
-// It runs in phases, one at a time. Each is planned by the routes of its moment: a read of all
-// shards, a command in one shard, or an attempt over several. A phase either gives the result, or
-// leaves no effect that another phase could repeat. The next one follows after a pause.
+// It runs in phases, one at a time. Each phase is planned with the current routes, and is a read of all shards, a
+// command in one shard, or an attempt over several shards. A phase either gives the result, or leaves no effect that
+// another phase could repeat. The next phase follows after a pause.
 //
 // Invariants:
 //
-//   - Every request that can commit writes has the same sequence of one session, and goes to a shard
-//     that holds the home's hash or held it before a split. That shard applies one of them, and
-//     answers the others with its outcome (X10).
+//   - Every request that can commit writes has the same sequence number of one session. It goes to a shard that owns
+//     the transaction's home hash, or owned that hash before a split. That shard applies one of these requests, and
+//     answers the others with the stored outcome (X10).
 //   - The result is a refusal only if no such request has taken effect or still can.
-//   - The result comes by the deadline, because no step before it has a later one.
+//   - The result comes by the call's deadline, because no step before the result has a later deadline.
 type Txn struct {
 	machine
 	call    Call
@@ -222,7 +224,7 @@ func (t *Txn) stepDeadline() time.Time {
 	return t.limit()
 }
 
-// retry lets another phase follow after a pause, or fails if no time is left for one.
+// retry schedules another try of the transaction after a pause. It fails the transaction if no time is left.
 func (t *Txn) retry(why *kvpb.ErrorDetail) {
 	if t.answered || t.givesUpAt(ident.ShardID(why.Shard)) {
 		return

@@ -9,15 +9,15 @@ import (
 	"iter"
 )
 
-// Edit lists the new sequence as runs of kept and of inserted elements. Kept runs ascend and never
-// overlap. The zero value keeps everything.
+// Edit describes a changed sequence as runs of kept and of inserted elements. The kept runs are in the order of the
+// old sequence, and never overlap. The zero value keeps everything.
 type Edit struct {
 	Runs []Run
 	// Rest is a rank in the old sequence. All elements from there on are kept, and follow the runs.
 	Rest uint64
 }
 
-// Run is a stretch of the new sequence.
+// Run is a series of consecutive elements of the new sequence, which are either all kept or all inserted.
 type Run struct {
 	Inserted bool
 	// From is, for a kept run, the rank of its first element in the old sequence. For an inserted run it is zero, or
@@ -34,7 +34,7 @@ func Splice(at, removed, inserted uint64) Edit {
 	return e
 }
 
-// add appends a run, or extends the last one.
+// add appends a run, or extends the last run if r continues it.
 func (e *Edit) add(r Run) {
 	if r.Count == 0 {
 		return
@@ -49,7 +49,7 @@ func (e *Edit) add(r Run) {
 	e.Runs = append(e.Runs, r)
 }
 
-// after returns the From that the run would have without its first n elements.
+// after returns the value that r.From would have without the run's first n elements.
 func (r Run) after(n uint64) uint64 {
 	if r.Inserted && r.From == 0 {
 		return 0
@@ -57,12 +57,13 @@ func (r Run) after(n uint64) uint64 {
 	return r.From + n
 }
 
-// Then returns the edit that has the effect of e and then of next. It takes time in proportion to the
-// runs of both.
+// Then returns the edit that has the effect of applying e and then the argument. It takes time in proportion to the
+// number of runs in both edits.
 func (e Edit) Then(next Edit) Edit {
 	both := Edit{Runs: make([]Run, 0, len(e.Runs)+len(next.Runs))}
-	runs, start := e.Runs, uint64(0) // start is the rank of runs[0] after e
-	// keep adds the parts of e's runs that cover the ranks [from, to) of the sequence after e.
+	// The variable start is the rank at which runs[0] begins in the sequence that e produces.
+	runs, start := e.Runs, uint64(0)
+	// The function keep adds the parts of e's runs that cover the ranks [from, to) of the sequence that e produces.
 	keep := func(from, to uint64) {
 		for len(runs) > 0 && start < to {
 			r, end := runs[0], start+runs[0].Count
@@ -104,9 +105,9 @@ func (e Edit) Insertions() iter.Seq2[uint64, uint64] {
 	}
 }
 
-// Place gives the inserted elements consecutive numbers, and returns how many there are. first is the number to start
-// with, and must not be zero. Edit.Then preserves these numbers, so a caller can use them to find where it has stored
-// each element of a composed edit.
+// Place gives the inserted elements consecutive numbers, and returns how many there are. The argument is the number
+// to start with, and must not be zero. Edit.Then preserves these numbers, so a caller can use them to find where it
+// has stored each element of a composed edit.
 func (e Edit) Place(first uint64) (inserted uint64) {
 	for i := range e.Runs {
 		if r := &e.Runs[i]; r.Inserted {
@@ -184,7 +185,7 @@ func Parse(b []byte) (e Edit, err error) {
 // So it joins only neighbouring edits of a similar size, as a merge sort does.
 type Series struct{ pending []Edit }
 
-// Add appends the edit that follows all earlier ones.
+// Add appends an edit, which applies after all edits that were added before.
 func (s *Series) Add(e Edit) {
 	for n := len(s.pending); n > 0 && len(s.pending[n-1].Runs) <= 2*len(e.Runs); n-- {
 		e = s.pending[n-1].Then(e)

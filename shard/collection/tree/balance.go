@@ -6,7 +6,8 @@ const (
 	// entryBytes is the overhead that each entry adds to a node's size, besides its key and value. It accounts for
 	// encoded lengths and node numbers. It also bounds how many tiny entries fit into a node.
 	entryBytes = 8
-	// minSplitEntries leaves two entries in each half, so that long keys cannot make a tree deep.
+	// minSplitEntries is the fewest entries with which a node may split. Each half keeps at least two entries, so
+	// that long keys cannot make a tree deep.
 	minSplitEntries = 4
 )
 

@@ -2,8 +2,8 @@ package tree
 
 import "bytes"
 
-// Check reads every node of an unmodified tree, and passes each node's number to visit. It aborts the operation if a
-// count, a height or the order of keys is wrong.
+// Check reads every node of an unmodified tree, and passes each node's number to the callback. It aborts the
+// operation if a count, a height or the order of keys is wrong.
 func (t *Tree) Check(visit func(number uint64)) {
 	c := checker{tree: t, visit: visit, leafDepth: -1}
 	c.node(t.root, 0)
@@ -58,7 +58,8 @@ func (c *checker) number(number uint64) {
 	c.visit(number)
 }
 
-// order requires keys to rise. A key may equal the separator before it, and all keys of a list are empty.
+// order checks that keys are visited in ascending order. There are two exceptions: a key may equal the preceding
+// separator, and all keys of a list are empty.
 func (c *checker) order(key []byte, separates bool) {
 	order := bytes.Compare(key, c.last)
 	if order < 0 || order == 0 && len(key) > 0 && !c.lastSeparates {

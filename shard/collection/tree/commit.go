@@ -14,7 +14,7 @@ type Changes struct {
 	// Freed lists the nodes to delete. Their children have moved to other nodes, or are listed in Freed or Garbage
 	// too.
 	Freed []uint64
-	// Garbage nodes are unreachable, and so is everything below them.
+	// Garbage lists the roots of subtrees that have become unreachable.
 	Garbage []uint64
 }
 
@@ -49,13 +49,14 @@ func appendDirty(written []Node, parent *node) []Node {
 	return written
 }
 
-// valueBit is set in the numbers of large values.
+// valueBit is set in the number of a node that holds a large value.
 const valueBit = 1
 
-// IsValue reports whether a node is a large value. It has no children, so it can be deleted unread.
+// IsValue reports whether the node with this number holds a large value. Such a node has no children, so it can be
+// deleted without being read.
 func IsValue(number uint64) bool { return number&valueBit != 0 }
 
-// Children returns the numbers of the nodes to which a stored node points. It must not be a large value.
+// Children returns the numbers of the nodes to which a stored node points. The stored node must not be a large value.
 func Children(data []byte) ([]uint64, error) {
 	n, err := parseNode(data, nil)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 //	or if large  length of key, key, 16 << 1 | 1, first 16 bytes, node number, length of value
 //	large value  its bytes
 
-// appendNode copies each run of unchanged entries from the node's stored bytes.
+// appendNode encodes a node. It copies each series of unchanged entries from the node's stored bytes.
 func appendNode(b []byte, n *node) []byte {
 	b = appendFlagged(b, len(n.entries), n.inner)
 	var run span
@@ -55,7 +55,8 @@ func appendFlagged(b []byte, n int, flag bool) []byte {
 	return binary.AppendUvarint(b, v)
 }
 
-// encodedSize is usually enough room for appendNode.
+// encodedSize estimates the size of the encoded node. The estimate is usually large enough for the buffer of
+// appendNode.
 func (n *node) encodedSize() int {
 	size := entryBytes
 	for i := range n.entries {
@@ -112,8 +113,8 @@ func parseNode(data []byte, s *slab) (*node, error) {
 	return n, nil
 }
 
-// numberAt and bytesAt return the position after what they have read. After a failure it is beyond the
-// end of the data, where every read fails. Both are short enough to be inlined.
+// numberAt and bytesAt return the position after what they have read. After a failure that position is beyond the end
+// of the data, where every further read fails. Both functions are short enough to be inlined.
 func numberAt(data []byte, at int) (v uint64, next int) {
 	for shift := 0; at < len(data) && shift < 63; shift += 7 {
 		b := data[at]

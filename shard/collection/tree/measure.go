@@ -2,7 +2,8 @@ package tree
 
 // Contents describes the elements in one node.
 type Contents struct {
-	// Elements is zero for an inner node. Bytes adds up their keys and values, large ones included.
+	// Elements counts the node's elements, and is zero for an inner node. Bytes is the size of their keys and values,
+	// including large values that have separate nodes.
 	Elements, Bytes uint64
 	HasChildren     bool
 }

@@ -32,7 +32,7 @@ func (e Entry) Value() []byte {
 	return value
 }
 
-// Size is the length of the value. It takes no read.
+// Size returns the length of the value, without reading a node.
 func (e Entry) Size() int {
 	if e.held.number == 0 {
 		return len(e.held.value)
@@ -40,7 +40,7 @@ func (e Entry) Size() int {
 	return int(e.held.count)
 }
 
-// Prefix returns the value, or at least its first 16 bytes. It takes no read.
+// Prefix returns the value, or at least its first 16 bytes, without reading a node.
 func (e Entry) Prefix() []byte { return e.held.value }
 
 func (t *Tree) export(e *entry) Entry { return Entry{Key: e.key, tree: t, held: *e} }
@@ -115,7 +115,8 @@ type walk struct {
 	begun bool
 }
 
-// forward walks a node whose first element has the rank start. It returns false at the end of the loop.
+// forward walks a node in ascending order. The argument start is the rank of the node's first element. The result is
+// false once the whole walk is over.
 func (w *walk) forward(n *node, start uint64, yield func(Entry) bool) bool {
 	for i := range n.entries {
 		e := &n.entries[i]
@@ -136,7 +137,7 @@ func (w *walk) forward(n *node, start uint64, yield func(Entry) bool) bool {
 	return true
 }
 
-// backward walks a node whose elements have ranks below end.
+// backward walks a node in descending order. The argument end is the rank that follows the node's last element.
 func (w *walk) backward(n *node, end uint64, yield func(Entry) bool) bool {
 	for i := len(n.entries) - 1; i >= 0; i-- {
 		e := &n.entries[i]
@@ -186,8 +187,8 @@ func (n *node) childOfKey(key []byte) int {
 	return sort.Search(len(n.entries)-1, func(i int) bool { return bytes.Compare(n.entries[i+1].key, key) > 0 })
 }
 
-// childOfRank returns the index of the child that has a rank, and the rank within it. The rank after
-// the last element belongs to the last child.
+// childOfRank returns the index of the child that contains the given rank, and the rank within that child. The rank
+// after the last element belongs to the last child.
 func (n *node) childOfRank(rank uint64) (int, uint64) {
 	i := 0
 	for i < len(n.entries)-1 && rank >= n.entries[i].count {

@@ -7,14 +7,15 @@ type Splice struct {
 	Key []byte
 }
 
-// Track makes the tree list its changes for Splices. It adds nothing to Work, so no outcome depends on it.
+// Track makes the tree record its changes, which Splices returns. Recording adds nothing to Tree.Work, so it cannot
+// change the outcome of an operation.
 func (t *Tree) Track() { t.tracks = true }
 
 // Splices returns the changes since Track, in order.
 func (t *Tree) Splices() []Splice { return t.splices }
 
-// noteStore records the splice for a write. Call it before the write. It reads only nodes that the write reads
-// too.
+// noteStore records a write in t.splices, and must be called before the write. It reads only nodes that the write
+// reads too.
 func (t *Tree) noteStore(at place) {
 	rank, exists := at.rank, !at.insert
 	if at.byKey {

@@ -34,7 +34,8 @@ type Limits struct {
 	// InlineBytes is the size above which a value is stored in a node of its own. That happens only once the tree no
 	// longer fits in its root.
 	InlineBytes int
-	// Reads bounds the nodes that one Tree takes from Nodes. Work bounds its time and memory; see Tree.Work.
+	// Reads bounds the nodes that one operation reads. Work bounds the operation's time and memory, as Tree.Work
+	// measures them.
 	Reads, Work int
 }
 
@@ -77,13 +78,13 @@ type node struct {
 	inner   bool
 	entries []entry
 	data    []byte // the bytes from which the node was decoded
-	value   []byte // of a large value, which has no entries
-	stored  bool   // it was read from Nodes
+	value   []byte // the bytes of a large value; such a node has no entries
+	stored  bool   // the node was read from Tree.nodes
 	dirty   bool
 	grewAt  side // where the last insertion went
 }
 
-// side is an end of a node, or neither.
+// side says whether a position is at the front of a node, at the back, or inside.
 type side uint8
 
 const (
@@ -94,8 +95,8 @@ const (
 
 // entry is an element of a leaf, or a child of an inner node.
 type entry struct {
-	// For a child, key is a separator: it is at most the child's first key, and above all keys of the children
-	// before it. The first child has no key.
+	// In an inner node, the field key is a separator. It is at most the child's first key, and above all keys of the
+	// preceding children. The first child has no key.
 	key []byte
 	// value is the element's value. Of a large value it holds only the beginning.
 	value []byte
@@ -103,9 +104,9 @@ type entry struct {
 	number uint64
 	// count is the number of elements below the child, or the length of the large value.
 	count uint64
-	// child is set once the node with that number is in memory.
+	// child is the node that the field number refers to, once that node is in memory.
 	child *node
-	// at is the entry's place in the data of its node. It is zero for an entry that is new or changed.
+	// at locates the entry's encoding in node.data. It is zero for an entry that is new or changed.
 	at span
 }
 
@@ -121,10 +122,10 @@ func (e *entry) setCount(count uint64) {
 	e.at = span{}
 }
 
-// Work is counted in bytes. With these weights, no unit of work takes much more than 20 ns, unless it waits for
-// a disk. They decide which operations fail, so changing one needs a new feature level.
+// Work is counted in bytes. With these weights, no unit of work takes much more than 20 ns, unless it waits for a
+// disk. The weights decide which operations fail, so changing a weight needs a new feature level.
 const (
-	// entryWork is about the memory of a decoded entry that is kept.
+	// entryWork is charged for each decoded entry that stays in memory, and is about the size of such an entry.
 	entryWork = 72
 	// lookupWork and changeWork are charged for each lookup or change, plus the length of its key. They cover one
 	// descent through nodes that are already in memory.
@@ -132,8 +133,8 @@ const (
 	changeWork = 96
 )
 
-// Open starts an operation on the state that Commit has returned. An empty state is an empty tree.
-// The caller should Close it.
+// Open starts an operation on the state that Commit has returned. An empty state is an empty tree. The caller should
+// close the returned Tree.
 func Open(state []byte, nodes Nodes, limits *Limits) (*Tree, error) {
 	s := slabs.Get().(*slab)
 	numbered, root, err := parseState(state, s)
@@ -147,7 +148,7 @@ func Open(state []byte, nodes Nodes, limits *Limits) (*Tree, error) {
 // aborted is the value of the panic that ends an operation.
 type aborted struct{ err error }
 
-// Guard runs an operation. It returns the operation's error, or the one with which it was aborted.
+// Guard runs an operation. It returns the operation's error, or the error that was passed to Abort.
 func Guard(operation func() error) (err error) {
 	defer func() {
 		switch r := recover().(type) {

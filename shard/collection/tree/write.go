@@ -2,7 +2,7 @@ package tree
 
 import "slices"
 
-// Put sets the value of a key, and reports whether it had one.
+// Put sets the value of a key, and reports whether the key already existed.
 func (t *Tree) Put(key, value []byte) (replaced bool) {
 	return !t.store(place{byKey: true, key: key}, value)
 }
@@ -22,7 +22,7 @@ type place struct {
 	byKey  bool
 	key    []byte
 	rank   uint64
-	insert bool // at the rank, instead of replacing a value
+	insert bool // insert a new entry at the rank, instead of replacing a value
 }
 
 func (t *Tree) store(at place, value []byte) (inserted bool) {
@@ -128,7 +128,7 @@ func (t *Tree) remove(n *node, from, to uint64) {
 		n.entries = slices.Delete(n.entries, int(from), int(to))
 		return
 	}
-	shrunk := make([]int, 0, 2) // the children at the two ends
+	shrunk := make([]int, 0, 2) // the indexes of the children at the two ends of the removed range
 	kept := n.entries[:0]
 	start := uint64(0)
 	for _, e := range n.entries {

@@ -40,7 +40,8 @@ func redisLibrary() *lua.LTable {
 
 func (c call) errorTable(text string) lua.LValue { return c.tableOf("err", c.substring(text)) }
 
-// insist throws an error unless ok is true. The error is a table, as all errors of the redis library are.
+// insist throws an error unless the argument ok is true. The error is a table, as all errors of the redis library
+// are.
 func (c call) insist(ok bool, problem string) {
 	if !ok {
 		c.throw(c.errorTable("ERR " + problem))

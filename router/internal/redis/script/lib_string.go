@@ -27,7 +27,7 @@ func stringLibrary() *lua.LTable {
 	})
 }
 
-// absolute resolves a position that counts from the end.
+// absolute converts a negative position, which counts from the end of s, to a position that counts from the start.
 func absolute(s string, i int) int {
 	if i < 0 {
 		return max(len(s)+i+1, 0)
@@ -115,7 +115,7 @@ func stringFormat(c call) int {
 	}
 }
 
-// directive is a conversion of C's printf.
+// directive is a conversion specification of C's printf, such as "%5.2f".
 type directive struct {
 	flags, verb      string
 	width, precision int // precision is -1 if absent
@@ -139,7 +139,8 @@ func (c call) parseDirective(format string) (d directive, rest string) {
 	return d, rest[len(d.verb):]
 }
 
-// leadingInteger cuts the digits off the start of s. Its result stops growing at 2^40.
+// leadingInteger parses the digits at the start of s, and caps the number at 2^40. If s does not start with a digit,
+// the number is the argument absent.
 func leadingInteger(s string, absent int) (n int, rest string) {
 	for rest = s; rest != "" && inClass(rest[0], 'd'); rest = rest[1:] {
 		n = min(10*n+int(rest[0]-'0'), 1<<40)
@@ -225,7 +226,7 @@ func (c call) appendQuoted(buf []byte, s string) []byte {
 	return c.write(buf, `"`)
 }
 
-// searchStart returns the offset at which find and match begin.
+// searchStart returns the offset at which string.find and string.match begin to search.
 func (c call) searchStart(s string) int { return min(max(absolute(s, c.integerOr(3, 1))-1, 0), len(s)) }
 
 func stringFind(c call) int {
@@ -241,8 +242,8 @@ func stringFind(c call) int {
 	return c.results(lua.LNumber(m.start+1), lua.LNumber(m.end)) + m.pushCaptures(0)
 }
 
-// findPlain is string.find without patterns. It searches for a short prefix of part and then compares the rest,
-// which bounds the time between two calls of poll.
+// findPlain is string.find without patterns. It searches for a short prefix of the argument part, and then compares
+// the rest. That bounds the time between two calls of poll, which checks whether the script must stop.
 func (c call) findPlain(s, part string, from int) int {
 	for ; ; from++ {
 		c.poll()

@@ -21,14 +21,15 @@ func structLibrary() *lua.LTable {
 	return library(functions{"pack": structPack, "unpack": structUnpack, "size": structSize})
 }
 
-// structFormat reads the fields of a format, with the sizes of C on x86-64.
+// structFormat reads the fields of a format string of Lua's struct library. Types have the sizes that C has on
+// x86-64.
 type structFormat struct {
 	call
 	rest      string
 	order     byteOrder
 	alignment int
 
-	kind byte // of the current field
+	kind byte // the format letter of the current field
 	size int
 }
 
@@ -79,7 +80,7 @@ func (f *structFormat) count(absent int) (n int) {
 	return n
 }
 
-// padding returns how many bytes align the current field after offset.
+// padding returns how many bytes must be skipped at the given offset to align the current field.
 func (f *structFormat) padding(offset int) int {
 	if f.size == 0 || f.kind == 'c' {
 		return 0

@@ -114,7 +114,7 @@ func tableSort(c call) int {
 	return 0
 }
 
-// sorter sorts in place. The comparison may change the list meanwhile.
+// sorter sorts a Lua list in place. The script's comparison function may change the list during the sort.
 type sorter struct {
 	call
 	list *lua.LTable

@@ -19,12 +19,12 @@ const wideTimeouts = 6
 // most maxLargeRuns large runs at a time, and further runs wait.
 const (
 	freeRunBytes  = 64 << 10
-	maxSmallRuns  = 256 // as many as package scheduler starts
+	maxSmallRuns  = 256 // as many runs as package scheduler starts
 	smallRunBytes = 1 << 20
 	maxLargeRuns  = 4
 )
 
-// The work between two calls of Pace is counted in steps, which take about as long as an instruction.
+// The work between two calls of Pacer.Pace is counted in steps. A step takes about as long as a Lua instruction.
 const (
 	stepsPerPace = 1024
 	pollSteps    = 8
@@ -39,21 +39,21 @@ const MaxSourceBytes = 1 << 20
 const (
 	maxTokens    = 50_000
 	tokenBytes   = 1024 // the most memory that the parser needs for one token
-	maxConstants = 5000 // the compiler searches them linearly
-	maxFunctions = 1000 // each takes 18 KiB while it is compiled
+	maxConstants = 5000 // the compiler searches the constants linearly
+	maxFunctions = 1000 // each function takes 18 KiB while it is compiled
 	maxNesting   = 500
 
 	smallSourceBytes = 8 << 10
 )
 
-// The stacks of a run.
+// These limits apply to the Lua stacks of a running script.
 const (
-	maxCallDepth   = 1024 // of one thread; the frames are allocated at once
+	maxCallDepth   = 1024 // nested calls in one Lua thread; all frames are allocated at once
 	minStackSlots  = 256
 	maxStackSlots  = 1 << 16
 	maxPcallDepth  = 64
 	maxIdleThreads = 3
-	maxResults     = 8000 // of unpack and its like, as in Redis
+	maxResults     = 8000 // values that unpack and similar functions may return, as in Redis
 )
 
 // maxMetatableChain bounds how many metatables one access to a table follows.
@@ -62,7 +62,7 @@ const maxMetatableChain = 100
 // maxPackDepth is the depth from which cmsgpack packs tables as nil.
 const maxPackDepth = 16
 
-// The functions of the library redis.
+// These limits apply to the functions of the Lua library "redis".
 const (
 	logLinesPerSecond = 100
 	maxLogLineBytes   = 1024
@@ -71,10 +71,10 @@ const (
 	sharedArgBytes = 64
 )
 
-// The depth and size of what the libraries handle.
+// These limits bound the depth and size of the data that the Lua libraries handle.
 const (
-	maxCaptures     = 32   // of one pattern
-	maxMatchDepth   = 1000 // of the recursion that matches a pattern
-	maxDataDepth    = 1000 // of replies, JSON and MessagePack
-	maxIntegerBytes = 32   // of an integer in the library struct
+	maxCaptures     = 32   // captures in one pattern
+	maxMatchDepth   = 1000 // recursion depth while a pattern is matched
+	maxDataDepth    = 1000 // nesting depth of replies, JSON and MessagePack
+	maxIntegerBytes = 32   // size of an integer in the Lua library "struct"
 )

@@ -16,14 +16,15 @@ const (
 	hashBytes      = 640 // the maps of a table with any key outside its array
 	hashKeyBytes   = 160
 	functionBytes  = 64
-	blockBytes     = 256 // what a number keeps alive outside a table, see detach
+	blockBytes     = 256 // the block of memory that a number outside a table keeps alive (see detach)
 	upvalueBytes   = 64 + blockBytes
 	stackSlotBytes = slotBytes + blockBytes
 	threadBytes    = 96 * maxCallDepth
 )
 
-// memory tracks how many bytes a run holds. Go does not report what it frees, so the field used only grows. When it
-// passes measureAt, it is reset to the size of the values that are still reachable.
+// memory tracks how many bytes a run holds. Go does not report what it frees, so the count in the field used only
+// grows. When the count passes the field measureAt, the count is reset to the size of the values that are still
+// reachable.
 type memory struct {
 	used, measureAt int64
 	// scratch counts the bytes that were charged by Go functions which have not returned yet. Lua cannot reach those
@@ -39,7 +40,8 @@ func (s *state) charge(n int) {
 	s.account(n)
 }
 
-// account adds n bytes that are reachable or part of scratch, and enforces the limits.
+// account adds n bytes to the run's memory, and enforces the limits. The bytes must be reachable from Lua, or be
+// counted in s.scratch.
 func (s *state) account(n int) {
 	s.steps += n / bytesPerStep
 	s.poll()
@@ -121,7 +123,7 @@ func (s *state) reachableBytes() int64 {
 	return int64(m.bytes)
 }
 
-// marker adds up values, each once, like the mark phase of a garbage collector.
+// marker adds up the sizes of Lua values. It visits each value once, like the mark phase of a garbage collector.
 type marker struct {
 	bytes int
 	seen  map[any]bool
@@ -163,7 +165,7 @@ func (m *marker) scanTable(t *lua.LTable) {
 	}
 	t.ForEach(func(k, v lua.LValue) {
 		if text, ok := k.(lua.LString); ok {
-			m.mark(text) // may be another copy than the one in keys
+			m.mark(text) // This string may be a different copy from the one in the table's list of keys.
 		}
 		m.mark(v)
 	})
@@ -212,10 +214,10 @@ func privateField[T any](owner reflect.Type, name string) func(unsafe.Pointer) *
 
 func arrayOf(t *lua.LTable) []lua.LValue { return *arrayField(unsafe.Pointer(t)) }
 
-// keysOf returns the keys outside the array, including all that were ever deleted.
+// keysOf returns the keys outside a table's array part, including all keys that were ever deleted.
 func keysOf(t *lua.LTable) []lua.LValue { return *keysField(unsafe.Pointer(t)) }
 
-// positionsOf returns the index of each key in keysOf.
+// positionsOf returns the index of each key in the slice that keysOf returns.
 func positionsOf(t *lua.LTable) map[lua.LValue]int { return *positionsField(unsafe.Pointer(t)) }
 
 func stackOf(thread *lua.LState) *[]lua.LValue {

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	luaDigits   = 14 // of tostring and concatenation
-	exactDigits = 17 // of command arguments and double replies
+	luaDigits   = 14 // significant digits in the results of tostring and concatenation
+	exactDigits = 17 // significant digits in command arguments and double replies
 	spaces      = " \t\n\v\f\r"
-	// Integers below maxPlainInteger have at most luaDigits, so they are written in full.
+	// Integers below maxPlainInteger have at most luaDigits digits, so they are written without an exponent.
 	maxPlainInteger = 1e14
 )
 
@@ -42,7 +42,7 @@ func parseNumber(s string) (float64, bool) {
 		return n, true
 	}
 	s = strings.Trim(cString(s), spaces)
-	switch { // ParseFloat takes no sign here
+	switch { // strconv.ParseFloat accepts no sign before "nan"
 	case strings.EqualFold(s, "-nan"):
 		return math.Copysign(math.NaN(), -1), true
 	case strings.EqualFold(s, "+nan"):
@@ -55,7 +55,8 @@ func parseNumber(s string) (float64, bool) {
 	return n, (err == nil || errors.Is(err, strconv.ErrRange)) && !strings.Contains(s, "_")
 }
 
-// parseDigits reads the most common numbers: counts, lengths and times.
+// parseDigits parses a short string of decimal digits. That covers the most common numbers: counts, lengths and
+// times.
 func parseDigits[T string | []byte](s T) (n float64, ok bool) {
 	if len(s) == 0 || len(s) > luaDigits {
 		return 0, false
@@ -69,7 +70,7 @@ func parseDigits[T string | []byte](s T) (n float64, ok bool) {
 	return n, true
 }
 
-// truncate converts as C does on x86, whatever the platform.
+// truncate converts a float to an integer as C does on x86, whatever the platform.
 func truncate(n float64) int64 {
 	if n >= -1<<63 && n < 1<<63 {
 		return int64(n)
@@ -104,7 +105,7 @@ func toString(v lua.LValue) (string, bool) {
 	return "", false
 }
 
-// display is tostring without metamethods.
+// display formats a value as Lua's tostring does, but ignores metamethods.
 func display(v lua.LValue) string {
 	if s, ok := toString(v); ok {
 		return s

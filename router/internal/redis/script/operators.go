@@ -7,7 +7,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// operators are the functions that rewritten code calls. Scripts cannot name them.
+// operators are the Go functions that a script calls after the rewriter has changed its syntax tree. A script's
+// source cannot refer to them.
 var operators = library(functions{
 	"get":       func(c call) int { return c.results(c.index(c.Get(1), c.Get(2))) },
 	"set":       func(c call) int { c.assign(c.Get(1), c.Get(2), c.Get(3)); return 0 },
@@ -69,7 +70,8 @@ func (c call) assign(object, key, v lua.LValue) {
 	c.fail("loop in settable")
 }
 
-// scalarMetatable gives the errors of nil, booleans and numbers the wording of Lua.
+// scalarMetatable is the metatable of nil, booleans and numbers. It words the errors of invalid operations on those
+// values as Lua does.
 var scalarMetatable = library(functions{"__call": unfit("call"), "__unm": unfit("perform arithmetic on")})
 
 func unfit(verb string) func(call) int {
@@ -144,7 +146,7 @@ func concat(c call) int {
 	return 1
 }
 
-// lengthOperator ignores __len, as Lua 5.1 does for tables.
+// lengthOperator implements Lua's "#" operator. It ignores the metamethod __len, as Lua 5.1 does for tables.
 func lengthOperator(c call) int {
 	switch v := c.Get(1).(type) {
 	case lua.LString:
@@ -196,7 +198,7 @@ func construct(c call) int {
 		}
 	}
 	for ; len(keyed) > 0; keyed = keyed[2:] {
-		if i, ok := arrayIndex(keyed[0]); !ok || i > length { // positional fields win
+		if i, ok := arrayIndex(keyed[0]); !ok || i > length { // a positional field overrides a keyed one
 			c.rawSet(t, keyed[0], keyed[1])
 		}
 	}
@@ -216,7 +218,7 @@ func forNumber(c call) int {
 	return c.results(lua.LNumber(n))
 }
 
-// packVarargs builds the table arg that Lua 5.1 gives to variadic functions.
+// packVarargs builds the table named "arg" that Lua 5.1 gives to variadic functions.
 func packVarargs(c call) int {
 	t := c.newTable(c.GetTop())
 	for i := 1; i <= c.GetTop(); i++ {

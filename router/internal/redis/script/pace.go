@@ -1,9 +1,9 @@
 package script
 
-// Pacer shares the CPU among runs.
+// Pacer shares the CPU among running scripts.
 type Pacer interface {
-	// Pace is called after about every tenth of a millisecond of computing. It may wait, but not after
-	// stop or the run's context has ended. An error aborts the run.
+	// Pace is called after about every tenth of a millisecond of computing. It may wait, but must return once the
+	// channel stop is closed or the run's context has ended. An error aborts the run.
 	Pace(stop <-chan struct{}) error
 	// Blocked calls a function that waits for something other than the CPU.
 	Blocked(wait func())

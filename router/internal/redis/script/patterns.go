@@ -19,7 +19,7 @@ type matcher struct {
 	subject, pattern string
 	anchored         bool
 
-	start, end int // of the last match
+	start, end int // the offsets of the last match in the subject
 	captures   []capture
 }
 
@@ -42,8 +42,8 @@ func (m *matcher) search(from int) bool {
 	return false
 }
 
-// match reports whether p matches at offset i, and sets m.end if so. The steps
-// that consume text return the next offset, or -1.
+// match reports whether the pattern p matches at offset i, and sets m.end if so. Its helpers that consume text return
+// the next offset, or -1 for a mismatch.
 func (m *matcher) match(i int, p string, depth int) bool {
 	depth++
 	if depth > maxMatchDepth {
@@ -237,7 +237,8 @@ func inSet(b byte, set string) bool {
 	return found != negated
 }
 
-// inClass reports whether b matches %class. A capital letter negates.
+// inClass reports whether b is in a character class of Lua's patterns, such as 'd' for %d. A capital letter negates
+// the class.
 func inClass(b, class byte) bool {
 	const lower = 'a' - 'A'
 	letter := b|lower >= 'a' && b|lower <= 'z'
@@ -270,7 +271,7 @@ func inClass(b, class byte) bool {
 	return in == (class >= 'a')
 }
 
-// capture returns capture n. Without captures, the first is the whole match.
+// capture returns capture n. If the pattern has no captures, capture 0 is the whole match.
 func (m *matcher) capture(n int) lua.LValue {
 	switch {
 	case n == 0 && len(m.captures) == 0:

@@ -193,7 +193,8 @@ func appendLine(buf []byte, kind byte, text string) []byte {
 	return appendUnbroken(append(buf, kind), text)
 }
 
-// appendUnbroken replaces line breaks, with which a script could forge further replies.
+// appendUnbroken appends the text and a CRLF. It replaces line breaks in the text with spaces, because a script could
+// use them to forge further replies.
 func appendUnbroken(buf []byte, text string) []byte {
 	for _, b := range []byte(text) {
 		if b == '\r' || b == '\n' {

@@ -9,14 +9,15 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// operatorPrefix marks the string constants that link replaces. No script can guess it.
+// operatorPrefix marks the string constants that the function link replaces with operators. No script can guess the
+// prefix.
 var operatorPrefix = rand.Text()
 
-// rewriter changes a syntax tree so that it calls the operators. It also avoids
-// the forms that gopher-lua 1.1 compiles wrongly; each is named where it is
+// rewriter changes a script's syntax tree, so that the script calls the Go functions in the table operators. The
+// rewriter also avoids the constructs that gopher-lua 1.1 compiles wrongly. Each such construct is named where it is
 // handled, and has a line in testdata/same.txt.
 type rewriter struct {
-	locals    []string // in scope
+	locals    []string // the local variables that are in scope
 	depth     int
 	functions int
 	constants map[string]bool
@@ -108,7 +109,8 @@ func (r *rewriter) assign(s *ast.AssignStmt) ast.Stmt {
 	var operandNames, valueNames []string
 	var stores []ast.Stmt
 	for i, target := range s.Lhs {
-		name := strconv.Itoa(i) // no identifier starts with a digit
+		// This name cannot clash with the script's variables, because no Lua identifier starts with a digit.
+		name := strconv.Itoa(i)
 		valueNames = append(valueNames, name)
 		value := variable(line, name)
 		var store ast.Expr
@@ -157,7 +159,7 @@ func (r *rewriter) loop(s ast.Stmt) ast.Stmt {
 		s.Step = r.bound(s.Step, "step")
 		s.Stmts = r.block(s.Stmts, s.Name)
 	case *ast.GenericForStmt:
-		// The compiler sets all three control values only if they come from one call.
+		// The compiler sets all three control values of a "for ... in" loop only if they come from one call.
 		r.expressions(s.Exprs)
 		values := operator(line, "values", s.Exprs...)
 		values.AdjustRet = false
@@ -175,7 +177,8 @@ func (r *rewriter) loop(s ast.Stmt) ast.Stmt {
 	return scope(line, declare(line, []string{"0"}, at(line, capture)), s)
 }
 
-// bound converts a bound of a numeric for, which may be a string such as ARGV[1].
+// bound rewrites a bound of a numeric for loop, so that its value is converted to a number. The value may be a
+// string, such as ARGV[1].
 func (r *rewriter) bound(e ast.Expr, role string) ast.Expr {
 	switch e.(type) {
 	case nil:
@@ -267,7 +270,7 @@ func (r *rewriter) concat(e ast.Expr) ast.Expr {
 
 // table rewrites a table constructor into a call of the Go function construct.
 func (r *rewriter) table(e *ast.TableExpr) ast.Expr {
-	const maxArguments = 16 // each takes one of a function's 200 registers
+	const maxArguments = 16 // each argument takes one of a function's 200 registers
 	var layout strings.Builder
 	var values []ast.Expr
 	for _, f := range e.Fields {
@@ -310,10 +313,10 @@ func (r *rewriter) countFunction(line int) {
 	}
 }
 
-// fitRegisters passes a long list of values through a table. Each value would take a register, of
-// which a function has 200 here and 250 in Lua.
+// fitRegisters passes a long list of values through a table. Otherwise each value would take a register, and a
+// function has only 200 registers in gopher-lua, against 250 in Lua.
 func fitRegisters(values []ast.Expr) []ast.Expr {
-	const maxValues = 60 // a table is filled from 50 registers
+	const maxValues = 60 // filling a table itself takes 50 registers
 	if len(values) <= maxValues {
 		return values
 	}
@@ -323,7 +326,8 @@ func fitRegisters(values []ast.Expr) []ast.Expr {
 	return []ast.Expr{all}
 }
 
-// listOf returns a table that only an operator sees.
+// listOf returns a table constructor for the values. The table is passed only to an operator function, and the script
+// never sees it.
 func listOf(values []ast.Expr) ast.Expr {
 	list := at(values[0].Line(), &ast.TableExpr{})
 	for _, v := range values {

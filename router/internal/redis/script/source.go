@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// normalize returns a source that gopher-lua's lexer reads as Lua 5.1 reads the original. That lexer
-// knows fewer kinds of white space, takes "--[=" for a long comment, and wraps escapes above 255.
+// normalize rewrites a script, so that gopher-lua's lexer reads the result as Lua 5.1 reads the original.
+// gopher-lua's lexer knows fewer kinds of white space, takes "--[=" for a long comment, and wraps escapes above 255.
 // Lines keep their numbers. An unfinished string or comment is left for the lexer to report.
 func normalize(source string) string {
 	var out strings.Builder
@@ -36,7 +36,7 @@ func normalize(source string) string {
 	return out.String()
 }
 
-// quotedLength returns the length of the quoted string at start, and checks its escapes.
+// quotedLength returns the length of the quoted string that begins at source[start], and checks the string's escapes.
 func quotedLength(source string, start int) int {
 	for i := start + 1; i < len(source); i++ {
 		switch source[i] {

@@ -55,14 +55,14 @@ type run struct {
 	reply  []byte
 	memory
 
-	proto  int // set by redis.setresp
+	proto  int // the RESP version that redis.setresp has set
 	json   jsonOptions
-	seed   uint64 // of math.random
+	seed   uint64 // the state of math.random
 	seeded bool
 
-	steps    int // since the last Pace
+	steps    int // work done since the last call of Pacer.Pace
 	pcalls   int
-	throwing bool   // the error under way is from throw, not from the virtual machine
+	throwing bool   // the method throw raised the current error, and not the virtual machine
 	thrownAt string // source and line of the last error
 	aborted  error
 }
@@ -235,14 +235,14 @@ func position(thread *lua.LState, level int) string {
 	return fmt.Sprintf("%s:%d", frame.Source, frame.CurrentLine)
 }
 
-// abort ends the run. No pcall catches it.
+// abort ends the run with an error that no pcall can catch.
 func (s *state) abort(err error) {
 	s.aborted = err
 	unwind(lua.LNil)
 }
 
-// poll aborts a run that is out of time or killed. Every loop in Go whose length
-// the script chooses calls it, directly or through charge or grow.
+// poll aborts a run that is out of time or killed. Every Go loop whose length the script chooses must call poll,
+// directly or through the methods charge or grow.
 func (s *state) poll() {
 	s.step(pollSteps)
 	if err := s.interruption(); err != nil {

@@ -11,8 +11,8 @@ import (
 // field.
 var readOnly lua.LValue = lua.LFalse
 
-// sparseKey is a positive integer key beyond the end of a table's array.
-// gopher-lua would fill the gap, so that t[50000000] = 1 took 800 MB.
+// sparseKey is a positive integer key beyond the end of a table's array. For a plain number as key, gopher-lua would
+// extend the array up to the key, and t[50000000] = 1 would take 800 MB.
 type sparseKey int
 
 func (k sparseKey) String() string     { return lua.LNumber(k).String() }
@@ -85,7 +85,7 @@ func (c call) rawSet(t *lua.LTable, key, v lua.LValue) {
 	t.RawSetH(detach(key), v)
 }
 
-// setInArray sets an element of the array or the one after its end.
+// setInArray sets element i of a table's array part. The index may be one past the end, which extends the array.
 func (c call) setInArray(t *lua.LTable, i int, v lua.LValue) {
 	if i > len(arrayOf(t)) {
 		for ; v != lua.LNil; i++ {
@@ -141,7 +141,8 @@ func hadKey(t *lua.LTable, key lua.LValue) bool {
 	return had
 }
 
-// nextEntry is Lua's next: the array, then the other keys in order of insertion.
+// nextEntry implements Lua's function next. It visits the array part first, and then the other keys in order of
+// insertion.
 func nextEntry(t *lua.LTable, key lua.LValue) (k, v lua.LValue) {
 	if i, ok := arrayIndex(key); ok && i > len(arrayOf(t)) {
 		key = sparseKey(i)
@@ -162,8 +163,8 @@ func entries(t *lua.LTable) iter.Seq2[lua.LValue, lua.LValue] {
 	}
 }
 
-// shape counts the entries of a table. If all keys are positive integers, highest
-// is the largest of them, otherwise -1.
+// shape counts the entries of a table. The result highest is the largest key if all keys are positive integers, and
+// -1 otherwise.
 func shape(t *lua.LTable) (count, highest int) {
 	for k := range entries(t) {
 		count++

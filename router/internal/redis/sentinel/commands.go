@@ -11,18 +11,18 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// redisVersion is the release whose Sentinel the replies follow.
+// redisVersion is the release of Redis Sentinel whose replies this package imitates.
 const redisVersion = "7.4.0"
 
-// command is a row of the table.
+// command describes one command that Sentinel serves.
 type command struct {
-	minArgs, maxArgs int // with the name; a maximum of 0 means any number
+	minArgs, maxArgs int // both count the command's name; a maximum of 0 means no limit
 	run              func(c *conn, args [][]byte)
 	public           bool // runs without authentication
 	whileSubscribed  bool // also runs on a subscribed RESP2 connection
 }
 
-// newCommands returns the table. A subcommand's key is "command|subcommand".
+// newCommands returns the table of Sentinel's commands. A subcommand's key is "command|subcommand".
 func newCommands() map[string]command {
 	return map[string]command{
 		"auth":  {minArgs: 2, maxArgs: 3, run: runAuth, public: true},
@@ -65,7 +65,7 @@ func newCommands() map[string]command {
 		"sentinel|ckquorum":                {minArgs: 3, maxArgs: 3, run: ofMaster(writeQuorum)},
 		"sentinel|myid":                    {minArgs: 2, maxArgs: 2, run: runMyID},
 
-		// Valkey's names.
+		// Valkey says "primary" instead of "master".
 		"sentinel|get-primary-addr-by-name": {minArgs: 3, maxArgs: 3, run: runMasterAddr},
 		"sentinel|primaries":                {minArgs: 2, maxArgs: 2, run: runMasters},
 		"sentinel|primary":                  {minArgs: 3, maxArgs: 3, run: ofMaster(writeMaster)},
@@ -205,7 +205,8 @@ func runHello(c *conn, args [][]byte) {
 	w.Array(0)
 }
 
-// runIgnored accepts a setting that libraries send to every server, and that means nothing without keys.
+// runIgnored answers OK to a setting that client libraries send to every server, and that has no meaning for
+// Sentinel.
 func runIgnored(c *conn, _ [][]byte) { c.writer.OK() }
 
 func runQuit(c *conn, _ [][]byte) {

@@ -8,26 +8,26 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// DefaultName is the master's name in Redis's examples. It means the caller's own namespace.
+// DefaultName is the master's name in Redis's examples. Here the name stands for the client's own namespace.
 const DefaultName = "mymaster"
 
 const (
 	// refreshInterval bounds the delay of +switch-master after a router is known to be down.
 	refreshInterval = 100 * time.Millisecond
-	// maxViewAge is how long the master port trusts the last refreshed choice of masters. It is well below the 3 s of
-	// silence after which the other routers replace this router as master.
+	// maxViewAge is how long the router's master port trusts the choice of masters after the last refresh. This time
+	// is well below the 3 s of silence after which the other routers replace this router as master.
 	maxViewAge = time.Second
-	// maxHandover bounds the wait for a successor to accept its role, which takes two probes of 500 ms.
+	// maxHandover bounds the wait for a new master to accept its role. That takes two probes of 500 ms.
 	maxHandover = 1500 * time.Millisecond
 	// ioTimeout bounds a handshake, the wait for the rest of a command, and each write. Idle
 	// connections stay open.
 	ioTimeout = 30 * time.Second
-	// acceptPause follows a failure to accept, such as when all file descriptors are in use.
+	// acceptPause is the pause after a failure to accept a connection, such as when all file descriptors are in use.
 	acceptPause = 50 * time.Millisecond
 	// maxCommandBytes is large enough for a login with the longest password. It is below budget.FreeBytes, the size
 	// up to which a command needs no memory budget, so MaxClients alone bounds the memory.
 	maxCommandBytes = 8 << 10
-	// maxSubscriptions exceeds the number of events that Redis Sentinel has.
+	// maxSubscriptions bounds the subscriptions of a connection. Redis Sentinel has fewer kinds of events than this.
 	maxSubscriptions = 64
 	maxChannelBytes  = 128
 )
@@ -36,8 +36,9 @@ const (
 type Config struct {
 	// Self is this router.
 	Self Router
-	// Routers returns the routers that serve clients now, which may or may not include Self. It must not block. While
-	// current is false, the masters do not change, and clients that ask for a master wait.
+	// Routers returns the routers that serve clients now, which may or may not include this router. The function must
+	// not block. While its result current is false, the masters do not change, and clients that ask for a master
+	// wait.
 	Routers func() (serving []Report, current bool)
 	// AwaitRouters delays the first clients until the other routers are known.
 	AwaitRouters func()
@@ -45,7 +46,7 @@ type Config struct {
 	Guard *guard.Guard
 	// TLS, if set, encrypts the connections.
 	TLS *tls.Config
-	// NoPassword serves clients without credentials as if they were users of the root.
+	// NoPassword serves clients without credentials as if they were users of the root namespace.
 	NoPassword bool
 	// MaxClients bounds the connections. Further ones get an error and are closed.
 	MaxClients int

@@ -34,7 +34,7 @@ type conn struct {
 	quit               bool
 
 	woken, stopping atomic.Bool
-	done            chan struct{} // closed when serve has returned
+	done            chan struct{} // closed when the method serve has returned
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -110,13 +110,14 @@ func (c *conn) runBuffered() {
 	}
 }
 
-// await waits for input or for wake. It returns false if the connection has ended.
+// await waits for input or for a call of the method wake. It returns false if the connection has ended.
 func (c *conn) await() bool {
 	var deadline time.Time
 	if c.reader.Begun() {
 		deadline = time.Now().Add(ioTimeout)
 	}
-	// Set the deadline before checking c.woken. In the other order, it could overwrite the deadline that wake sets.
+	// Set the deadline before checking c.woken. In the other order, this call could overwrite the deadline that
+	// c.wake sets.
 	_ = c.net.SetReadDeadline(deadline)
 	if c.woken.Swap(false) {
 		return true

@@ -16,7 +16,7 @@ func runClientInfo(c *conn, _ [][]byte) {
 		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), c.name, len(c.channels), len(c.patterns), c.caller.Name(), c.writer.Proto))
 }
 
-// arities returns the number of words of each command. A negative one is a minimum, as in Redis.
+// arities returns the number of words of each command. A negative number stands for a minimum, as in Redis.
 func (s *Server) arities() map[string]int {
 	arities := map[string]int{}
 	for key := range s.commands {

@@ -8,13 +8,13 @@ import (
 	"slices"
 )
 
-// Router is how clients reach a router.
+// Router holds the addresses at which clients reach a router.
 type Router struct {
 	RedisAddr, SentinelAddr string
 	// MasterAddr is the address of the router's master port, or "". That port calls itself a master only while
 	// Sentinel names this router as the master.
 	MasterAddr string
-	// ReplicaAddr is the Redis port that calls itself a replica, or "".
+	// ReplicaAddr is the address of the Redis port that reports the role of a replica to clients, or "".
 	ReplicaAddr string
 	// Namespace is the router's default namespace, for clients whose user has no namespace.
 	Namespace string
@@ -65,8 +65,8 @@ func (g group) without(other group) group {
 	return slices.DeleteFunc(slices.Clone(g), func(r Router) bool { return slices.Contains(other, r) })
 }
 
-// preferred returns the Redis address for a namespace that needs a master, by rendezvous hashing.
-// Routers of all releases must compute the same weights.
+// preferred chooses a master for a namespace by rendezvous hashing, and returns that router's Redis address. Routers
+// of all releases must compute the same weights.
 func (g group) preferred(namespace string) (addr string) {
 	var highest uint64
 	for _, r := range g {
@@ -78,7 +78,7 @@ func (g group) preferred(namespace string) (addr string) {
 	return addr
 }
 
-// others returns the routers with another Sentinel address than that of self.
+// others returns the routers whose Sentinel address differs from that of the given router.
 func (g group) others(self Router) []Router {
 	return slices.DeleteFunc(slices.Clone(g), func(r Router) bool { return r.SentinelAddr == self.SentinelAddr })
 }

@@ -17,8 +17,8 @@ type name struct {
 	usesMasterPort bool
 }
 
-// names returns the master names that the client may ask for. Only a monitoring user in the root, or a client
-// that is served without credentials, sees other namespaces than its own.
+// names returns the master names that the client may ask for. Only a monitoring user of the root namespace, or a
+// client that is served without credentials, sees other namespaces than its own.
 func (c *conn) names() []name {
 	own, known := c.caller.Namespace()
 	if !known && !c.isGuest() {
@@ -39,15 +39,15 @@ func (c *conn) names() []name {
 	return names
 }
 
-// master is what Sentinel says of a name.
+// master holds what Sentinel reports about one master name.
 type master struct {
 	name, addr string
 	others     []Router // the other Sentinels
 	replicas   []string
 }
 
-// masters returns the master of each wanted name that the client may see, or of all such names if wanted is
-// empty. There are none while no router serves.
+// masters returns the master of each given name that the client may see. Without arguments, it does so for all names
+// that the client may see. The result is empty while no router serves.
 func (c *conn) masters(wanted ...string) (masters []master) {
 	names := c.names()
 	if len(wanted) > 0 {

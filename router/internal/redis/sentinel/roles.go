@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// The master port of a router asks here which role it has for a namespace.
+// A router's master port calls the methods in this file to learn whether it is the master or a replica of a
+// namespace.
 
-// Master returns the address of a namespace's master, or "" if no router serves. own is true if the master is this
-// router. It is cheap enough to call before each command.
+// Master returns the address of a namespace's master, or "" if no router serves. The result own is true if the master
+// is this router. The method is cheap enough to call before each command.
 //
 // It waits in two cases:
 //   - This process was paused, and may have been replaced as master. It must first hear from the other routers.

@@ -33,11 +33,11 @@ type Server struct {
 	changes            chan struct{}
 
 	mu    sync.Mutex
-	view  atomic.Pointer[view] // only a change needs mu
+	view  atomic.Pointer[view] // readers need no lock; a writer holds mu
 	conns map[*conn]struct{}
 }
 
-// New takes over a listener. Serve or Close must follow.
+// New returns a Server that owns the listener. The caller must then call Serve or Close.
 func New(l net.Listener, c Config) *Server {
 	limited := listen.Limit(l, c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Account))
 	s := &Server{config: c, listener: limited, commands: newCommands(), conns: map[*conn]struct{}{}}
@@ -128,7 +128,8 @@ func (s *Server) refresh(wanted ...name) (current bool) {
 	return true
 }
 
-// awaitView returns a current view, in which the names have masters if a router serves.
+// awaitView waits for an up-to-date view of the routers. In that view each given name has a master, provided that any
+// router serves.
 func (s *Server) awaitView(names []name) *view {
 	if len(names) == 0 {
 		return s.view.Load()
@@ -152,7 +153,7 @@ func (s *Server) pause() bool {
 	}
 }
 
-// Choices returns the masters that this Sentinel names, for the other routers. It does not block.
+// Choices returns the masters that this Sentinel has chosen, to be sent to the other routers. It does not block.
 func (s *Server) Choices() *relaypb.Choices { return s.view.Load().choices }
 
 // Drain tells subscribers which routers replace this one as master, and then closes the server.

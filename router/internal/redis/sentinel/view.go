@@ -9,24 +9,25 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Report is what a router that serves says of itself.
+// Report holds the addresses of a serving router, and the masters that the router has chosen.
 type Report struct {
 	Router
-	// Choices is nil for this router, and for one that shares none. A change replaces the pointer.
+	// Choices holds the masters that the router has chosen. It is nil in the local router's report, and for a router
+	// that shares no choices. A change replaces the pointer.
 	Choices *relaypb.Choices
 }
 
-// view is what this Sentinel says at one time.
+// view holds the routers and masters that this Sentinel reports at one time.
 //
-// A namespace gets a master when a client first asks, so the first router of a cluster does not get
-// them all. From then on, the choice of each serving router is a vote, and votes for routers that do
+// A namespace gets a master only when a client first asks, so that the first router of a cluster does not become the
+// master of all namespaces. From then on, the choice of each serving router is a vote, and votes for routers that do
 // not serve are void:
 //
-//  1. The most votes win. So a starting router adopts the present master, and one that has lost
-//     sight of the master does not move the clients of the others.
-//  2. In a tie the higher epoch wins. So a router that was replaced while frozen yields.
-//  3. Without a vote the hash chooses, in a new epoch. So routers that notice a loss at the same
-//     time name the same successor.
+//  1. The most votes win. So a starting router adopts the present master, and a router that has lost sight of the
+//     master does not move the clients of the other routers.
+//  2. In a tie the choice with the higher epoch wins. So a master that was replaced while it was paused yields.
+//  3. Without any vote, rendezvous hashing chooses the master, in a new epoch. So routers that notice the loss of a
+//     master at the same time name the same successor.
 type view struct {
 	reports []Report
 	policy  *access.Policy
@@ -34,7 +35,7 @@ type view struct {
 	choices *relaypb.Choices
 }
 
-// master returns the Redis address for a namespace, or "" if none was chosen.
+// master returns the Redis address of a namespace's master, or "" if no master was chosen.
 func (v *view) master(namespace string) string { return v.choice(namespace).GetRedisAddr() }
 
 // announced returns the address that clients get for a name, or "".
@@ -102,7 +103,8 @@ func namespaces(self Router, policy *access.Policy) []string {
 
 func sameChoice(a, b *relaypb.Choice) bool { return a.RedisAddr == b.RedisAddr && a.Epoch == b.Epoch }
 
-// choose returns the master of a namespace, or nil if it needs none. own is this router's last choice.
+// choose returns the master of a namespace, or nil if the namespace needs no master. The argument own is this
+// router's last choice.
 func (v *view) choose(self Router, namespace string, own *relaypb.Choice, wanted bool) *relaypb.Choice {
 	var votes []*relaypb.Choice
 	for _, r := range v.reports {

@@ -9,13 +9,16 @@ import (
 )
 
 const (
-	// maxTakenBytes bounds the keys that have left the table and wait for a slow connection.
+	// maxTakenBytes bounds the size of the keys that one call of Client.Take returns. Those keys have left the table,
+	// and may have to wait for a slow connection.
 	maxTakenBytes = 32 << 10
-	// unknownVersion is above every version that a read has shown.
+	// unknownVersion stands for a change whose version is not known. It is higher than every version that a read
+	// returns.
 	unknownVersion = math.MaxUint64
 )
 
-// Client is the cache of one connection. Only one goroutine at a time may call its methods.
+// Client tracks the keys that the client on one connection may have cached. Only one goroutine at a time may call its
+// methods.
 type Client struct {
 	table *Table
 	owner string
@@ -27,12 +30,13 @@ type Client struct {
 
 	// Guarded by table.mu.
 	keys map[string]*Entry
-	// mostKeys is the largest size that the map keys has reached. The map still holds memory for that many entries.
+	// mostKeys is the largest size that the map in the field keys has reached. The map still holds memory for that
+	// many entries.
 	mostKeys int
-	marked   []*Entry // in the order of their first changes
-	bytes    int      // the memory of keys
-	// flushDue is set if the client must drop its whole cache. No key is tracked until Take has reported that. Close
-	// sets it too.
+	marked   []*Entry // the entries of changed keys, in the order of their first changes
+	bytes    int      // the memory that the client's tracked keys take
+	// flushDue is set if the client must drop its whole cache. No key is tracked until Take has reported the flush.
+	// Close sets this field too.
 	flushDue bool
 }
 
@@ -40,10 +44,11 @@ type Client struct {
 type Entry struct {
 	key            string
 	client         *Client
-	next, previous *Entry // of other clients, for the same key
+	next, previous *Entry // link the entries that different clients have for the same key
 
-	// Versions, which only the client's goroutine uses.
-	shown  uint64 // the version that the first read returned; zero if the key was absent or it is unknown
+	// The next three fields are versions of the key. Only the client's goroutine uses them.
+	// shown is the version that the first read returned. It is zero if the key was absent or the version is unknown.
+	shown  uint64
 	forced uint64 // a version that counts as a change, although Apply may not have seen it
 	own    uint64 // the version of the client's last write, which is not to be reported
 	// scripted is set if a script has read the key. The field shown then stays zero, because the script may have seen
@@ -65,7 +70,7 @@ func (t *Table) NewClient(owner string, broadcast bool) *Client {
 	return c
 }
 
-// Owner returns the user whose share pays for the keys and prefixes.
+// Owner returns the user who is charged for the memory of the client's keys and prefixes.
 func (c *Client) Owner() string { return c.owner }
 
 // AddPrefixes adds all of the prefixes, or none if they exceed the user's share of memory. Each must be a prefix of
@@ -98,8 +103,8 @@ func (c *Client) AddPrefixes(prefixes []string) bool {
 // Prefixes returns the prefixes, sorted. They must not be changed.
 func (c *Client) Prefixes() []string { return c.prefixes }
 
-// WillRead starts to track a key, and must be called before the read is sent. If it returns an entry, the caller
-// may pass the version that it then reads to Show.
+// WillRead starts to track a key, and must be called before the read is sent. If WillRead returns an entry, the
+// caller may call the entry's method Show with the version that the read returns.
 func (c *Client) WillRead(key []byte) *Entry {
 	t := c.table
 	t.mu.Lock()
@@ -114,11 +119,11 @@ func (c *Client) WillRead(key []byte) *Entry {
 	if e, added := t.add(c, key); added {
 		return e
 	}
-	return nil // the client may still hold what an earlier read has shown
+	return nil // the client may still cache the older version from an earlier read
 }
 
-// Show records the version that the read has returned. Changes up to it are then not reported:
-// otherwise a read that follows a write would often be invalidated by that very write.
+// Show records the version that the read has returned. Changes up to that version are not reported to the client.
+// Otherwise a read that follows a write would often be invalidated by that very write.
 func (e *Entry) Show(version uint64) {
 	if !e.scripted {
 		e.shown = version
@@ -151,7 +156,8 @@ func (c *Client) HasRead(key []byte, since Moment) {
 }
 
 // Wrote invalidates a key that the client itself has written, without waiting for the change to arrive from the
-// store. The client's next read therefore cannot find the old value in its cache. version is zero if it is unknown.
+// store. The client's next read therefore cannot find the old value in its cache. The argument version is zero if the
+// write's version is unknown.
 func (c *Client) Wrote(key []byte, version uint64) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -165,7 +171,8 @@ func (c *Client) Wrote(key []byte, version uint64) {
 	}
 }
 
-// Ignore keeps the change with exactly this version from being reported. It must be the client's own.
+// Ignore keeps the change with exactly this version from being reported. The change must come from the client's own
+// write.
 func (c *Client) Ignore(key []byte, version uint64) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -187,7 +194,7 @@ func (c *Client) Flush() {
 // Ready is signaled when Take may have something to report.
 func (c *Client) Ready() <-chan struct{} { return c.ready }
 
-// Due returns an upper bound for the calls of Take that are needed to report all keys that are marked now.
+// Due returns an upper bound for the calls of Take that are needed to report all keys that are now marked as changed.
 func (c *Client) Due() int {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -197,8 +204,8 @@ func (c *Client) Due() int {
 	return len(c.marked)
 }
 
-// Take returns some stale keys and stops tracking them, or reports that all keys must be dropped. looked is the
-// number of marked keys that it has processed. No read of the client may be in flight or unanswered.
+// Take returns some stale keys and stops tracking them, or reports that all keys must be dropped. The result looked
+// is the number of changed keys that Take has processed. No read of the client may be in flight or unanswered.
 func (c *Client) Take() (stale []string, all bool, looked int) {
 	t := c.table
 	t.mu.Lock()

@@ -5,7 +5,7 @@ import "github.com/prometheus/client_golang/prometheus"
 // Stats describes a table.
 type Stats struct {
 	Clients, Prefixes int
-	// Keys counts each key once, and Entries once for each client.
+	// Keys counts the distinct tracked keys. Entries counts a key once for each client that tracks it.
 	Keys, Entries int
 	Bytes         int
 	Invalidations int64
@@ -22,7 +22,7 @@ func (t *Table) Stats() Stats {
 	}
 }
 
-// Register adds the metrics. None names a key, because metrics need no credentials.
+// Register adds the metrics. No metric names a key, because metrics can be read without credentials.
 func (t *Table) Register(r prometheus.Registerer) {
 	const prefix = "miruvor_router_tracking_"
 	gauge := func(name, help string, value func(Stats) int) prometheus.Collector {

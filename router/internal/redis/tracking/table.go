@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// entryBytes is about what a key of one client takes beside its name, with its slots in two maps.
+	// entryBytes is the approximate memory overhead of one key that one client tracks. It includes the slots in two
+	// maps, but not the key's name.
 	entryBytes = 240
 	// prefixBytes is the approximate memory overhead of one tracked prefix.
 	prefixBytes = 320
@@ -22,28 +23,29 @@ const (
 
 // Table holds the tracked keys of a router. It is safe for concurrent use.
 //
-// Redis reads a key, remembers it and changes it on one thread. Here a read and the changes of its
-// key reach the router on separate ways, in any order. A cached value never stays stale because (F16, F17):
+// Redis reads, tracks and changes a key on one thread. Here the response to a read and the changes of the key reach
+// the router separately, in any order. Three rules ensure that a cached value never stays stale (F16, F17):
 //
-//  1. A key enters the table before its read is sent. A change that came earlier was committed
-//     before the read began, so the read shows it. A change that comes later finds the key.
-//  2. A change only marks the key. Its connection takes the marked keys while it has no read in
-//     flight, so an invalidation never overtakes the reply that it concerns.
-//  3. What the table cannot know counts as changed. When changes stop or resume, or a client's
-//     keys do not fit, that client is told to drop its whole cache. Without changes, every read
-//     is invalidated at once.
+//  1. A key enters the table before its read is sent. A change that arrived earlier was committed before the read
+//     began, so the read sees that change. A change that arrives later finds the key in the table.
+//  2. A change only marks the key. The client's connection takes the marked keys while no read is in flight, so an
+//     invalidation never overtakes the reply to the read.
+//  3. In case of doubt, a key counts as changed. When the stream of changes stops or resumes, or a client's keys do
+//     not fit, the client is told to drop its whole cache. While the stream is stopped, every read is invalidated at
+//     once.
 type Table struct {
 	maxBytes   int
 	seed       maphash.Seed
-	prefixRoom budget.Shared // divides prefixBytes among the users
+	prefixRoom budget.Shared // divides the memory for prefixes among the users
 
 	mu       sync.Mutex
 	current  bool              // all changes reach Apply without delay
-	keys     map[string]*Entry // the first entry of each key
+	keys     map[string]*Entry // the head of each key's list of entries
 	prefixes map[string]map[*Client]struct{}
 	lengths  map[int]int // counts the prefixes of each length
 	clients  map[*Client]struct{}
-	// Changes are numbered as they arrive. recent holds the last number for each stripe of keys.
+	// Changes are numbered as they arrive, and the field sequence is the last number. The field recent holds the
+	// number of the last change in each hash bucket of keys.
 	sequence Moment
 	recent   []Moment
 
@@ -53,7 +55,7 @@ type Table struct {
 	flushes               [numCauses]int64
 }
 
-// Moment is a point in the changes that a table has seen.
+// Moment is a position in the sequence of changes that a table has received.
 type Moment uint64
 
 // Cause is why a client must drop its whole cache.
@@ -64,12 +66,13 @@ const (
 	Full Cause = iota
 	// Interrupted means that changes may be missing.
 	Interrupted
-	// Connection means that the client's own commands or its rights require it.
+	// Connection means that the client's own commands or its permissions require the flush.
 	Connection
 	numCauses
 )
 
-// NewTable returns a table that gets no changes yet. Prefixes may take half of maxBytes.
+// NewTable returns a table that does not receive changes yet. Tracked prefixes may take half of the given memory
+// limit.
 func NewTable(maxBytes int) *Table {
 	return &Table{
 		maxBytes: maxBytes, seed: maphash.MakeSeed(), keys: map[string]*Entry{}, prefixes: map[string]map[*Client]struct{}{},
@@ -78,7 +81,8 @@ func NewTable(maxBytes int) *Table {
 	}
 }
 
-// PrefixRoom returns the budget of prefixes, to explain a refusal.
+// PrefixRoom returns the memory budget for tracked prefixes, so that the caller can explain why AddPrefixes has
+// refused.
 func (t *Table) PrefixRoom() *budget.Shared { return &t.prefixRoom }
 
 // SetCurrent says whether every change from now on will reach Apply without delay.
@@ -106,7 +110,8 @@ func (t *Table) RepeatFlush() {
 	}
 }
 
-// Apply marks the keys of committed changes. It never waits for a client, and keeps no argument.
+// Apply marks the tracked keys that the given committed changes affect. It never waits for a client, and keeps no
+// reference to the changes.
 func (t *Table) Apply(changes []*kvpb.Change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,7 +134,8 @@ func (t *Table) Apply(changes []*kvpb.Change) {
 
 func (t *Table) stripeOf(key []byte) *Moment { return &t.recent[maphash.Bytes(t.seed, key)%stripes] }
 
-// addForPrefixes matches a key by its name in database 0: as in Redis, a prefix holds in every database.
+// addForPrefixes adds a changed key for each client that tracks a prefix of the key. As in Redis, a prefix applies to
+// every database, so the key is compared under the name that it would have in database 0.
 func (t *Table) addForPrefixes(key []byte) {
 	if len(t.lengths) == 0 {
 		return
@@ -147,8 +153,8 @@ func (t *Table) addForPrefixes(key []byte) {
 	}
 }
 
-// add returns the entry of a client for a key. It returns nil if a flush of the client is due,
-// which covers the key.
+// add returns the entry of a client for a key, and creates the entry if necessary. It returns nil if the client is
+// about to drop its whole cache, so that the key needs no entry.
 func (t *Table) add(c *Client, key []byte) (e *Entry, added bool) {
 	if e := c.keys[string(key)]; e != nil {
 		return e, false
@@ -213,7 +219,8 @@ func (t *Table) remove(e *Entry) {
 	t.entries--
 }
 
-// flush frees the keys of a client at once, even if its connection is blocked.
+// flush tells a client to drop its whole cache. It frees the client's tracked keys at once, even if the connection is
+// blocked.
 func (t *Table) flush(c *Client, cause Cause) {
 	if c.flushDue {
 		return

@@ -9,14 +9,14 @@ import (
 	"syscall"
 )
 
-// input is a socket that can be read without waiting, also from above TLS.
+// input is a socket that can be read without waiting, even through a TLS layer.
 //
-// Only commands that are read together run concurrently. But one read of TLS returns one record, and
-// many clients write a record for each command. Their commands would run one after the other, each
-// with a round trip to the stores. So a reader takes all that has arrived before it executes anything.
+// Only commands that are read together run concurrently. But one read of TLS returns one record, and many clients
+// write a record for each command. Their commands would run one after the other, each with a round trip to the
+// stores. So the router reads all input that has arrived before it executes any command.
 type input struct {
 	net.Conn
-	raw      syscall.RawConn       // nil if it is no socket
+	raw      syscall.RawConn       // nil if the connection is not a socket
 	readOnce func(fd uintptr) bool // created once, which saves each read an allocation
 
 	noWait bool
@@ -39,8 +39,8 @@ func newInput(nc net.Conn) *input {
 	return in
 }
 
-// InputOf returns the input of a connection, and the reader of its plain text. The input is nil for a TLS
-// connection that was not accepted through an InputListener.
+// InputOf returns the connection's socket as an *input, and a reader of the connection's plain text. The first result
+// is nil for a TLS connection that was not accepted through an InputListener.
 func InputOf(nc net.Conn) (*input, io.Reader) {
 	if secure, ok := nc.(*tls.Conn); ok {
 		in, _ := secure.NetConn().(*input)
@@ -80,7 +80,8 @@ func (in *input) SyscallConn() (syscall.RawConn, error) {
 	return in.raw, nil
 }
 
-// InputListener wraps each accepted connection in an input. A TLS listener must be layered on top of it.
+// InputListener wraps each accepted connection in the type input, which can read without waiting. A TLS listener must
+// be layered on top of the InputListener.
 type InputListener struct{ net.Listener }
 
 func (l InputListener) Accept() (net.Conn, error) {

@@ -22,9 +22,11 @@ const (
 
 // The limits of a Writer.
 const (
-	// Replies are sent at ownReplyBytes, or at maxReplyBytes if a larger buffer can be borrowed.
+	// Buffered replies are sent when they reach ownReplyBytes, or maxReplyBytes if the Writer can borrow a larger
+	// buffer.
 	ownReplyBytes = 4 << 10
 	maxReplyBytes = 64 << 10
-	// headBytes is enough for a reply's type byte and a number. Those are appended without a check for free space.
+	// headBytes is enough for a reply's type byte and a number. Such a header is appended without a check for free
+	// space.
 	headBytes = 32
 )

@@ -31,23 +31,28 @@ type Reader struct {
 	from      io.Reader
 	Socket    *input // the socket that underlies r.from; may be nil
 	budget    *budget.Budget
-	Limit     int    // bytes of one command
+	Limit     int    // the largest size of one command, in bytes
 	OverLimit string // the error reply to a command that exceeds Limit
 
 	buf        []byte
-	start, end int // what has been read and not looked at: buf[start:end]
-	last       int // how much the last fill brought
+	start, end int // buf[start:end] has been read but not parsed yet
+	last       int // bytes that the last call of Fill has read
 	taken      int // bytes read since Milestones last increased
-	Milestones int // counts progress: each complete command, and each MaxReadBytes of a large one
+	// Milestones counts progress. It grows with each complete command, and with every MaxReadBytes of a large
+	// command.
+	Milestones int
 
-	// The command that is not complete yet.
-	left    int      // arguments that are missing; zero between commands
-	bulk    int      // bytes missing of the present argument with its CRLF; -1 before its header
+	// The following fields describe the command that is not complete yet.
+	left int // arguments that are missing; zero between commands
+	// bulk is how many bytes of the current argument and its CRLF are missing. It is -1 until the argument's header
+	// has been read.
+	bulk    int
 	args    [][]byte // complete arguments
 	arg     []byte   // the beginning of the present argument
 	size    int      // bytes held for the command
 	refusal string   // why the command is being skipped
-	// Announced is the length of the command's first large argument, while none of it is charged.
+	// Announced is the length of the command's first large argument, as stated in the argument's header. It is set
+	// only while no byte of that argument has been charged to the reader's memory budget.
 	Announced int
 
 	// arena holds small arguments. It is never reused, because an outgoing message may still refer
@@ -55,10 +60,10 @@ type Reader struct {
 	arena []byte
 }
 
-// Command is one command as it came.
+// Command is one command as the client has sent it.
 type Command struct {
 	Args [][]byte
-	// Refusal is set if the command was skipped as too large; args is then incomplete.
+	// Refusal is the error reply if the command was skipped as too large. The field Args is incomplete in that case.
 	Refusal string
 	Bytes   int // the memory that the command holds
 }
@@ -67,8 +72,8 @@ func NewReader(from io.Reader, b *budget.Budget) *Reader {
 	return &Reader{from: from, budget: b, Limit: MaxCommandBytes, OverLimit: ErrCommandTooLarge, buf: make([]byte, minReadBytes), bulk: -1}
 }
 
-// Next returns the next command if all of it has been read; ok is false if more
-// must be read first. Empty commands are skipped, as Redis does.
+// Next returns the next command if all of it has been read. The result ok is false if more input must be read first.
+// Empty commands are skipped, as Redis does.
 func (r *Reader) Next() (q Command, ok bool, err error) {
 	for {
 		if r.left == 0 {
@@ -123,7 +128,7 @@ func (r *Reader) Fill() error {
 	return nil // the next read meets the error again
 }
 
-// read reads once, and makes room for the next time.
+// read reads from the connection once. If that fills the buffer, it doubles the buffer, up to MaxReadBytes.
 func (r *Reader) read() error {
 	n, err := r.from.Read(r.buf[r.end:])
 	r.end += n
@@ -154,7 +159,7 @@ func (r *Reader) shrink() {
 // Grown reports whether the buffer is large enough to be worth trimming.
 func (r *Reader) Grown() bool { return len(r.buf) > 2*minReadBytes }
 
-// Trim returns to the smallest buffer. No command may have begun.
+// Trim shrinks the buffer to its smallest size. It must not be called while Begun returns true.
 func (r *Reader) Trim() {
 	r.buf = make([]byte, minReadBytes)
 	r.start, r.end = 0, 0
@@ -248,7 +253,8 @@ func (r *Reader) header() (bool, error) {
 	return true, nil
 }
 
-// admit charges received bytes, or starts to skip the command.
+// admit charges n received bytes to the reader's memory budget. If they exceed that budget or r.Limit, the reader
+// starts to skip the command.
 func (r *Reader) admit(n int) {
 	switch {
 	case r.refusal != "":
@@ -265,12 +271,12 @@ func (r *Reader) admit(n int) {
 func (r *Reader) SkipCommand(why string) {
 	r.refusal, r.arg = why, nil
 	if len(r.args) > 1 {
-		r.args = [][]byte{r.args[0]} // the name, for the statistics
+		r.args = [][]byte{r.args[0]} // keep the command's name for the statistics
 	}
 	r.Abandon()
 }
 
-// Abandon gives back what an incomplete command holds.
+// Abandon releases the memory that is charged for an incomplete command.
 func (r *Reader) Abandon() {
 	r.budget.Release(budget.Cost(r.size))
 	r.size = 0
@@ -280,7 +286,7 @@ func (r *Reader) Abandon() {
 // trailing CRLF.
 func (r *Reader) body() bool {
 	have := r.end - r.start
-	if r.bulk <= have && r.arg == nil && r.refusal == "" { // the common case: all of it is here
+	if r.bulk <= have && r.arg == nil && r.refusal == "" { // the common case: the whole argument is buffered
 		r.admit(r.bulk)
 		r.copyArg(r.buf[r.start : r.start+r.bulk-2])
 		r.start += r.bulk
@@ -289,8 +295,8 @@ func (r *Reader) body() bool {
 	take := min(have, r.bulk)
 	r.admit(take)
 	if r.refusal == "" {
-		// Grow the slice explicitly. append grows it by only a quarter at a time, which would copy a large value five
-		// times over.
+		// Grow the slice explicitly. Go's append would grow it by only a quarter at a time, and so copy a large value
+		// five times over.
 		if len(r.arg)+take > cap(r.arg) {
 			r.arg = append(make([]byte, 0, len(r.arg)+min(r.bulk, len(r.arg)+2*take)), r.arg...)
 		}
@@ -325,8 +331,8 @@ func (r *Reader) copyArg(b []byte) {
 	r.args = append(r.args, r.arena[at:len(r.arena):len(r.arena)])
 }
 
-// line takes a line that ends with CRLF. As in Redis, the CR ends it and the
-// next byte is taken for the LF.
+// line consumes a line that ends with CRLF. As in Redis, the CR ends the line, and the next byte is assumed to be the
+// LF.
 func (r *Reader) line(tooLong protocolError) ([]byte, bool, error) {
 	rest := r.buf[r.start:r.end]
 	i := r.lineEnd('\r')
@@ -343,8 +349,8 @@ func (r *Reader) line(tooLong protocolError) ([]byte, bool, error) {
 	return rest[:i], true, nil
 }
 
-// lineEnd returns the offset of the byte that ends the next line, or -1. It looks
-// no further than the limit, so a long line is refused however it arrives.
+// lineEnd returns the offset of the byte that ends the next line, or -1. It looks no further than maxLineBytes, so a
+// longer line is refused whether it arrives at once or in pieces.
 func (r *Reader) lineEnd(end byte) int {
 	return bytes.IndexByte(r.buf[r.start:min(r.end, r.start+maxLineBytes+1)], end)
 }

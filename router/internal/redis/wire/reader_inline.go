@@ -44,7 +44,7 @@ func firstWord(line []byte) (word, rest []byte, ok bool) {
 	return word, line, true
 }
 
-// quoted appends what stands before the closing quote.
+// quoted appends the text before the closing quote to the word, and decodes the escapes in that text.
 func quoted(word, line []byte, quote byte) (_, rest []byte, ok bool) {
 	for len(line) > 0 && line[0] != 0 {
 		if line[0] == quote {
@@ -60,7 +60,7 @@ func quoted(word, line []byte, quote byte) (_, rest []byte, ok bool) {
 	return nil, nil, false
 }
 
-// escaped decodes the escape sequence at the start of line. It returns the decoded byte and the length of the
+// escaped decodes the escape sequence that begins at line[0]. It returns the decoded byte and the length of the
 // sequence.
 func escaped(line []byte, quote byte) (c byte, used int) {
 	if quote == '\'' {

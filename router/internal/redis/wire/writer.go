@@ -10,18 +10,18 @@ import (
 
 var replyBuffers = sync.Pool{New: func() any { return new([maxReplyBytes]byte) }}
 
-// Writer buffers replies in the form that the client asked for: RESP2, or RESP3
-// after HELLO 3. It sends them whenever its buffer is full, so a reply of any size takes no more
-// memory. Every method may therefore block on the client: hold no lock.
+// Writer buffers replies in the form that the client asked for: RESP2, or RESP3 after HELLO 3. It sends them whenever
+// its buffer is full, so a reply of any size needs no memory beyond that buffer. Every method may therefore block on
+// the client, and the caller must hold no lock.
 type Writer struct {
 	// Broken says that no reply can be sent any more. Large values are then not even copied.
 	Broken bool
 	Buf    []byte
 	Proto  int // 2 or 3
-	// Failed counts the errors since the count was last taken.
+	// Failed counts the error replies since the Writer's user last reset this field.
 	Failed int64
 	OnFail func(text string) // if set, it is called with the beginning of each error
-	Flush  func()            // sends what has been gathered, and calls reset
+	Flush  func()            // sends the buffered replies, and calls Reset
 
 	// Buffers is charged when the writer borrows a larger buffer. It is nil if the writer sends nothing.
 	Buffers  *budget.Budget
@@ -82,8 +82,8 @@ func (w *Writer) Simple(s string) { w.line('+', s) }
 
 func (w *Writer) OK() { w.Simple("OK") }
 
-// Fail writes an error reply. text is an error code in capitals, followed by a message. Line breaks are replaced with
-// spaces, because they would break the protocol.
+// Fail writes an error reply. The text must be an error code in capitals, followed by a message. Line breaks are
+// replaced with spaces, because they would break the protocol.
 func (w *Writer) Fail(text string) {
 	if strings.ContainsAny(text, "\r\n") {
 		text = strings.NewReplacer("\r", " ", "\n", " ").Replace(text)
@@ -156,7 +156,8 @@ func (w *Writer) Raw(reply []byte) {
 // Array says that n replies follow.
 func (w *Writer) Array(n int) { w.head('*', n) }
 
-// Push begins a message or confirmation of n elements, of which kind is the first.
+// Push begins a pushed message, or a subscription's confirmation, of n elements. It writes the argument kind as the
+// first element.
 func (w *Writer) Push(n int, kind string) {
 	if w.Proto < 3 {
 		w.Array(n)

@@ -53,11 +53,12 @@ func (p *Pool) BrokenLinks() []BrokenLink {
 type relay struct {
 	stream *callstream.Stream
 	since  time.Time
-	via    atomic.Uint64 // the store of the last connection that succeeded
-	tried  ident.StoreID // the store of the last attempt; owned by the stream's goroutine
+	via    atomic.Uint64 // the relaying store of the last connection that succeeded
+	tried  ident.StoreID // the relaying store of the last attempt; owned by the stream's goroutine
 }
 
-// watchLink owns the relay of a store until ctx ends.
+// watchLink opens a relayed stream to a store when the direct link breaks, and closes that stream when it is no
+// longer needed. It runs until ctx ends.
 func (p *Pool) watchLink(ctx context.Context, s *store) {
 	defer s.closeRelay()
 	tick := time.NewTicker(checkLinksEvery)
@@ -114,7 +115,8 @@ func (p *Pool) openRelay(ctx context.Context, s *store, r *relay) (callstream.Wi
 	return wire, nil
 }
 
-// nextReachable returns the first store with a direct link after the given ID, wrapping around.
+// nextReachable returns the next store to which the router has a direct link. It searches in the order of IDs, starts
+// behind the first argument, wraps around, and skips the second argument.
 func (p *Pool) nextReachable(after, except ident.StoreID) *store {
 	stores := *p.stores.Load()
 	ids := slices.Sorted(maps.Keys(stores))

@@ -14,7 +14,7 @@ type LocalStore interface {
 	Connect(ctx context.Context) (callstream.Wire, error)
 }
 
-// open returns a direct wire to the store. local may be nil.
+// open returns a direct connection to the store. The argument local is the store in this process, and may be nil.
 func (s *store) open(ctx context.Context, local LocalStore) (callstream.Wire, error) {
 	if s.is(local) {
 		return local.Connect(ctx)

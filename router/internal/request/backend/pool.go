@@ -19,8 +19,8 @@ import (
 
 // Config tunes a Pool. The zero value selects the defaults.
 type Config struct {
-	// Streams per store, 1 to 4. Default 1: one stream makes the largest
-	// messages; more help when one core cannot fill the network.
+	// Streams is the number of streams per store, from 1 to 4. The default is 1, which makes the largest messages.
+	// More streams help when one core cannot saturate the network.
 	Streams int
 	// MaxInflight bounds the unanswered calls per stream. Default 8,192.
 	MaxInflight int
@@ -29,10 +29,10 @@ type Config struct {
 	MaxQueueDelay time.Duration
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
-	// Cluster returns the router's cluster when a store is first connected to. Stores of
+	// Cluster returns the ID of the router's cluster. It is called when the pool first connects to a store. Stores of
 	// other clusters refuse the connection. Nil means no check.
 	Cluster func() ident.ClusterID
-	// Local, if not nil, is reached without a socket.
+	// Local, if not nil, is the store in this process. The pool reaches it without a socket.
 	Local LocalStore
 	// Sent, if not nil, is called with the number of calls in each message.
 	Sent func(calls int)
@@ -78,12 +78,12 @@ type Pool struct {
 	// stores points to an immutable map, which writers replace as a whole.
 	stores atomic.Pointer[map[ident.StoreID]*store]
 
-	mu     sync.Mutex // orders the writers of stores
+	mu     sync.Mutex // serializes changes of the field stores
 	closed bool
-	// addrs is the last argument of Keep. It overrides a call's address, which may come from an
-	// outdated table.
+	// addrs holds the stores' addresses from the last call of Keep. They override the address that is passed to Send,
+	// which may come from an outdated route table.
 	addrs map[ident.StoreID]string
-	// leaving tracks the closing of connections to stores that moved.
+	// leaving tracks the goroutines that close the old connections of stores whose address has changed.
 	leaving sync.WaitGroup
 }
 
@@ -111,7 +111,7 @@ func (p *Pool) Send(id ident.StoreID, addr string, c *callstream.Call) error {
 	return s.send(c)
 }
 
-// Flush sends the calls that have a Delay, to all stores. It never blocks.
+// Flush sends at once, to all stores, the queued calls that are held back by Call.Delay. It never blocks.
 func (p *Pool) Flush() {
 	for _, s := range *p.stores.Load() {
 		s.flush()
@@ -127,8 +127,8 @@ func (p *Pool) Err(id ident.StoreID) error {
 	return s.err()
 }
 
-// Keep closes the connections that do not match addrs. Their calls in flight fail. It connects to
-// new stores at once, so that a broken link shows before a call needs it.
+// Keep closes the connections that do not match the given addresses, and fails their calls in flight. It connects to
+// new stores at once, so that a broken link is noticed before a call needs that link.
 func (p *Pool) Keep(addrs map[ident.StoreID]string) {
 	p.mu.Lock()
 	p.addrs = addrs
@@ -150,7 +150,7 @@ func (p *Pool) Keep(addrs map[ident.StoreID]string) {
 	}
 }
 
-// Close settles all calls and closes all connections.
+// Close ends all pending calls and closes all connections.
 func (p *Pool) Close() {
 	p.mu.Lock()
 	p.closed = true

@@ -15,7 +15,7 @@ type store struct {
 	id      ident.StoreID
 	addr    string
 	caller  hop.Caller
-	streams []*callstream.Stream  // the direct ones
+	streams []*callstream.Stream  // the streams that connect directly, without a relay
 	relay   atomic.Pointer[relay] // written by watchLink
 
 	stopWatching context.CancelFunc

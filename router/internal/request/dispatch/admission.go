@@ -16,8 +16,8 @@ import (
 // its own requests to be rejected. A BUSY from admission goes to the client.
 type admission struct {
 	requests, bytes budget.Budget
-	waiting         budget.Budget // see beginWait
-	keyWaits        budget.Shared // see StartWait
+	waiting         budget.Budget // counts the requests that wait, as in a backoff or for a quota
+	keyWaits        budget.Shared // bounds the memory of the Wait requests that StartWait sends
 	queueOf         func(context.Context) *budget.Budget
 	rejected        *prometheus.CounterVec
 }
@@ -25,7 +25,7 @@ type admission struct {
 // Cause names the limit that rejected a request. It is a metric label.
 type Cause string
 
-// The limits of listeners.
+// These causes name the limits that listeners enforce.
 const (
 	CauseUnreadResponses Cause = "answers"
 	CauseConnections     Cause = "connections"
@@ -33,7 +33,7 @@ const (
 	CauseWatches         Cause = "watches"
 )
 
-// The limits of this package.
+// These causes name the limits that this package enforces.
 const (
 	causeRequests    Cause = "requests"
 	causeBytes       Cause = "bytes"
@@ -43,7 +43,7 @@ const (
 	causeKeyWaits    Cause = "key_waits"
 )
 
-// acquire admits or rejects a request. The caller must release an admitted one.
+// acquire admits or rejects a request. For an admitted request, the caller must later call a.release.
 func (a *admission) acquire(bytes int, largeWrite bool) *kvpb.ErrorDetail {
 	if !a.requests.TryAcquire(1) {
 		return a.reject(causeRequests, retryMS, "this router has %d requests in flight, its maximum: send less at once", a.requests.Max)
@@ -60,9 +60,9 @@ func (a *admission) acquire(bytes int, largeWrite bool) *kvpb.ErrorDetail {
 		a.bytes.Limit()>>20, a.bytes.Explain())
 }
 
-// acquireBytes charges the bytes of a request, and reports whether they fit. Large writes may not use the last
-// part of the budget, which stays available for small requests. A request that exceeds the whole budget is
-// admitted when it is alone.
+// acquireBytes charges the bytes of a request to the budget a.bytes, and reports whether they fit. Large writes may
+// not use the last part of that budget, which stays available for small requests. A request that exceeds the whole
+// budget is admitted when no other request is in flight.
 func (a *admission) acquireBytes(bytes int, largeWrite bool) bool {
 	if largeWrite {
 		return a.bytes.TryAcquireSparing(bytes) || a.bytes.TryAcquireAlone(bytes)
@@ -76,7 +76,7 @@ func (a *admission) force(bytes int) {
 	a.bytes.ForceAcquire(bytes)
 }
 
-// release undoes acquire or force.
+// release frees what the methods acquire or force have charged for a request.
 func (a *admission) release(bytes int) {
 	a.requests.Release(1)
 	a.bytes.Release(bytes)

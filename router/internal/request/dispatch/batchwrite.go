@@ -10,12 +10,14 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// batchWrite starts a flight for each part of a batch. parts.Batch decides what the parts are.
+// batchWrite sends each shard its part of a batch of writes, as a separate flight. The type parts.Batch divides the
+// batch.
 type batchWrite struct {
-	dispatcher  *Dispatcher
-	ctx         context.Context
-	session     *kvpb.Session
-	routerWrite *session.Write // numbers all parts in the router's session, if the client has none
+	dispatcher *Dispatcher
+	ctx        context.Context
+	session    *kvpb.Session
+	// routerWrite gives all parts their sequence number in the router's session, if the client has no session.
+	routerWrite *session.Write
 	deadline    time.Time
 	respond     func(*kvpb.Response)
 
@@ -23,9 +25,9 @@ type batchWrite struct {
 	batch *parts.Batch
 }
 
-// startBatch sends each shard its part of a batch, as one command. It is not atomic.
+// startBatch sends each shard its part of a batch, as one command. The batch as a whole is not atomic.
 func (d *Dispatcher) startBatch(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	d.authorizeBatch(ctx, req, deadline, func(denied *kvpb.ErrorDetail) { // before any part starts
+	d.authorizeBatch(ctx, req, deadline, func(denied *kvpb.ErrorDetail) { // Check the whole batch before any part starts.
 		if denied != nil {
 			respond(kvpb.ErrorResponse(denied))
 			return
@@ -47,8 +49,8 @@ func (d *Dispatcher) startParts(ctx context.Context, req *kvpb.Request, deadline
 	w.start(w.advance(func() {}))
 }
 
-// advance calls record to update the batch, and returns the parts that are due. It responds if the
-// batch has ended.
+// advance updates the batch by calling the given function under the lock, and returns the parts that can now be sent.
+// If the batch has ended, it responds to the client.
 func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	w.mu.Lock()
 	record()

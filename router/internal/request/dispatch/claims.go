@@ -39,7 +39,7 @@ func (f *flight) attemptAfterClaims() {
 		}
 		f.waiting = true
 	}
-	go f.awaitClaims(ends) // transfers ownership
+	go f.awaitClaims(ends) // the flight now belongs to another goroutine
 }
 
 // findClaims returns a channel for each claim that the flight must wait for. The channel is closed when the claim
@@ -63,7 +63,7 @@ func (f *flight) findClaims() (ends []chan struct{}) {
 	return ends
 }
 
-// writtenKeys returns the keys that a write, a batch or a Txn may change. A range deletion names none.
+// writtenKeys returns the keys that a write, a batch or a Txn may change. For a range deletion it returns no keys.
 func writtenKeys(r *kvpb.Request) (keys [][]byte) {
 	if key := write.Of(r).Key; key != nil {
 		return [][]byte{key}
@@ -81,8 +81,8 @@ func writtenKeys(r *kvpb.Request) (keys [][]byte) {
 	return keys
 }
 
-// awaitClaims waits for the claims to end, and then continues the write. If the deadline comes close first, it
-// refuses the write, because sending it would force the claiming script to run again.
+// awaitClaims waits for the claims to end, and then continues the write. If the deadline comes close first, the write
+// is refused. Sending the write would force the claiming script to run again.
 func (f *flight) awaitClaims(ends []chan struct{}) {
 	left := time.Until(f.deadline)
 	late := time.After(left - left/claimMarginShare)

@@ -12,12 +12,12 @@ import (
 )
 
 // StartWait asks the leader of a key to respond once the key's version differs from the argument seen (C19). An
-// absent key has version zero. respond is called exactly once and must not block. The response says "not changed"
-// after waitTime, or as soon as ctx ends.
+// absent key has version zero. The callback is called exactly once and must not block. The response says "not
+// changed" after waitTime, or as soon as ctx ends.
 //
-// A Wait takes no admission slot, and is neither timed nor logged as slow. It counts towards the share of the caller
-// in ctx. It checks no permissions, because one Wait serves all users that wait for the key. Their commands are
-// checked each time they are retried.
+// A Wait takes no admission slot, and is neither timed nor logged as slow. The caller in ctx is charged for it, in
+// the budget admission.keyWaits. StartWait checks no permissions, because one Wait serves all users that wait for the
+// key. Their commands are checked each time they are retried.
 func (d *Dispatcher) StartWait(ctx context.Context, key []byte, seen uint64, respond func(*kvpb.Response)) {
 	owner, bytes := guard.From(ctx).Owner(), waitBytes+len(key)
 	if !d.admission.keyWaits.TryAcquire(owner, bytes) {

@@ -38,23 +38,25 @@ type Config struct {
 	MaxInflightBytes int64
 	// Memory makes the dispatcher's budgets count towards the router's memory ceiling. It may be the zero value.
 	Memory memory.Accounts
-	// UnreadResponses is the budget of the responses that clients have not read. Gets of large
-	// values wait while it is scarce.
+	// UnreadResponses is the memory budget for responses that clients have not read. Gets of large values wait while
+	// little of that budget is free.
 	UnreadResponses *budget.Budget
-	// QueueOf returns the budget of the listener's queue in which a request takes a slot, or nil.
-	// Requests in a backoff get only a part of it.
+	// QueueOf returns the budget that counts the slots of a request's queue in its listener, or nil. Requests in a
+	// backoff may take only a part of those slots.
 	QueueOf func(context.Context) *budget.Budget
 	// SlowRequest is the threshold of the slow log. Zero or less disables it.
 	SlowRequest time.Duration
-	// WriteInterval is the least time between messages with writes. Zero sends each at once.
+	// WriteInterval is the least time between messages that carry writes to stores. With zero, each write is sent at
+	// once.
 	WriteInterval time.Duration
-	// NoTxnGroups sends each step of a transaction at once (X24).
+	// NoTxnGroups sends each step of a transaction at once, instead of together with the steps of other transactions
+	// (X24).
 	NoTxnGroups bool
 	// AlwaysShareGets lets gets share a Fetch request even under low load, and even right after a shared Fetch has
 	// failed. Only router/simtest sets it: with its few clients and many faults, gets would otherwise hardly ever
 	// share.
 	AlwaysShareGets bool
-	// Recorder gets samples and slow requests. With nil they are not reported.
+	// Recorder receives sampled requests and slow requests. It may be nil.
 	Recorder *load.Recorder
 	// Tracer gets the attempts of traced calls. It may be nil.
 	Tracer  *tracing.Tracer
@@ -66,17 +68,18 @@ type Config struct {
 type Stores interface {
 	// Send queues a call without blocking. After an error the call had no effect.
 	Send(id ident.StoreID, addr string, c *callstream.Call) error
-	// Flush sends the calls that have a Delay.
+	// Flush sends at once the queued calls that are held back by Call.Delay.
 	Flush()
 	// Err returns why a store is unavailable, or nil.
 	Err(id ident.StoreID) error
 }
 
-// Dispatcher starts flights and holds what they share: routes, connections, the router's session
-// and the limits on work in flight. It never retries; each flight does that for itself.
+// Dispatcher starts a flight for each request. A flight is the request with all its attempts. The Dispatcher holds
+// what flights share: routes, connections, the router's session and the admission limits. It never retries; each
+// flight does that for itself.
 //
-// It is safe for concurrent use and has no goroutine. The router owns the routes and the
-// connections, and keeps them up to date.
+// It is safe for concurrent use and has no goroutine. The router owns the routes and the connections, and keeps them
+// up to date.
 type Dispatcher struct {
 	cache   *routes.Cache
 	pool    Stores
@@ -142,8 +145,8 @@ func New(c Config) *Dispatcher {
 	return d
 }
 
-// Start sends a request that passed request.Check to the shards of its keys. ctx must carry a
-// guard.Caller. respond is called exactly once, possibly before Start returns, and must not block.
+// Start sends a request to the shards of its keys. The request must have passed request.Check, and ctx must carry a
+// guard.Caller. The callback is called exactly once, possibly before Start returns, and must not block.
 func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	switch batch := req.GetBatchWrite(); {
 	case batch.GetAtomic(), req.GetTxn() != nil:
@@ -165,7 +168,7 @@ func (d *Dispatcher) StartInternal(ctx context.Context, req *kvpb.Request, o tra
 	})
 }
 
-// Routes returns the current route table, or NOT_READY before the first.
+// Routes returns the current route table, or NOT_READY if the router has not received a table yet.
 func (d *Dispatcher) Routes() (*routes.Table, *kvpb.ErrorDetail) {
 	table := d.cache.Table()
 	if table == nil {
@@ -186,7 +189,8 @@ func (d *Dispatcher) Reject(cause Cause, retryAfterMS uint32, format string, arg
 // CountRejection counts a rejection as Reject does. It is for a listener that builds the error itself.
 func (d *Dispatcher) CountRejection(cause Cause) { d.admission.count(cause) }
 
-// Close makes every flight fail at its next attempt. Closing the pool ends the attempts under way.
+// Close makes every request fail at its next attempt. Attempts that are under way end when the router closes its
+// connections to the stores.
 func (d *Dispatcher) Close() { d.closed.Store(true) }
 
 // launch admits a flight and starts its first attempt. It also checks permissions, because every client request
@@ -212,7 +216,8 @@ func (d *Dispatcher) launch(f *flight) {
 	ops, keys := request.Parts(f.req)
 	f.keys = int32(max(1, keys))
 	f.memory = int(f.bytes) + ops*opBytes
-	denied := f.authorize(guard.NoWait) // comes before admission, because it may wait for a password hash
+	// Authorize before admission, because the check may wait for a password to be hashed.
+	denied := f.authorize(guard.NoWait)
 	mustWait := denied == guard.ErrMustWait
 	if denied == nil || mustWait {
 		denied = d.admit(f)
@@ -256,7 +261,7 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	f.reservation.AddDeliveries(f.req, r)
 	d.release(f)
 	if f.step != nil {
-		return // its transaction is recorded as a whole
+		return // a step is recorded only as part of its whole transaction
 	}
 	if f.attempts.Kind.Held() {
 		d.metrics.recordHeld(f, r)

@@ -12,11 +12,11 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// StartFeedPage asks for a page of changes from the shard that has the request's range of hashes.
-// It fails with EPOCH_STALE if that range lies in several shards.
+// StartFeedPage asks for a page of changes from the shard that has the request's range of hashes. It fails with
+// EPOCH_STALE if that range lies in several shards.
 //
-// Such a page may wait at its store for as long as no key changes. So it takes no admission slot,
-// and is neither timed nor logged as slow. The caller bounds how many it has in flight.
+// The request may wait at its store for as long as no key changes. So it takes no admission slot, and is neither
+// timed nor logged as slow. The caller must bound how many such requests are in flight.
 func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageRequest, deadline time.Time, respond func(*kvpb.Response)) {
 	req := &kvpb.Request{Call: &kvpb.Request_FeedPage{FeedPage: page}}
 	f := &flight{
@@ -31,7 +31,8 @@ func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageReque
 	f.attempt()
 }
 
-// routeOfFeed returns nil if the hashes of a page lie in several shards.
+// routeOfFeed returns the route for a request for a page of changes, or nil if the requested hashes lie in several
+// shards.
 func routeOfFeed(page *kvpb.FeedPageRequest, table *routes.Table) *routes.Route {
 	route := table.FindHash(partition.Hash(page.GetRange().GetFirst()))
 	if !route.Range.Contains(partition.Hash(page.GetRange().GetLast())) {

@@ -19,29 +19,31 @@ import (
 
 // flight is one request with all its attempts, from admission to the response.
 //
-// The router's routes may be out of date, a store may die with the request, and a response may be
-// lost after the write was applied. The client must still get one response in time, and a write
-// must take effect at most once. So a flight repeats these steps:
+// The router's routes may be out of date, a store may die with the request, and a response may be lost after the
+// write was applied. The client must still get one response in time, and a write must take effect at most once. So a
+// flight repeats these steps:
 //
-//  1. attempt looks up the shard, chooses a replica and queues the request on that store's stream.
-//     A store in this process may answer a read at once instead.
+//  1. The method attempt looks up the shard, chooses a replica and queues the request on that store's stream. A store
+//     in this process may answer a read at once instead.
 //  2. The stream calls Settled: the attempt was answered, was never sent, or was lost.
-//  3. The flight finishes, or returns to step 1, at once or after a backoff. Package retry decides
-//     that, and which replica is tried.
+//  3. The flight finishes, or returns to step 1, at once or after a backoff. Package retry decides that, and which
+//     replica is tried.
 //
 // Invariants:
 //
-//   - A flight has one owner at a time, and so no lock: the goroutine that starts it, the store's
-//     stream, the backoff timer, or a goroutine that waits for memory or a quota. Queueing an attempt or
-//     starting a timer transfers it, and the former owner must not touch it afterwards.
-//   - Every path ends in finish, or in move if the flight is pinned, exactly once.
-//   - All attempts of a write carry the same session and sequence, and every error for the client
-//     passes fail. So a write takes effect once, and no refusal hides that it may have (R36).
+//   - A flight needs no lock, because it has one owner at a time: the goroutine that starts it, the store's stream,
+//     the backoff timer, or a goroutine that waits for memory or a quota. Queueing an attempt or starting a timer
+//     transfers the flight, and the former owner must not touch it afterwards.
+//   - Every path ends with exactly one call of the method finish, or of the method move if the flight is pinned to a
+//     shard that has been replaced.
+//   - All attempts of a write carry the same session and sequence, so the write takes effect at most once. Every
+//     error for the client passes through the method fail, so no refusal hides that the write may have taken effect
+//     (R36).
 type flight struct {
 	dispatcher *Dispatcher
 	ctx        context.Context // ends when the client stops waiting
 	req        *kvpb.Request
-	pin        *parts.Pin // nil if the request is routed by its key
+	pin        *parts.Pin // ties the request to one shard; nil if the request is routed by its key
 	deadline   time.Time
 	// respond is called exactly once and must not block. flight.move calls it with nil.
 	respond func(*kvpb.Response)
@@ -50,30 +52,30 @@ type flight struct {
 	txn  *transaction
 	step *transact.Step
 
-	// Set by launch.
+	// Dispatcher.launch sets the following fields.
 	name        string // the name of the request's kind, for metrics and logs
 	caller      *guard.Caller
 	bytes       int64 // the encoded size of the request
-	memory      int   // what admission charges
+	memory      int   // the bytes that admission charges for the request
 	began       time.Time
-	reservation *guard.Reservation // for the quotas of storage
+	reservation *guard.Reservation // the storage quota that is reserved for the write
 	hold        guard.Hold         // delays the removal of the caller's namespace
 	admitted    bool
-	keys        int32 // as load.CountKeys counts them
+	keys        int32 // the number of keys, as load.CountKeys counts them
 
 	attempts retry.Attempts
-	// waiting is set once admission counts the flight among those that wait, in a backoff or for a quota.
+	// waiting is set once admission counts the flight as a waiting request, as in a backoff or in a wait for a quota.
 	waiting bool
 	// urgent is set if the request releases locks. Such a request bypasses the limits on requests in flight, because
 	// the requests that wait for those locks may have used up the limits (X8).
 	urgent bool
-	// routerWrite is the write in the router's session, if the client has none.
+	// routerWrite holds the write's sequence number in the router's session, if the client has no session.
 	routerWrite *session.Write
 
 	// releaseMemory frees the reservation for a large value; nil if there is none.
 	releaseMemory func()
 
-	permit *permit // nil unless the write may be costly
+	permit *permit // the write's state in the throttle; nil unless the write may be costly
 	// costlyFor names the user whom the throttle charges for a write that the router makes on that user's
 	// behalf.
 	costlyFor string
@@ -83,8 +85,8 @@ type flight struct {
 
 	trace *flightTrace // nil unless the call is traced
 
-	// roundTrip is the duration of the last attempt that was sent. took is the part of it that the store reports
-	// as its own.
+	// roundTrip is the duration of the last attempt that was sent. The field took is the part of that time which the
+	// attempt spent in the store, as the store reports it.
 	roundTrip, took time.Duration
 
 	// call is used for the first attempt only. Each later attempt allocates a new Call, because a stream may still be
@@ -148,7 +150,8 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 		return f.pin.Route(table)
 	case f.step != nil:
 		return table.FindHash(f.step.Hash)
-	case f.req.GetScanPage() != nil: // only jobs send unpinned scan pages, and their ranges have one hash (X30)
+	// Only jobs send a request for a scan page without naming a shard, and all keys in its range have one hash (X30).
+	case f.req.GetScanPage() != nil:
 		return table.Find(f.req.GetScanPage().Start)
 	}
 	return table.Find(request.Key(f.req))
@@ -164,7 +167,7 @@ func (f *flight) send(table *routes.Table) {
 	c.Request.Target = a.Route.Target
 	c.Request.Call = f.req.Call
 	c.Request.Session = f.session()
-	if f.caller != nil { // only launch sets the caller
+	if f.caller != nil { // the steps of a transaction have no caller
 		c.Request.StandbyEpoch = f.caller.StandbyEpoch()
 	}
 	c.Request.LongestValue = f.valueLimit()
@@ -194,7 +197,7 @@ func (f *flight) queue(table *routes.Table, c *callstream.Call) {
 	}
 }
 
-// session lets the shard deduplicate the attempts of a write.
+// session returns the session to send with the request. The shard uses it to deduplicate the attempts of a write.
 func (f *flight) session() *kvpb.Session {
 	if f.routerWrite != nil {
 		return f.routerWrite.Stamp()
@@ -202,8 +205,8 @@ func (f *flight) session() *kvpb.Session {
 	return f.req.Session
 }
 
-// followsWriteInterval reports whether the request waits for --write-interval. Writes do, and so do the requests
-// for pages of changes, because each write causes one. The steps of transactions are batched by txnGroups
+// followsWriteInterval reports whether the request waits for --write-interval. Writes wait. Requests for pages of
+// changes wait too, because each write causes such a request. The steps of transactions are batched by txnGroups
 // instead.
 func (f *flight) followsWriteInterval() bool {
 	return f.step == nil && (f.attempts.Writes() || f.attempts.Kind == retry.FeedPage)
@@ -215,7 +218,7 @@ func (f *flight) Settled(c *callstream.Call) {
 	case callstream.Answered:
 		f.roundTrip = c.AnsweredAt.Sub(c.SentAt)
 		f.took = time.Duration(c.Response.TookUs) * time.Microsecond
-		c.Response.TookUs = 0 // internal; clients measure the total themselves
+		c.Response.TookUs = 0 // This field is internal. Clients measure the total time themselves.
 		f.cost.take(c.Response)
 		f.traceSent(c)
 		f.handleResponse(c.Response)
@@ -256,7 +259,7 @@ func (f *flight) handleUnsent(cause error) {
 	case errors.Is(cause, callstream.ErrDeadline):
 		f.expire()
 	case errors.Is(cause, callstream.ErrSlow):
-		// Waiting here would add to the delay, so let the client decide.
+		// Retrying here would add to the queueing delay, so let the client decide whether to retry.
 		d := f.dispatcher.admission.reject(causeQueueDelay, SlowRetryMS,
 			"requests to store %d are queued too long in this router: send less at once", f.attempts.Store)
 		d.Store = uint64(f.attempts.Store)
@@ -319,7 +322,8 @@ func (f *flight) follow(next retry.Decision) {
 // backOff makes the next attempt after a wait, which ends at the deadline at the latest.
 func (f *flight) backOff(wait time.Duration) {
 	if !f.waiting && f.attempts.Kind != retry.KeyWait { // waits for keys have a budget of their own
-		// frees is true if the request releases locks or evicts keys. Other waiting requests may depend on it.
+		// The variable frees is true if the request releases locks or evicts keys. Other waiting requests may depend
+		// on such a request.
 		frees := f.urgent || f.req.GetEvict() != nil
 		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || frees); d != nil {
 			f.fail(d)

@@ -16,7 +16,7 @@ import (
 // LargeValueBytes, and receives only the length of a larger value.
 type largeValueLimiter struct {
 	window *budget.Window
-	unread *budget.Budget // Config.UnreadResponses
+	unread *budget.Budget // the memory budget for responses that clients have not read
 }
 
 // valueLimit returns the largest value that an attempt may fetch, or 0 for no limit.
@@ -27,8 +27,8 @@ func (f *flight) valueLimit() uint32 {
 	return LargeValueBytes
 }
 
-// getsString reports whether the request is a plain get, as opposed to an op on a collection. The size of an
-// op's reply is unknown until it is built, so only the store's own budget limits those.
+// getsString reports whether the request is a plain get, as opposed to an op on a collection. The size of an op's
+// reply is unknown until the reply is built, so only the store's own memory budget limits such replies.
 func (f *flight) getsString() bool { return f.req.GetGet() != nil && len(f.req.GetGet().Op) == 0 }
 
 // valueOmitted reports whether the value exceeded the attempt's valueLimit.
@@ -55,7 +55,8 @@ func (f *flight) reserve(length uint64) {
 	f.attempt()
 }
 
-// unreserve frees the reservation before a backoff or when the flight ends.
+// unreserve frees the memory that is reserved for a large value or write. It is called before a backoff and when the
+// flight ends.
 func (f *flight) unreserve() {
 	if f.releaseMemory != nil {
 		f.releaseMemory()

@@ -41,9 +41,9 @@ func (f *flight) attemptInWindow(bytes int64) {
 	}()
 }
 
-// holdRoom keeps the flight's reservation in the window of large writes. The function leave frees it, and is called
-// when the flight ends, or backs off because its shard is unavailable. A write that backs off because its store is
-// busy keeps the reservation, so that the store does not get even more large writes.
+// holdRoom keeps the flight's reservation in the window that limits large writes. The argument leave frees the
+// reservation. It is called when the flight ends, or backs off because the shard is unavailable. A write that backs
+// off because its store is busy keeps the reservation, so that the store does not get even more large writes.
 func (f *flight) holdRoom(leave func()) {
 	if f.txn != nil {
 		f.txn.leaveWindow = leave

@@ -6,25 +6,26 @@ import "time"
 // only this long.
 const maxRetryTime = 10 * time.Minute
 
-// opBytes is about what each operation of a batch or transaction takes beside its encoded size.
+// opBytes is the approximate memory that each operation of a batch or transaction takes in addition to its encoded
+// size.
 const opBytes = 256
 
 // How long a rejected client should wait.
 const (
 	retryMS = 10
-	// SlowRetryMS is for a limit that frees up only as fast as a slow store or client.
+	// SlowRetryMS applies if the limit that was reached depends on a slow store or client to make room.
 	SlowRetryMS  = 50
 	largeRetryMS = 1000
 )
 
 // Large values and writes (largevalues.go, largewrites.go).
 const (
-	// LargeValueBytes is the largest value that needs no reservation.
+	// LargeValueBytes is the size of the largest value that a get may read without reserving memory.
 	LargeValueBytes = 256 << 10
 	// maxLargeBytes bounds the total memory that is reserved for reading large values. It is enough to saturate the
 	// network, and small enough for the values to stay in CPU caches.
 	maxLargeBytes = 16 << 20
-	// With up to fewRequests in flight, no get needs a reservation.
+	// While at most fewRequests requests are in flight, no get has to reserve memory for its value.
 	fewRequests = 32
 )
 
@@ -44,8 +45,8 @@ const (
 	sharingPause = 5 * time.Second
 )
 
-// writeWindowBytes of large writes may be in flight for each store of the cluster. More add no
-// throughput: they overflow the stores' queues and logs, and delay small requests.
+// writeWindowBytes is how many bytes of large writes may be in flight for each store of the cluster. More bytes would
+// add no throughput: they would overflow the stores' queues and logs, and delay small requests.
 const writeWindowBytes = 3 << 20
 
 // MaxResponseBytes bounds the values in the response to a batch. It leaves room in a message of
@@ -71,15 +72,15 @@ const (
 	// maxFurtherWait bounds how long a costly write may wait if another write of the same user is already waiting.
 	maxFurtherWait = time.Second
 
-	// maxRemembered bounds the entries of throttle.costs. Beyond it, the throttle also forgets the lanes that
-	// are free.
+	// maxRemembered bounds the entries of throttle.costs. Beyond this number, the throttle also forgets the shards
+	// and users in throttle.freeAt whose reserved time is over.
 	maxRemembered = 4096
 )
 
 // replicasPerShard is the usual number of stores that a write occupies.
 const replicasPerShard = 3
 
-// Groups of steps (txn_groups.go).
+// Transaction steps that are sent together as a group (txn_groups.go).
 const (
 	// minGrouped is how many transactions must run concurrently before their steps wait to be sent as a group. The
 	// steps of fewer transactions would seldom share a log entry.
@@ -90,7 +91,8 @@ const (
 	// A waiting group is sent once it has groupRatio times as many transactions as are still awaiting responses in
 	// earlier groups. Waiting for all responses would let the slowest step set the pace.
 	groupRatio = 10
-	// maxGroupDelay is about what a full group takes on a busy machine.
+	// maxGroupDelay bounds how long a transaction's step waits for its group to be sent. It is about the time that a
+	// full group takes on a busy machine.
 	maxGroupDelay = 5 * time.Millisecond
 )
 
@@ -101,8 +103,9 @@ const (
 	// store listed a transaction. Otherwise, listed transactions whose home shard is down could use up the limit, and
 	// keep locks from being resolved.
 	maxResolvers = 512
-	// The router tells home shards to forget finished commits after forgetAfter, or once maxUnforgotten are
-	// waiting. That is well before the shards would list them as abandoned (3 s).
+	// The router tells a transaction's home shard, which stores the decision, to forget a finished commit. It does so
+	// after forgetAfter, or once maxUnforgotten commits are waiting. That is well before the shard would list the
+	// commit as abandoned (3 s).
 	forgetAfter    = 500 * time.Millisecond
 	maxUnforgotten = 4096
 	forgetTimeout  = 5 * time.Second

@@ -21,8 +21,8 @@ func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 	f.dispatcher.recorder.Add(pick, f.caller, q)
 }
 
-// keepSlow hands a line of the slow log to the recorder. It leaves out the text of an error, which
-// may quote keys.
+// keepSlow passes an entry of the slow log to the load.Recorder. It leaves out the text of an error, which may quote
+// keys.
 func (f *flight) keepSlow(outcome string, s stages) {
 	slow := &loadpb.SlowRequest{
 		AtMs: time.Now().UnixMilli(), Call: request.CallOf(f.name).Shown, Outcome: outcome, Attempts: uint32(f.attempts.Count), Store: uint64(f.attempts.Store),

@@ -54,7 +54,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		calls: map[string]callMetrics{},
 		txns:  newTxnMetrics(r),
 	}
-	m.retries.WithLabelValues(reasonName(kvpb.Reason_REASON_NOT_LEADER)) // the metric exists before the first retry
+	m.retries.WithLabelValues(reasonName(kvpb.Reason_REASON_NOT_LEADER)) // Export the metric even before the first retry.
 	stages := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "miruvor_router_stage_seconds", Help: "Latency of successful requests by stage: router, wire or store.",
 		Buckets: prometheus.ExponentialBuckets(0.00005, 4, 10),
@@ -76,7 +76,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	return m
 }
 
-// RequestMetrics returns the counts and latencies of requests, for a second registry.
+// RequestMetrics returns the collectors of request counts and latencies, so that they can be added to a second
+// registry.
 func (d *Dispatcher) RequestMetrics() []prometheus.Collector {
 	return []prometheus.Collector{d.metrics.requests, d.metrics.seconds, d.metrics.readOnlyTxns}
 }

@@ -19,19 +19,19 @@ type Pinned struct {
 	Deadline time.Time
 	// RouterWrite numbers a write whose client has no session. It comes from BeginWrite.
 	RouterWrite *session.Write
-	// Doubt is set if these writes were sent before, with an unknown outcome. It is the value that Moved received for
-	// the earlier part.
+	// Doubt is set if these writes were sent before, with an unknown outcome. It is the value that was passed to the
+	// callback Moved of that earlier request.
 	Doubt *parts.Doubt
 
-	// One of these is called, once, and must not block. Moved says that other routes have replaced
-	// the shard, so the caller must divide the part again. Its argument is nil unless an attempt may
-	// have taken effect.
+	// Exactly one of the callbacks Respond and Moved is called, once, and must not block. Moved means that the shard
+	// has been replaced, as by a split, so the caller must divide its request again. The argument of Moved is nil
+	// unless an attempt may have taken effect.
 	Respond func(*kvpb.Response)
 	Moved   func(*parts.Doubt)
 }
 
-// BeginWrite numbers a write of several parts in the router's session. The caller ends it after the
-// last part.
+// BeginWrite assigns a sequence number in the router's session to a write that has several parts. The caller must
+// call End on the result after the last part.
 func (d *Dispatcher) BeginWrite() *session.Write { return d.session.Begin() }
 
 // StartPinned is like Start, but sends one shard's part of a call, and does not reroute it if the shard splits.

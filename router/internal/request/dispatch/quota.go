@@ -45,7 +45,8 @@ func (f *flight) awaitQuota() {
 	f.attemptAfterClaims()
 }
 
-// authorizeBatch checks a whole batch, and passes the refusal or nil to next, possibly on another goroutine.
+// authorizeBatch checks the permissions and quotas of a whole batch. It passes the refusal or nil to the callback,
+// possibly on another goroutine.
 func (d *Dispatcher) authorizeBatch(ctx context.Context, req *kvpb.Request, deadline time.Time, next func(*kvpb.ErrorDetail)) {
 	caller, name := guard.From(ctx), request.Name(req)
 	if denied := caller.AuthorizePart(name, req, guard.Part{Wait: guard.NoWait}); denied != guard.ErrMustWait {

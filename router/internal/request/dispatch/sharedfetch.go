@@ -25,11 +25,11 @@ import (
 // With 64 connections and pipelines of 16 over 16 shards, sharing cuts the CPU time of a GET to 0.85 (median of nine
 // paired runs).
 type getQueue struct {
-	always      bool // Config.AlwaysShareGets
+	always      bool // a copy of Config.AlwaysShareGets
 	pausedUntil atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
-	byRoute map[*routes.Route][]*flight // nil unless a goroutine is about to send them
+	byRoute map[*routes.Route][]*flight // the queued gets; nil unless a goroutine is about to send them
 	count   int
 }
 
@@ -83,7 +83,8 @@ func (q *getQueue) length() int {
 	return q.count
 }
 
-// sharedFetch is the first attempt of several gets with one route. It owns their flights.
+// sharedFetch is one Fetch request that serves as the first attempt of several gets to one shard. It owns the flights
+// of those gets.
 type sharedFetch struct {
 	dispatcher *Dispatcher
 	gets       []*flight
@@ -115,7 +116,7 @@ func (s *sharedFetch) Settled(c *callstream.Call) {
 		case got.Type != kvpb.ValueType_VALUE_TYPE_STRING:
 			f.sendAlone()
 		case got.Length > uint64(len(got.Value)):
-			s.pause() // such values would all be read twice
+			s.pause() // stop sharing for a while, or each such large value would be read twice
 			f.sendAlone()
 		default:
 			f.call.Fate, f.call.Response = callstream.Answered, responseToGet(got, c.Response.TookUs)
@@ -137,7 +138,7 @@ func (s *sharedFetch) pause() {
 	s.dispatcher.gets.pausedUntil.Store(&until)
 }
 
-// sendAlone sends the attempt that the getQueue has taken over.
+// sendAlone sends a get by itself, although the getQueue had accepted the get for a shared Fetch.
 func (f *flight) sendAlone() { f.queue(f.dispatcher.cache.Table(), &f.call) }
 
 // responseToGet wraps a record of a Fetch as the response to a get, with a single allocation.

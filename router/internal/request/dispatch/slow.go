@@ -16,9 +16,10 @@ import (
 // stages breaks down the latency of a request.
 type stages struct {
 	total time.Duration
-	// router covers queues, backoffs and failed attempts.
+	// router is the time spent in the router's queues, in backoffs and in failed attempts.
 	router time.Duration
-	// wire and store split the last attempt. An unanswered attempt counts as wire.
+	// wire and store are the times that the last attempt spent on the network and in the store. An unanswered attempt
+	// counts entirely as network time.
 	wire, store time.Duration
 }
 

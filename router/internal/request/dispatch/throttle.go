@@ -25,10 +25,10 @@ import (
 // Writes whose work follows from their size have no subject, and bypass the throttle.
 type throttle struct {
 	mu      sync.Mutex
-	windows map[subject]*window       // one for each subject with writes in flight
+	windows map[subject]*window       // a window for each subject with writes in flight
 	costs   map[subject]time.Duration // the duration of each subject's last write, if that was costly
 	freeAt  map[lane]time.Time
-	waiting map[string]int // by user, the writes that wait for their reserved time
+	waiting map[string]int // counts each user's writes that wait for their reserved time
 }
 
 // lane is a resource on which costly writes reserve time, one after the other. It stands either for a shard, or
@@ -48,16 +48,18 @@ func (l lane) takenBy(write time.Duration) time.Duration {
 	return min(time.Duration(factor)*write, maxTaken)
 }
 
-// window bounds the writes of a subject that are in flight.
+// window bounds how many writes of one subject (a user's op on one key) are in flight.
 type window struct {
 	size, running int
 	queue         []*permit
 }
 
-// permit is one write's passage through the throttle.
+// permit holds the throttle's state for one write.
 type permit struct {
-	user    string
-	targets []target // at least one; the write uses the window of the first
+	user string
+	// targets are the operations of the write that may be costly. There is at least one. The write uses the window of
+	// the first target's subject.
+	targets []target
 	// groups is how many costly writes the cluster can run at the same time without two of them sharing a store.
 	groups uint64
 
@@ -65,9 +67,9 @@ type permit struct {
 	window   *window       // the window in which the write runs, if any
 	wake     chan struct{} // closed when the write leaves the queue of a window
 	shard    ident.ShardID // the shard in whose lane the write reserves time
-	reserved time.Duration // the time that it is expected to take
+	reserved time.Duration // the time that the write is expected to take
 	startAt  time.Time
-	joined   bool // other writes of its subject were in flight
+	joined   bool // other writes with the same subject were in flight when this write arrived
 }
 
 // createdBytes returns an upper bound on the bytes that the write adds to strings beyond its own size, as
@@ -99,17 +101,17 @@ type place int
 
 const (
 	mayStart place = iota
-	// inQueue means that the write waits for room in a window. It must call enter again when wake is closed, or
-	// else leaveQueue.
+	// inQueue means that the write waits for room in a window. The write must call throttle.enter again when the
+	// channel permit.wake is closed, or throttle.leaveQueue if it gives up.
 	inQueue
-	// inLanes means that the write has reserved a later time. It must call endWait at startAt, or when it gives
-	// up.
+	// inLanes means that the write has reserved a later time. The write must call throttle.endWait at the time
+	// permit.startAt, or when it gives up.
 	inLanes
 	turnedAway
 )
 
-// enter decides whether a write starts, waits or is turned away. A write that gets to start or to reserve a time
-// must call leave in the end.
+// enter decides whether a write starts, waits or is refused. A write that gets to start or to reserve a time must
+// call t.leave in the end.
 func (t *throttle) enter(x *permit, now, deadline time.Time) place {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,7 +143,8 @@ func (t *throttle) enter(x *permit, now, deadline time.Time) place {
 	return inQueue
 }
 
-// reserve schedules a costly write for the earliest time at which both its shard's lane and its user's lane are free.
+// reserve schedules a costly write for the earliest time that no other costly write has reserved, either in the
+// shard's lane or in the user's lane.
 func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
 	for _, l := range x.lanes() {
 		x.startAt = later(x.startAt, t.freeAt[l])
@@ -231,7 +234,8 @@ func (t *throttle) remember(x *permit, took time.Duration) {
 	}
 }
 
-// correctLanes replaces the time that a write has reserved by what it took.
+// correctLanes replaces the duration that a write has reserved in the schedules of its shard and its user with the
+// write's actual duration.
 func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	for _, l := range x.lanes() {
 		before := later(t.freeAt[l], x.startAt)

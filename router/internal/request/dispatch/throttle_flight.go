@@ -32,8 +32,9 @@ func (f *flight) attemptWithPermit() {
 
 // newPermit returns the flight's permit for the throttle, or nil if the flight bypasses the throttle.
 //
-// A write whose earlier attempt has an unknown outcome bypasses it. So does a write that the router makes for a job,
-// unless the job has marked it as costly. Otherwise one commit of hundreds of cheap jobs would look costly.
+// A write whose earlier attempt has an unknown outcome bypasses the throttle. So does a write that the router makes
+// for a job, unless the job has marked the write as costly. Otherwise one commit of hundreds of cheap jobs would look
+// costly.
 func (f *flight) newPermit() *permit {
 	if !f.attempts.Writes() || f.attempts.Doubt != nil {
 		return nil
@@ -85,8 +86,8 @@ func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
 	return nil
 }
 
-// awaitWindow waits until the write's subject may have another write in flight. Admission counts the flight as a
-// waiting request, because the writes ahead of it may be stuck on a shard that is down.
+// awaitWindow waits until the write's subject (its user, op and key) may have another write in flight. Admission
+// counts the flight as a waiting request, because the earlier writes may be stuck on a shard that is down.
 func (f *flight) awaitWindow() *kvpb.ErrorDetail {
 	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if d := a.beginWait(f.ctx, false); d != nil {
@@ -115,11 +116,11 @@ func (f *flight) returnPermit(r *kvpb.Response) {
 	}
 }
 
-// cost is what stores have reported for the attempts of a flight.
+// cost sums the work and the created bytes that stores have reported for the attempts of a request.
 type cost struct{ work, createdBytes int }
 
-// take adds the cost that a response reports to c. It clears the cost in the response, because it is not meant for
-// clients.
+// take adds a response's reported cost to c. It then clears those fields of the response, because they are not meant
+// for clients.
 func (c *cost) take(r *kvpb.Response) {
 	c.work += int(r.Work)
 	c.createdBytes += int(r.CreatedBytes)

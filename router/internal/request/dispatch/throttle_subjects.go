@@ -21,12 +21,13 @@ type subject struct {
 	op     collection.Code // zero for a string
 }
 
-// target is an operation of a request whose work does not follow from its size.
+// target is an operation in a request that may be costly: the work that the operation causes does not follow from its
+// size.
 type target struct {
 	subject
 	key   []byte
 	shard ident.ShardID
-	// rewrittenBytes is the least size of the string that it rewrites.
+	// rewrittenBytes is a lower bound on the size of the string that the operation rewrites.
 	rewrittenBytes int64
 }
 
@@ -35,7 +36,8 @@ func (t *target) resolve(user string, table *routes.Table) {
 	t.shard = table.Find(t.key).Shard
 }
 
-// appendTargets appends the targets of a request that writes. Their user and shard are not set yet.
+// appendTargets appends those operations of a writing request that may be costly. It does not set their fields user
+// and shard.
 func appendTargets(targets []target, r *kvpb.Request) []target {
 	targets = appendWrite(targets, r.GetGeneric(), r.GetSetRange())
 	for _, w := range r.GetBatchWrite().GetWrites() {
@@ -51,8 +53,8 @@ func appendTargets(targets []target, r *kvpb.Request) []target {
 	return targets
 }
 
-// appendWrite appends the target of one write, if it has one. Only generic writes and SetRange can, and both
-// arguments may be nil.
+// appendWrite appends a target for one write, if the write may be costly. Only generic writes and SetRange can be
+// costly. The arguments generic and setRange may both be nil.
 func appendWrite(targets []target, generic *kvpb.GenericWrite, setRange *kvpb.SetRangeRequest) []target {
 	switch {
 	case setRange != nil:

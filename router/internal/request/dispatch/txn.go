@@ -19,8 +19,8 @@ type transaction struct {
 	flight  *flight
 	machine *transact.Txn
 	result  transact.Result
-	// heldBytes are the values that the steps of the current phase have returned. Admission is charged
-	// for them.
+	// heldBytes is the size of the values that the steps of the transaction's current phase have returned. These
+	// bytes count towards the admission limit.
 	heldBytes int
 	// leaveWindow frees the transaction's reservation in the window of large writes. It is nil if there is no
 	// reservation.
@@ -57,7 +57,7 @@ func hasOneHash(req *kvpb.Request) bool {
 	return hashes.First == hashes.Last
 }
 
-// begin takes the place of the flight's first attempt.
+// begin starts the transaction's state machine. It is called where another request would send its first attempt.
 func (x *transaction) begin() {
 	f := x.flight
 	x.machine = f.dispatcher.coordinator.Begin(transact.Call{
@@ -69,8 +69,8 @@ func (x *transaction) begin() {
 	f.dispatcher.startRun(&run{ctx: f.ctx, machine: x.machine, txn: x})
 }
 
-// noteStep charges a step's cost and values, and lets the slow log show the last step before the result.
-// The run's lock is held.
+// noteStep charges the cost of a finished step, and the values that the step has returned. It also records the step's
+// route and times, so that the slow log shows the last step before the result. The caller holds run.mu.
 func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
 	f := x.flight
 	if x.answered {

@@ -34,8 +34,8 @@ const (
 	numResolveCauses
 )
 
-// resolution identifies the work of one resolver: the part that a transaction's attempt has in one shard or, if
-// shard is zero, the attempt's decision.
+// resolution identifies what a resolver completes for one attempt of a transaction. That is the attempt's part in one
+// shard or, if the field shard is zero, the attempt's decision.
 type resolution struct {
 	id    string
 	shard ident.ShardID
@@ -87,7 +87,7 @@ func (d *Dispatcher) startResolver(cause resolveCause, what resolution, resolver
 	}})
 }
 
-// forget queues the TxnForget of a commit.
+// forget queues a TxnForget request, which lets a shard drop its record of a finished commit.
 func (d *Dispatcher) forget(a *kvpb.TxnAttempt) {
 	b := &d.background
 	b.mu.Lock()
@@ -113,8 +113,8 @@ func (d *Dispatcher) flushForgets() {
 	}
 }
 
-// Drain waits until the router's transactions have released their locks and are forgotten, or until
-// ctx ends. The listeners must have drained.
+// Drain waits until the router's transactions have released their locks and their TxnForget requests have ended, or
+// until ctx ends. The listeners must have drained.
 func (d *Dispatcher) Drain(ctx context.Context) {
 	b := &d.background
 	b.mu.Lock()

@@ -25,7 +25,7 @@ type txnGroups struct {
 	maxDelay time.Duration
 
 	mu sync.Mutex
-	// open is the group that transactions join, and waiting is its size.
+	// open is the group that transactions join now. The field waiting counts the transactions in that group.
 	open    groupID
 	waiting int
 	// ending counts the waiting transactions that came through joinAndLeave. They stop being counted once their
@@ -37,7 +37,7 @@ type txnGroups struct {
 	// overdue is the newest group whose responses took longer than maxDelay. No later group waits for it or for
 	// older ones.
 	overdue groupID
-	timer   *time.Timer // runs while waiting is positive
+	timer   *time.Timer // runs while the open group is not empty
 }
 
 // groupID counts groups from 1.
@@ -50,16 +50,16 @@ func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
 	return g
 }
 
-// join adds a transaction that has queued steps to the open group, which is the next to be sent. former is the group
-// that the transaction leaves, or zero.
+// join adds a transaction that has queued steps to the open group, which is the next to be sent. The argument is the
+// group that the transaction leaves, or zero.
 func (g *txnGroups) join(former groupID) groupID {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.add(former)
 }
 
-// joinAndLeave is like join, for the last steps of a transaction. A store may delay the responses to those, so
-// no later group waits for them.
+// joinAndLeave is like the method join, but for the last steps of a transaction. A store may delay the responses to
+// those steps, so no later group waits for them.
 func (g *txnGroups) joinAndLeave(former groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -79,7 +79,7 @@ func (g *txnGroups) add(former groupID) groupID {
 	return joined
 }
 
-// leave removes a transaction from its group once it has no step in flight.
+// leave removes a transaction from its group. It is called once the transaction has no step in flight.
 func (g *txnGroups) leave(id groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -43,7 +43,7 @@ func newTxnMetrics(r prometheus.Registerer) *txnMetrics {
 	}
 	for _, cause := range resolveCauseNames {
 		for _, outcome := range []string{"committed", "aborted", "failed"} {
-			m.resolved.WithLabelValues(cause, outcome) // start at zero, so rate() sees the first
+			m.resolved.WithLabelValues(cause, outcome) // start at zero, so rate() sees the first increase
 		}
 	}
 	r.MustRegister(outcomes, m.attempts, m.conflicts, m.lockedReads, m.resolved)
@@ -84,7 +84,8 @@ func (m *txnMetrics) recordResolver(cause resolveCause, r *transact.Resolver) {
 	m.resolved.WithLabelValues(resolveCauseNames[cause], outcome).Inc()
 }
 
-// isStep reports whether requests of a name occur only as steps. Their transaction is counted instead.
+// isStep reports whether the named kind of request occurs only as a step of a transaction. The metrics count the
+// transaction instead of its steps.
 func isStep(call string) bool {
 	return strings.HasPrefix(call, "txn_") || call == "large_txn" || call == "fetch"
 }

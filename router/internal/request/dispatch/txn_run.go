@@ -19,7 +19,7 @@ import (
 // goroutines only record their events. So the work is done in order, without recursion, and without holding the lock.
 type run struct {
 	dispatcher *Dispatcher
-	ctx        context.Context // of the client's request
+	ctx        context.Context // the context of the client's request
 	txn        *transaction    // nil if the machine is a resolver
 	done       func()          // may be nil
 
@@ -48,7 +48,8 @@ func (r *run) wake() {
 	r.drive()
 }
 
-// drive is called with the lock held, after an event. It releases the lock.
+// drive does the state machine's work after an event, unless another goroutine is already doing so. The caller must
+// hold the lock, and drive releases it.
 func (r *run) drive() {
 	defer r.mu.Unlock()
 	r.pending = true
@@ -71,8 +72,8 @@ func (r *run) drive() {
 	r.driving = false
 }
 
-// next asks the machine for its next work, after canceling it if the client has gone or the router stops. The
-// caller must hold the lock.
+// next asks the state machine for its next work. If the client has gone or the router stops, it first cancels the
+// transaction. The caller must hold the lock.
 func (r *run) next() transact.Work {
 	if r.txn != nil && !r.txn.answered && (r.ctx.Err() != nil || r.dispatcher.closed.Load()) {
 		r.txn.machine.Cancel()
@@ -195,8 +196,8 @@ func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	}
 }
 
-// newStep returns the flight for a transaction step. The caller must call attempt on it. The flight has the router's
-// own permissions, and never blocks. A step that releases locks continues even if the client has gone.
+// newStep returns the flight for a transaction step. The caller must call the flight's method attempt. The flight has
+// the router's own permissions, and never blocks. A step that releases locks continues even if the client has gone.
 func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) *flight {
 	f := &flight{dispatcher: d, ctx: ctx, req: s.Request, deadline: s.Deadline, step: s, began: time.Now()}
 	f.respond = func(r *kvpb.Response) { end(f, r) }

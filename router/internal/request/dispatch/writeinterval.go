@@ -7,12 +7,12 @@ import (
 
 // writeInterval spaces out the messages that carry writes to stores (--write-interval).
 //
-// Under heavy load writes share messages, rounds of Raft and commits by themselves. Under light load
-// each has its own, and costs many times as much. An interval trades latency for that CPU time. A
-// write that follows a quiet interval leaves at once, and any other request takes the waiting writes
-// for its store along. Retries of writes and requests for the pages of watches wait in the same way.
+// Under heavy load, writes share messages, Raft rounds and commits without any help. Under light load a write shares
+// none of these, and costs many times as much CPU time. An interval trades latency for that CPU time. A write that
+// follows an interval without writes is sent at once. Waiting writes are also sent when any other request goes to
+// their store. Retries of writes and requests for the pages of watches wait in the same way.
 //
-// At 2,000 watched puts per second, 5 ms cut the CPU per event from 492 us to 239 us (miruload watch).
+// At 2,000 watched puts per second, an interval of 5 ms cut the CPU per event from 492 us to 239 us (miruload watch).
 type writeInterval struct {
 	length time.Duration // zero if writes never wait
 	// flush sends the queued writes. It must not block.

@@ -14,18 +14,19 @@ type Config struct {
 	MaxScans int
 	// Account puts the scans under the router's memory ceiling. It may be nil.
 	Account *budget.Account
-	// WindowBytes is what one scan buffers, shared among the shards.
+	// WindowBytes is how many bytes one scan may buffer. The scan divides them among the shards.
 	WindowBytes int
 }
 
 const (
 	// MessageBytes is the size at which a scan sends the records that it has collected as one message.
 	MessageBytes = 64 << 10
-	// messageRecords bounds the records in one such message.
+	// messageRecords bounds the records in one message of a scan.
 	messageRecords = 512
 )
 
-// A shard's pages start at firstPageBytes and double. However small the window is, a page may have minPageBytes.
+// The first page that a scan reads from a shard may have firstPageBytes, and the limit doubles with each page.
+// However small Config.WindowBytes is, a page may have minPageBytes.
 const (
 	firstPageBytes = 16 << 10
 	minPageBytes   = 4 << 10
@@ -42,8 +43,8 @@ const maxDoublings = 16
 // single shards are read in parallel and ahead.
 const maxMergedPages = 3
 
-// deleteStep is how many keys one command removes.
+// deleteStep is how many keys one command of a range deletion removes.
 const deleteStep = 512
 
-// maxMeasured bounds the concurrent requests for the sizes of single keys that one count makes.
+// maxMeasured bounds how many keys a count measures at the same time with separate requests.
 const maxMeasured = 8

@@ -50,8 +50,8 @@ func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.R
 	})
 }
 
-// popUpToUnsized returns the next records of a merge. If sizes are wanted, it stops after maxMeasured records
-// that lack one.
+// popUpToUnsized returns the next records of a merge. If sizes are wanted, it stops after maxMeasured records that
+// have no size yet.
 func popUpToUnsized(m *merge, sized bool) (records []*kvpb.Record, err error) {
 	for unsized := 0; unsized < maxMeasured && len(records) < messageRecords; {
 		record, err := m.pop()
@@ -81,8 +81,8 @@ func (s *Scanner) completeSizes(ctx context.Context, records []*kvpb.Record) err
 	return group.Wait()
 }
 
-// measure returns the bytes of a value or of all elements. A store of an older release has no sizes in
-// its pages, and can only estimate a collection.
+// measure returns the size of a string's value, or of all elements of a collection. A store of an older release
+// reports no sizes in its scan pages, and can only estimate the size of a collection.
 func (s *Scanner) measure(ctx context.Context, of *kvpb.Record) (bytes uint64, err error) {
 	if of.Type == kvpb.ValueType_VALUE_TYPE_STRING {
 		response := s.readForCount(ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: of.Key, OmitValue: true}}})
@@ -100,7 +100,7 @@ func (s *Scanner) measure(ctx context.Context, of *kvpb.Record) (bytes uint64, e
 		if d != nil {
 			return 0, kvpb.Error(d)
 		}
-		if len(v.Items) != 2 { // an estimate, or the key has become a string
+		if len(v.Items) != 2 { // the reply is an estimate, or the key has become a string
 			return bytes, nil
 		}
 		bytes += uint64(v.Items[0].Int)

@@ -30,7 +30,7 @@ func (s *Scanner) ReadCounters(ctx context.Context, namespaces ...keyspace.Names
 type counterRead struct {
 	pin       parts.Pin
 	request   kvpb.CountersRequest
-	positions []int          // the indexes of its namespaces in the results
+	positions []int          // the index in the results of each namespace in the request
 	response  *kvpb.Response // nil if the shard has been replaced, as by a split
 }
 

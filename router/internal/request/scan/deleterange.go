@@ -49,7 +49,7 @@ func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, r
 type deletion struct {
 	scanner  *Scanner
 	ctx      context.Context
-	report   func(*kvpb.DeleteRangeResponse) error // of progress
+	report   func(*kvpb.DeleteRangeResponse) error // sends the progress to the client
 	request  *kvpb.DeleteRangeRequest
 	end      []byte
 	progress *parts.Deletion
@@ -75,10 +75,10 @@ func (x *deletion) run() error {
 	return x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted()})
 }
 
-// session returns the session for the next step. A client may resume one deletion in several calls. The sequence
-// number is higher than any of the earlier calls, so shards reject delayed steps of those calls from now on. Each
-// step also carries the timestamp of its call, so a shard that has dropped the session still rejects a delayed step
-// as too old.
+// session returns the session for the next step. A client may resume one deletion in several calls. The step's
+// sequence number is higher than all numbers of the earlier calls, so shards reject delayed steps of those calls from
+// now on. Each step also carries the timestamp of its call, so a shard that has dropped the session still rejects a
+// delayed step as too old.
 func (x *deletion) session() *kvpb.Session {
 	call := x.request.Session
 	if call.GetClient() == 0 {
@@ -89,9 +89,9 @@ func (x *deletion) session() *kvpb.Session {
 	return &kvpb.Session{Client: call.Client, Sequence: step, AnsweredBelow: step, FirstSentMs: call.FirstSentMs}
 }
 
-// step deletes one page of keys, at most once. A duplicate that arrived after the deletion had
-// finished would delete newer writes. If the shard splits, a child gets the step in the same
-// session (S20). It returns the shard that responded.
+// step deletes one page of keys, and returns the route of the shard that responded. The request takes effect at most
+// once: a late duplicate would otherwise delete keys that were written after the deletion had finished. If the shard
+// splits, a child shard gets the request in the same session (S20).
 func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 	ctx, s := x.ctx, x.scanner
 	responses, moves := make(chan *kvpb.Response, 1), make(chan *parts.Doubt, 1)

@@ -23,34 +23,36 @@ import (
 
 // merge yields the records of all shards in key order.
 //
-// Keys are hashed, so each shard holds a sorted sample of any range. Every shard has a cursor that
-// holds one page and prefetches the next, and a heap orders the cursors by their first key.
+// Keys are hashed, so each shard holds a sorted sample of any range. Every shard has a cursor that holds one page and
+// prefetches the next, and a heap orders the cursors by their first key.
 //
-//   - A record is yielded only when every shard's next key is known. One slow shard therefore
-//     stalls the scan, and the last key returned is all that a page token needs.
+//   - A record is yielded only when every shard's next key is known. One slow shard therefore stalls the scan, and
+//     the last key returned is all that a page token needs.
 //   - Pages start small and double, so a scan with a low limit reads little more than it returns.
-//   - All pages together fit the scan's window. A record that exceeds its page is charged to held.
-//   - The cursor of a shard that has split becomes one for each child, after the same key (S20).
-//   - At first the shards with one leader share a cursor, and their store merges them. A short scan
-//     ends there. A shard gets its own cursor if the store leaves it out, or if the scan goes on.
+//   - All pages together fit in Config.WindowBytes. A record that is larger than a page is charged separately,
+//     through the field held.
+//   - When a shard splits, each child gets a cursor that continues after the parent's last key (S20).
+//   - At first, the shards that one store leads share a cursor, and that store merges their records. A short scan
+//     needs no more than that. A shard gets its own cursor if the store leaves the shard out, or if the scan goes on.
 //
-// Owned by the goroutine of the Scan call.
+// The goroutine of the Scan call owns the merge.
 type merge struct {
 	ctx    context.Context
 	span   span
 	limit  uint64 // records still to return
 	shards int    // shards counts the pieces (hash ranges within one shard) that the scan reads, including finished ones.
-	hashes uint64 // the number of hashes that those pieces cover
+	hashes uint64 // the number of hashes that the scan's pieces cover
 	// ofAll is set while the merge asks every shard for its first page. The cost of that grows with each split (S25).
 	ofAll   bool
 	from    source
-	held    *calls.Gathering // the records that exceed the window
-	cursors []*cursor        // a heap by the first record; none is empty
+	held    *calls.Gathering // accounts for the memory of records that are larger than a page
+	cursors []*cursor        // a heap, ordered by each cursor's first record; no cursor here is empty
 	// empty holds the cursors that have no record left. Each must get its next page before the merge continues.
 	empty []*cursor
 }
 
-// source is what a merge reads: either the live shards, or the snapshots that are pinned for a cut.
+// source is what a merge reads: either the live shards, or the snapshots that stores have pinned for a cut (a
+// consistent snapshot of all shards).
 type source struct {
 	divide func(partition.Range) []parts.Piece
 	fetch  fetcher
@@ -63,13 +65,13 @@ func leadersOf(cache *routes.Cache, fetch fetcher) source {
 	return source{divide: divide, fetch: fetch}
 }
 
-// fetcher requests a page from a shard and calls respond exactly once, with nil if other routes
-// have replaced the shard.
+// fetcher requests a page from a shard, and calls the callback exactly once. The response is nil if the shard has
+// been replaced, as by a split.
 type fetcher func(ctx context.Context, from parts.Pin, page *kvpb.ScanPageRequest, respond func(*kvpb.Response))
 
-// span is what a scan asks of every shard.
+// span holds the range of keys and the options that a scan sends to every shard.
 type span struct {
-	start, end []byte // end is exclusive, empty means none
+	start, end []byte // the end is exclusive; an empty end sets no upper bound
 	reverse    bool
 	keysOnly   bool
 	anyType    bool // the client accepts collections
@@ -100,7 +102,7 @@ func spanOf(r *kvpb.ScanRequest) (span, *kvpb.ErrorDetail) {
 	return s, nil
 }
 
-// skipPast narrows the span to the keys that follow key in scan order.
+// skipPast narrows the span to the keys that follow the given key in scan order.
 func (s *span) skipPast(key []byte) {
 	if s.reverse {
 		s.end = key
@@ -109,8 +111,8 @@ func (s *span) skipPast(key []byte) {
 	s.start = append(bytes.Clone(key), 0)
 }
 
-// begin waits for the first page of every shard that owns some of the hashes. window is what all
-// cursors together may hold.
+// begin waits for the first page of every shard that owns some of the hashes. The argument window is how many bytes
+// all cursors together may hold.
 func (m *merge) begin(hashes partition.Range, window int) error {
 	m.ofAll = hashes == partition.Whole
 	m.open(hashes, m.span, window)
@@ -144,8 +146,8 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 	}
 }
 
-// reopen creates new cursors for the given pieces of c. They continue from the position of c, each with its part
-// of the window.
+// reopen creates new cursors for the given pieces (hash ranges within one shard) of the cursor c. The new cursors
+// continue from the position of c, and take over the memory that c was allowed for those pieces.
 func (m *merge) reopen(c *cursor, pieces []parts.Piece) {
 	for i, p := range pieces {
 		m.shards--
@@ -161,7 +163,7 @@ func hashesOf(pieces []parts.Piece) (total uint64) {
 	return total
 }
 
-// fill waits for the next page of each empty cursor, and puts those with records into the heap.
+// fill waits for the next page of each empty cursor, and puts the cursors that get records into the heap.
 func (m *merge) fill() error {
 	for len(m.empty) > 0 {
 		c := m.empty[0]
@@ -250,21 +252,21 @@ func (m *merge) Push(c any) { m.cursors = append(m.cursors, c.(*cursor)) }
 // Pop is unused.
 func (m *merge) Pop() any { panic("only fixHeap removes cursors") }
 
-// cursor is one shard's part of a scan, or that of several shards which one store merges.
+// cursor reads a scan's records from one shard, or from several shards whose records one store merges.
 type cursor struct {
 	merge     *merge
 	pieces    []parts.Piece
-	target    parts.Piece // the piece whose route the requests take
+	target    parts.Piece // the piece to whose shard the requests are addressed
 	merged    bool        // the cursor began with several pieces
 	reduced   bool        // the store has left some pieces out of a page
-	perShard  int         // bytes of a page that the window allows for each piece
+	perShard  int         // how many bytes a page may have for each piece
 	remaining span        // the range not yet received
-	page      int         // bytes of the next page; doubles up to max
+	page      int         // the byte limit of the next page; doubles up to the field max
 	max       int
 	pages     int // how many pages have been requested
 
 	records  []*kvpb.Record
-	held     int                 // bytes charged to merge.held for the current page; see excess
+	held     int                 // bytes charged to merge.held for an oversized record in the current page
 	more     bool                // the shard may have more records
 	next     chan *kvpb.Response // the page in flight
 	fetching bool                // a page is in flight
@@ -285,8 +287,8 @@ func (c *cursor) share() uint64 {
 	return min(c.merge.limit, uint64(math.Ceil(mean+2*math.Sqrt(mean))))
 }
 
-// requestPage requests the next page. The limit doubles with each page, because keys with a
-// common tag can give a shard more than its share.
+// requestPage requests the next page. The limit on records doubles with each page, because keys with a common hash
+// tag can give a shard more records than c.share estimates.
 func (c *cursor) requestPage() {
 	limit := uint32(min(c.merge.limit, c.share()<<min(c.pages, maxDoublings), math.MaxUint32))
 	r := &kvpb.ScanPageRequest{
@@ -294,7 +296,7 @@ func (c *cursor) requestPage() {
 		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
 		FirstOfAll: c.pages == 0 && c.merge.ofAll,
 		// Always accept collections here. If the client does not accept them, merge.pop fails only when the scan
-		// really reaches one.
+		// really reaches a collection.
 		WithTypes: true,
 		WithHeads: c.remaining.withPieces,
 	}
@@ -367,8 +369,8 @@ func (c *cursor) nextPage() (bool, error) {
 	return len(c.records) > 0, nil
 }
 
-// releaseLeftOut moves the pieces that the store has left out of a page to new cursors. It must be called before
-// c advances past the start of that page.
+// releaseLeftOut opens new cursors for the shards that the store has left out of a merged page. It must be called
+// before c advances past the start of that page.
 func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
 	covered, leftOut := parts.Covered(c.pieces, c.target.Pin.Shard, page)
 	c.pieces, c.reduced = covered, len(leftOut) > 0
@@ -376,7 +378,7 @@ func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
 }
 
 // keepOwnRecords drops the records of a new page whose hashes are outside the cursor's range. If it drops an
-// oversized record, it releases the memory that was charged for it.
+// oversized record, it releases the memory that was charged for that record.
 func (c *cursor) keepOwnRecords() {
 	admitted := c.excess(c.records)
 	c.records = c.target.Own(c.records)
@@ -384,8 +386,8 @@ func (c *cursor) keepOwnRecords() {
 	c.merge.held.Release(admitted - c.held)
 }
 
-// verify asserts what the merge builds on: a page is sorted and within the requested
-// range, and says where it ends if there is more.
+// verify checks what the merge relies on. A page must be sorted and within the requested range. If more records
+// follow, the page must name the key at which it ends.
 func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
 	if n := len(page.Records); page.More && len(page.Last) == 0 && n > 0 {
 		page.Last = page.Records[n-1].Key // stores of earlier releases do not set Last

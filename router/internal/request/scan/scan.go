@@ -27,13 +27,13 @@ func New(c Config) *Scanner {
 	return &Scanner{calls: c.Calls, gathered: c.Gathered, scans: scans.Join(c.Account), windowBytes: c.WindowBytes}
 }
 
-// Send passes the records of all shards to the function send, in key order. A slow client delays only its own scan,
-// which buffers no more than its window.
+// Send passes the records of all shards to the callback, in key order. A slow client delays only its own scan, whose
+// buffering is bounded by Config.WindowBytes.
 func (s *Scanner) Send(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
-// Each passes the records of all shards to yield, in key order, until yield returns false.
+// Each passes the records of all shards to the callback, in key order, until the callback returns false.
 func (s *Scanner) Each(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error {
 	return s.scan(ctx, r, func(m *merge) error {
 		for {
@@ -53,8 +53,8 @@ func (s *Scanner) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*m
 	return s.Admit(ctx, r, func() error { return s.mergeShards(ctx, r, consume) })
 }
 
-// Admit validates a scan and checks the client's permissions. It then calls run while it holds one of the router's
-// scan slots.
+// Admit validates a scan and checks the client's permissions. It then calls the given function while holding one of
+// the router's scan slots.
 func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() error) error {
 	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
 		return kvpb.Error(d)
@@ -72,12 +72,12 @@ func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() err
 	return run()
 }
 
-// mergeShards starts a merge of all shards and passes it to consume.
+// mergeShards starts a merge of all shards, and passes the merge to the callback.
 func (s *Scanner) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	return s.mergeFrom(ctx, leadersOf(s.calls.Routes, s.fetchPage), r, consume)
 }
 
-// mergeFrom starts a merge of a source and passes it to consume.
+// mergeFrom starts a merge that reads from the given source, and passes the merge to the callback.
 func (s *Scanner) mergeFrom(ctx context.Context, from source, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	keys, d := spanOf(r)
 	if d != nil {
@@ -127,7 +127,7 @@ func sendRecords(m *merge, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) er
 	}
 }
 
-// gather fills one message. It is empty at the end.
+// gather fills one message with the next records of a merge. At the end of the scan, the message is empty.
 func gather(m *merge) (*kvpb.ScanResponse, error) {
 	message := &kvpb.ScanResponse{}
 	for size := 0; size < MessageBytes && len(message.Records) < messageRecords; {

@@ -45,7 +45,8 @@ func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
 	return token[tokenHead:], nil
 }
 
-// checksum tells calls apart that ask for different ranges.
+// checksum identifies the kind, direction and range of a call, so that a page token from another call can be
+// recognized.
 func checksum(call byte, reverse bool, parts ...[]byte) uint32 {
 	b := []byte{call, 0}
 	if reverse {
@@ -63,7 +64,7 @@ func scanChecksum(r *kvpb.ScanRequest) uint32 {
 
 func scanToken(r *kvpb.ScanRequest, last []byte) []byte { return token(scanChecksum(r), last) }
 
-// lastKey returns the key in a scan's page token, which is the last one of the previous page.
+// lastKey returns the key in a scan's page token, which is the last key of the previous page.
 func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
 	last, d := position(r.PageToken, scanChecksum(r))
 	start, end := bounds(r.Prefix, r.Start, r.End)

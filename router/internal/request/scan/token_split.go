@@ -27,7 +27,8 @@ const (
 	firstRangeVersion = 1
 )
 
-// ResumeToken returns the token of a range deletion that goes on at a key of a shard.
+// ResumeToken returns the token with which a range deletion resumes at the given key, in the shard of the given
+// route.
 func ResumeToken(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID, route *routes.Route, key []byte) []byte {
 	if route.Epoch.Version <= firstRangeVersion {
 		return deleteToken(r, resumeHash(cluster, route.Range), key)

@@ -9,7 +9,8 @@ import (
 
 // Config configures a Tracer.
 type Config struct {
-	// Endpoint has the form address.Collector. Empty turns tracing off.
+	// Endpoint is the address of the OpenTelemetry collector, in the format that address.Collector describes. An
+	// empty string turns tracing off.
 	Endpoint string
 	Log      *slog.Logger
 	Metrics  prometheus.Registerer

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// record is a span that has ended. Its strings are the router's own names, so no client decides its size.
+// record is a span that has ended. None of its strings comes from a client, so a client cannot make a record large.
 type record struct {
 	kind         spanKind
 	trace        trace.TraceID
@@ -20,7 +20,7 @@ type record struct {
 	failure      string
 	began, ended time.Time
 
-	// Only an attempt has these.
+	// Only the span of an attempt has the following fields.
 	number  int
 	shard   ident.ShardID
 	store   ident.StoreID

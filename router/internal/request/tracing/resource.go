@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/version"
 )
 
-// describeRouter returns the resource of all spans. As in OpenTelemetry's SDKs, OTEL_RESOURCE_ATTRIBUTES
-// overrides the defaults, and OTEL_SERVICE_NAME overrides both.
+// describeRouter returns the OpenTelemetry resource that describes this router in all spans. As in OpenTelemetry's
+// SDKs, OTEL_RESOURCE_ATTRIBUTES overrides the defaults, and OTEL_SERVICE_NAME overrides both.
 func describeRouter(ctx context.Context, instance string, log *slog.Logger) *resourcepb.Resource {
 	defaults := resource.WithAttributes(
 		attribute.String("service.name", "miruvor-router"),

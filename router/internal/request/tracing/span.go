@@ -28,20 +28,20 @@ type Span struct {
 
 // Attempt is one request to a store.
 type Attempt struct {
-	Request string // the name of its kind
-	Number  int    // from 1
+	Request string // the name of the request's kind
+	Number  int    // counts the request's attempts from 1
 	Shard   ident.ShardID
 	Store   ident.StoreID
 	// Queued is when the request began, or its previous attempt ended.
 	Queued, Sent, Ended time.Time
-	// InStore is the time that the store has reported.
+	// InStore is how long the attempt took inside the store, as the store reports it.
 	InStore time.Duration
-	// Failure is the name of a reason, or empty.
+	// Failure names the reason why the attempt has failed. It is empty after a success.
 	Failure string
 }
 
-// Start continues a client's trace. It returns nil unless traceparent is valid and sampled. The
-// name must not come from the client.
+// Start continues a client's trace with a new span. It returns nil unless the traceparent header is valid and marks
+// the trace as sampled. The span's name must not come from the client.
 func (t *Tracer) Start(traceparent, name string) *Span {
 	if t == nil || traceparent == "" {
 		return nil
@@ -73,7 +73,7 @@ func (t *Tracer) From(ctx context.Context) *Span {
 	return s
 }
 
-// AddAttempt adds two children: the wait before the attempt, and the attempt.
+// AddAttempt adds two child spans: one for the wait before the attempt, and one for the attempt itself.
 func (s *Span) AddAttempt(a Attempt) {
 	if s == nil {
 		return
@@ -87,7 +87,8 @@ func (s *Span) AddAttempt(a Attempt) {
 	})
 }
 
-// End ends the span. failure is the name of a reason or a status, or empty.
+// End ends the span. The argument names the reason or status with which the call has failed, and is empty after a
+// success.
 func (s *Span) End(failure string) {
 	if s == nil {
 		return
@@ -97,7 +98,7 @@ func (s *Span) End(failure string) {
 	})
 }
 
-// newID never returns 0, which is invalid.
+// newID returns a random span ID. It never returns 0, which is an invalid ID.
 func newID() trace.SpanID {
 	var id trace.SpanID
 	binary.BigEndian.PutUint64(id[:], max(1, rand.Uint64()))

@@ -32,7 +32,8 @@ type Tracer struct {
 	failing bool // the last export failed; owned by Run
 }
 
-// New registers the metrics, and returns nil if there is no endpoint. It dials nothing.
+// New registers the metrics and returns a Tracer, or nil if no endpoint is configured. It does not connect to the
+// collector.
 func New(c Config) (*Tracer, error) {
 	exported := prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "miruvor_router_spans_exported_total", Help: "Spans that the collector at --otlp-endpoint has accepted.",
@@ -80,8 +81,8 @@ func (t *Tracer) openExporter(endpoint string) error {
 	return nil
 }
 
-// Run exports spans until ctx ends. instance identifies this router in the spans. At the end Run sends the remaining
-// spans, but only if the collector is connected.
+// Run exports spans until ctx ends. The argument instance identifies this router in the spans. At the end Run sends
+// the remaining spans, but only if the collector is connected.
 func (t *Tracer) Run(ctx context.Context, instance string) {
 	if t == nil {
 		return
@@ -129,7 +130,8 @@ func (t *Tracer) nextBatch(ctx context.Context) []record {
 	return batch
 }
 
-// export makes one attempt, and logs the beginning and the end of an outage.
+// export sends a batch of spans to the collector, without retries. It logs when exports begin to fail, and when they
+// succeed again.
 func (t *Tracer) export(ctx context.Context, router *resourcepb.Resource, batch []record) {
 	err := t.exporter.UploadTraces(ctx, encode(router, batch))
 	if err != nil {

@@ -16,12 +16,13 @@ import (
 type Config struct {
 	Dispatcher *dispatch.Dispatcher
 	Guard      *guard.Guard
-	// Scan passes the records of a range to send, for the caller in ctx.
+	// Scan passes the records of a range to the callback, on behalf of the guard.Caller in ctx.
 	Scan       func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 	MaxWatches int
 	// Account puts the watches under the router's memory ceiling. It may be nil.
 	Account *budget.Account
-	// RingBytes bounds the pages that all cursors keep, and the values that were read for them.
+	// RingBytes bounds the memory for the recent changes that the hub keeps of all shards, including the values that
+	// were read separately for those changes.
 	RingBytes int
 	// Timeout is how long a shard may be unavailable before its watches end with an error.
 	Timeout time.Duration
@@ -45,7 +46,7 @@ const (
 	// freeMessageBytes is the size up to which a message is not charged to a budget. The limit on watches bounds
 	// the memory of such messages.
 	freeMessageBytes = 2 << 10
-	// maxRoomWait bounds the wait for the memory of a message.
+	// maxRoomWait bounds how long a watch waits to reserve memory for a message.
 	maxRoomWait = 30 * time.Second
 )
 
@@ -67,10 +68,10 @@ const (
 	tokenGroupPause = 5 * time.Millisecond
 	// Hub.values gets 1/valuesShare of Config.RingBytes.
 	valuesShare = 4
-	// A page is a quarter of a cursor's share of the ring memory, within these bounds.
+	// The size limit of a page of changes is a quarter of Hub.ringShare, clamped between these bounds.
 	minPageBytes = 4 << 10
 	maxPageBytes = 256 << 10
-	// busyPause is the wait before a request is repeated that this router has refused as BUSY.
+	// busyPause is the wait before the hub retries a request that this router has refused as BUSY.
 	busyPause = 50 * time.Millisecond
 )
 
@@ -116,14 +117,14 @@ const (
 
 // For token.go.
 const (
-	// maxParts bounds the ranges of a token: a cluster has no more shards.
+	// maxParts bounds the hash ranges in a resume token. No cluster has more shards than this.
 	maxParts = 4096
 )
 
 // For token_timers.go.
 const (
-	// timerSpread is how much earlier than tokenWithin a shared timer may fire for a watch. Even then, at least
-	// tokenEvery has passed.
+	// timerSpread is how early a watch's timer for a resume token may fire, because several watches share one Go
+	// timer. The nominal delay is tokenWithin, and even an early timer waits at least tokenEvery.
 	timerSpread = 100 * time.Millisecond
 )
 
@@ -136,7 +137,7 @@ const (
 
 // For watch.go.
 const (
-	// tokenWithin bounds how long after a change the next token comes.
+	// tokenWithin bounds how long after a change a watch sends the next resume token.
 	tokenWithin = time.Second
 	// tokenEvery is the shortest interval at which a watch of many shards attaches a resume token to its changes. A
 	// token takes 16 bytes for each shard. The interval is shorter than tokenWithin, so that under steady changes no

@@ -28,13 +28,14 @@ type cursor struct {
 	mu          sync.Mutex
 	ring        ring
 	backfilling bool
-	// waiters holds the watches to wake when the cursor gets its first position, or when a call of backfill ends.
+	// waiters holds the watches to wake when the cursor gets its first position, or when a call of the method
+	// backfill ends.
 	waiters map[*watch]struct{}
 
-	// Owned by run.
+	// Only the goroutine of cursor.run uses the following fields.
 	matches     []*watch
 	round       uint64 // the value of Hub.round that the cursor last saw
-	passedBytes int64  // the bytes of changes read since that round began
+	passedBytes int64  // the bytes of changes read since Hub.round last changed
 	pace        pace
 }
 
@@ -130,7 +131,8 @@ func malformedPage(hashes partition.Range, err error) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_FAULT, "the shard of the hashes %v sent a malformed page of changes: %v", hashes, err)
 }
 
-// countPassed tells the hub how far the tokens of idle watches have fallen behind.
+// countPassed counts the bytes of changes that the cursor has read since all watches last got a resume token. Once
+// the count reaches idleTokenBytes, it tells the hub that idle watches need new tokens.
 func (c *cursor) countPassed(bytes int) {
 	if round := c.hub.round.Load(); round != c.round {
 		c.round, c.passedBytes = round, 0
@@ -145,7 +147,8 @@ func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
 	switch {
 	case c.retired():
 	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE, d.Reason == kvpb.Reason_REASON_HISTORY_GONE:
-		// The watches then bind to new cursors, and the stores check the position of each watch separately.
+		// Stop this cursor. Its watches will attach to new cursors, and the stores will check the position of each
+		// watch separately.
 		c.retire()
 	default:
 		for _, w := range c.hub.index.all() {
@@ -155,7 +158,7 @@ func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
 	}
 }
 
-// retire stops the cursor, and detaches the parts of watches that use it.
+// retire stops the cursor, and detaches all watches from it.
 func (c *cursor) retire() {
 	c.hub.unlist(c, true)
 	c.mu.Lock()
@@ -166,9 +169,9 @@ func (c *cursor) retire() {
 	}
 }
 
-// join switches a watch's part to live delivery if the part has caught up with the cursor. Otherwise it returns the
-// next pages that the part must replay. If those are not available yet, it returns none, and the watch is woken
-// later.
+// join switches a watch's part (its progress in one hash range) to live delivery if the part has caught up with the
+// cursor. Otherwise it returns the next pages that the part must replay. If those pages are not available yet, it
+// returns nil, and the watch is woken later.
 func (c *cursor) join(w *watch, p *part) []page {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,8 +195,8 @@ func (c *cursor) join(w *watch, p *part) []page {
 	return nil
 }
 
-// backfill fetches from the store the page that follows a lagging part's position. The store also verifies that
-// position.
+// backfill fetches from the store the page of changes that follows the position of a lagging watch. The store also
+// verifies that position.
 func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	r := &kvpb.FeedPageRequest{After: from.message()}
 	if verified {

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 )
 
-// sendEvents sends the events in as few messages as possible, and puts the token into the last one. Clients that
-// do not read can fill the memory budget indefinitely. So while the budget is scarce, it sends messages that are
-// too small to be charged.
+// sendEvents sends the events in as few messages as possible, and puts the token into the last message. Clients that
+// do not read can fill the memory budget w.sink.Budget indefinitely. So while that budget is nearly full, sendEvents
+// uses messages that are too small to be charged.
 func (w *watch) sendEvents(events []*event, token []byte, reachesTarget bool) error {
 	for {
 		n, bytes := fitting(events, maxMessageBytes)
@@ -29,7 +29,8 @@ func (w *watch) sendEvents(events []*event, token []byte, reachesTarget bool) er
 	}
 }
 
-// fitting returns how many events fit a message of limit bytes, and their size. The first always fits.
+// fitting returns how many events fit in a message with the given limit in bytes, and their size. The first event is
+// always included.
 func fitting(events []*event, limit int) (n, bytes int) {
 	for _, e := range events {
 		if n > 0 && bytes+e.sentBytes() > limit {
@@ -68,7 +69,7 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	if err := w.send(m, charged); err != nil {
 		return err
 	}
-	runtime.KeepAlive(reads) // so that other watches can share these values meanwhile
+	runtime.KeepAlive(reads) // keep the values in memory until here, so that other watches can share them
 	w.hub.metrics.changes.Add(float64(len(events)))
 	// Events of the initial state are not charged here, because the dispatcher has already charged for reading them.
 	if w.caller.Metered() && len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
@@ -85,8 +86,8 @@ func (w *watch) send(m *kvpb.WatchResponse, charged int) error {
 	return w.sink.Send(m, charged)
 }
 
-// reserve waits for the memory of a message. One large change may go to thousands of watches,
-// which then take turns.
+// reserve waits until it can charge the memory of a message to w.sink.Budget. One large change may go to thousands of
+// watches, which have to take turns if their messages do not all fit.
 func (w *watch) reserve(bytes int) (charged int, err error) {
 	if bytes <= freeMessageBytes {
 		return 0, nil
@@ -107,7 +108,7 @@ func (w *watch) reserve(bytes int) (charged int, err error) {
 	return bytes, nil
 }
 
-// fill adds the changes of the events to a message. It reads the values that they lack, all at once.
+// fill adds the changes of the events to a message. It concurrently reads the values that the events lack.
 func (w *watch) fill(m *kvpb.WatchResponse, events []*event) ([]*valueRead, *kvpb.ErrorDetail) {
 	var reads []*valueRead
 	var deadline time.Time // one deadline for all reads, including their wait for a slot

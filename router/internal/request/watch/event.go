@@ -12,15 +12,16 @@ import (
 // is immutable.
 type event struct {
 	change kvpb.Change
-	// unread is the length of a value that the change does not hold (F1), or zero. It is read only when a
-	// watch is about to send it, so values that no watch selects never reach the router.
+	// unread is the length of the key's value if the change does not include the value (F1), and otherwise zero. Such
+	// a value is read only when a watch is about to send it, so values that no watch selects never reach the router.
 	unread int
 }
 
-// eventOverhead is the memory of an event beside its key and value.
+// eventOverhead is the memory that an event takes in addition to its key and value.
 const eventOverhead = 192
 
-// newEvent copies the change, so that a queue does not keep whole pages alive.
+// newEvent returns the event for a change. It copies the key and value, so that a queued event does not keep a whole
+// page of changes in memory.
 func newEvent(c *keys.Change, version uint64, keysOnly bool) *event {
 	e := &event{change: kvpb.Change{
 		Kind: kindOf(c), Cause: causeOf(command.Kind(c.Cause)),
@@ -47,7 +48,8 @@ func kindOf(c *keys.Change) kvpb.ChangeKind {
 	return kvpb.ChangeKind_CHANGE_KIND_DELETE
 }
 
-// causes names the commands that write. A test fails if one is missing.
+// causes maps each kind of writing command to the cause that a watch reports. A test fails if such a command is
+// missing.
 var causes = [...]kvpb.ChangeCause{
 	command.Put:            kvpb.ChangeCause_CHANGE_CAUSE_PUT,
 	command.Delete:         kvpb.ChangeCause_CHANGE_CAUSE_DELETE,
@@ -73,7 +75,7 @@ func causeOf(k command.Kind) kvpb.ChangeCause {
 // queuedBytes is the memory of the event in a queue.
 func (e *event) queuedBytes() int { return eventOverhead + len(e.change.Key) + len(e.change.Value) }
 
-// sentBytes is about its size in a message.
+// sentBytes returns the approximate size of the event in a message.
 func (e *event) sentBytes() int {
 	return 32 + len(e.change.Key) + len(e.change.Value) + len(e.change.Event) + e.unread
 }

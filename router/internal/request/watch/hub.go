@@ -23,10 +23,11 @@ import (
 type Hub struct {
 	config  Config
 	index   *index
-	slots   budget.Shared // one for each watch
+	slots   budget.Shared // limits the number of watches; each watch takes one slot
 	values  *values
 	metrics metrics
-	// trusted is the context of the hub's own requests. running is the same, but is cancelled when the hub stops.
+	// trusted is the context of the hub's own requests. The field running is derived from that context, and is
+	// cancelled when the hub stops.
 	trusted, running context.Context
 	stop             context.CancelFunc
 	// passedBytes is set by a cursor that has read at least idleTokenBytes of changes since all watches were
@@ -34,14 +35,15 @@ type Hub struct {
 	passedBytes atomic.Int64
 	round       atomic.Uint64 // how often all watches have been sent a token
 	tokenTimers tokenTimers
-	// allCursors is the slice of cursors that the watches of all hashes share; see share.
+	// allCursors holds the cursors of all shards. Watches that cover all hashes share this one slice, through the
+	// method share.
 	allCursors atomic.Pointer[[]*cursor]
 
 	mu      sync.Mutex
 	cursors map[partition.Range]*cursor
 }
 
-// NewHub returns a hub and registers its metrics. Run must follow.
+// NewHub returns a hub and registers its metrics. The caller must then call Run.
 func NewHub(c Config) *Hub {
 	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
 	h.slots.Max = int64(c.MaxWatches)
@@ -52,7 +54,7 @@ func NewHub(c Config) *Hub {
 	return h
 }
 
-// Run sends tokens to idle watches until stopping is closed. Then it ends all watches with
+// Run sends resume tokens to idle watches until the given channel is closed. Then it ends all watches with
 // SHUTTING_DOWN, each after a last token.
 func (h *Hub) Run(stopping <-chan struct{}) {
 	tick := time.NewTicker(time.Second)
@@ -100,7 +102,8 @@ func (h *Hub) requestTokens(stopping <-chan struct{}) {
 	}
 }
 
-// acquire returns the cursor of a shard's hashes. The caller must release it.
+// acquire returns the cursor for a shard's hash range, and starts that cursor if necessary. The caller must release
+// the cursor.
 func (h *Hub) acquire(hashes partition.Range) *cursor {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -114,8 +117,8 @@ func (h *Hub) acquire(hashes partition.Range) *cursor {
 	return c
 }
 
-// share deduplicates the slices of cursors that watches of all hashes hold. It returns h.allCursors if that has the
-// same elements as the argument. Otherwise it stores the argument in h.allCursors.
+// share lets the watches that cover all hashes use one slice of cursors. It returns h.allCursors if that slice has
+// the same elements as the argument. Otherwise it stores the argument in h.allCursors, and returns the argument.
 func (h *Hub) share(cursors []*cursor) []*cursor {
 	if last := h.allCursors.Load(); last != nil && slices.Equal(*last, cursors) {
 		return *last
@@ -160,8 +163,8 @@ func intersection(a, b partition.Range) partition.Range {
 	return partition.Range{First: max(a.First, b.First), Last: min(a.Last, b.Last)}
 }
 
-// ringShare returns the memory that one cursor may use for its live pages. It may use as much again for its
-// older pages.
+// ringShare returns how many bytes one cursor may use for its newest pages of changes. The cursor may use as much
+// again for the older pages that it fetches for lagging watches.
 func (h *Hub) ringShare() int {
 	table, d := h.config.Dispatcher.Routes()
 	if d != nil {
@@ -186,7 +189,7 @@ func (h *Hub) ringBytes() float64 {
 // pageBytes is the size at which a page is full.
 func (h *Hub) pageBytes() int { return min(max(h.ringShare()/4, minPageBytes), maxPageBytes) }
 
-// fetch asks for a page of the hashes. It tries for Config.Timeout.
+// fetch requests a page of changes for a range of hashes. It retries for up to Config.Timeout.
 func (h *Hub) fetch(ctx context.Context, hashes partition.Range, r *kvpb.FeedPageRequest) (*kvpb.FeedPageResponse, *kvpb.ErrorDetail) {
 	r.Range = &metapb.HashRange{First: uint32(hashes.First), Last: uint32(hashes.Last)}
 	r.MaxBytes = uint32(h.pageBytes())

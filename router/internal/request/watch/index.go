@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// index finds the watches that may select a key, so that a change costs nothing for the others.
-// A range is listed under the prefix that its bounds share.
+// index finds the watches that may select a key, so that a change costs nothing for all other watches. A watch of a
+// key range is listed under the common prefix of the range's start and end.
 type index struct {
 	mu             sync.RWMutex
 	keys, prefixes map[string][]*watch

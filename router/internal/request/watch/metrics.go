@@ -29,7 +29,7 @@ func newMetrics(r prometheus.Registerer, h *Hub) metrics {
 			"Ended watches by outcome: closed, or the reason of the failure.")), []string{"outcome"}),
 	}
 	m.ended.WithLabelValues("closed")
-	m.ended.WithLabelValues("history_gone") // starts at zero, so that rate() sees the first
+	m.ended.WithLabelValues("history_gone") // start at zero, so that rate() sees the first increase
 	return m
 }
 

@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// part is a watch's progress in one range of hashes, which lies within one shard. watch.mu guards it.
+// part is a watch's progress in one range of hashes, which lies within one shard. The lock watch.mu guards the part.
 //
 // A part is either live or behind. For a live part, the shard's cursor queues each change. For a part that is behind,
-// the watch itself reads the changes from the cursor's ring until it has caught up. When the watch's queue is full, a
-// live part falls behind, so a cursor never waits for a watch.
+// the watch itself reads the changes from the pages that the cursor keeps, until the part has caught up. When the
+// watch's queue is full, a live part falls behind, so a cursor never waits for a watch.
 type part struct {
 	// Every selected change up to the position is queued or sent.
 	mark
@@ -24,12 +24,14 @@ type part struct {
 	verified bool
 	// listed is set while the part is in watch.ahead.
 	listed bool
-	// until is the version at which the initial state is complete, or at which a resumed watch has caught up.
-	// The part does not go live before that, because a live part is not told when its cursor passes a version.
+	// until is the version at which the initial state is complete, or at which a resumed watch has caught up. The
+	// part does not switch to live delivery before that version, because a live part would not be told when its
+	// cursor passes the version.
 	until uint64
 }
 
-// reached is the position of the part, or that of its cursor if it is live.
+// reached returns the position of the part. For a live part it returns the cursor's position instead, if that is
+// later.
 func (p *part) reached() position {
 	if p.live {
 		return later(p.position, *p.cursor.position.Load())
@@ -73,8 +75,8 @@ func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
 	return pieces
 }
 
-// bind attaches each part to the cursor of its shard. It divides a part whose shard has split. If prepare is not nil,
-// bind first replaces the watch's parts with the result of prepare.
+// bind attaches each part of the watch to the cursor of the part's shard. It divides a part whose shard has split. If
+// the callback is not nil, bind first replaces the watch's parts with the callback's result.
 func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	shards, d := w.hub.shards(w.selection.hashes)
 	if d != nil {
@@ -158,7 +160,7 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 		case w.queuedBytes >= maxQueueBytes:
 			w.fallBehind(p, position{at.generation, at.version - 1})
 			w.hub.metrics.overflows.Inc()
-			w.notify() // the watch may have just found no part behind, and be about to sleep
+			w.notify() // The watch may have just seen that no part lags, and be about to sleep.
 		default:
 			p.position = at
 			w.noteAhead(p)
@@ -174,8 +176,8 @@ func (w *watch) enqueue(e *event) {
 	w.queuedBytes += e.queuedBytes()
 }
 
-// goLive makes a part live unless it is behind its cursor. at is the cursor's position, or nil if that has none
-// yet. The caller holds the cursor's lock.
+// goLive switches a part to live delivery unless the part is behind its cursor. The argument at is the cursor's
+// position, or nil if the cursor has no position yet. The caller holds the cursor's lock.
 func (w *watch) goLive(p *part, at *position) (from position, verified, live bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -223,8 +225,9 @@ func (w *watch) failIfBound(c *cursor, d *kvpb.ErrorDetail) {
 	}
 }
 
-// catchUp queues changes for the parts that lag behind their cursors. room bounds the bytes that it queues. Parts
-// that reach their cursors switch to live delivery. It reports whether another call would find more to do at once.
+// catchUp queues changes for the parts that lag behind their cursors. The argument room bounds the bytes that are
+// queued. Parts that reach their cursors switch to live delivery. The first result is true if another call would find
+// more to do at once.
 func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	behind, unbound := w.behind, w.unbound
@@ -256,8 +259,8 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	return more, nil
 }
 
-// replay queues a lagging part's changes from the pages that follow its position. room is how many bytes it may
-// queue, and it returns how many of those are left.
+// replay queues a lagging part's changes from the pages that follow the part's position. The argument room is how
+// many bytes may be queued. The first result is how many of those bytes are left.
 func (w *watch) replay(p *part, next []page, room int) (int, *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	at := p.position

@@ -28,8 +28,8 @@ func (w *watch) resume(token []byte) error {
 	return w.findPresent()
 }
 
-// verify waits until the stores have accepted the positions. A token that is too old then fails
-// before the first message, while an HTTP status can still say so.
+// verify waits until the stores have accepted the positions in the resume token. A token that is too old therefore
+// fails before the first message, while the error can still be reported as an HTTP status.
 func (w *watch) verify() error {
 	late := time.After(maxVerifyTime)
 	for {
@@ -50,8 +50,8 @@ func (w *watch) verify() error {
 	}
 }
 
-// findPresent asks the shards how far the watch must get to have caught up (F20). It sends changes
-// meanwhile, so that one unavailable shard does not hold up those of the others.
+// findPresent asks the shards for their current positions, which the watch must reach to have caught up (F20). It
+// sends changes meanwhile, so that one unavailable shard does not delay the changes of the other shards.
 func (w *watch) findPresent() error {
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()

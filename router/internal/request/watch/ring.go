@@ -5,13 +5,13 @@ import (
 	"sort"
 )
 
-// page holds all changes of a cursor's hashes between two positions. It never changes.
+// page holds all changes of a cursor's hashes between two positions. A page is immutable.
 type page struct {
 	after, reached position
-	changes        []byte // as keys.Page encodes them
+	changes        []byte // the changes in the encoding of keys.Page
 }
 
-// pageOverhead is the memory of a page beside its changes.
+// pageOverhead is the memory that a page takes in addition to its changes.
 const pageOverhead = 96
 
 // continues reports whether the page contains the changes that directly follow a position. The position's generation
@@ -22,9 +22,9 @@ func (p *page) continues(at position) bool {
 		p.after.generation <= at.generation && at.generation <= p.reached.generation
 }
 
-// ring keeps the pages of one cursor for the watches that are behind it (F14).
+// ring keeps a cursor's pages of changes for the watches that lag behind the cursor (F14).
 type ring struct {
-	// live are the newest pages of the cursor, without a gap.
+	// live holds the newest pages of the cursor, without a gap.
 	live pages
 	// older holds the pages that were fetched for watches which lag behind the pages in the field live. After another
 	// router has failed, its watches arrive here with similar positions, and one read from the store serves them all.
@@ -49,7 +49,7 @@ func (r *ring) after(at position) []page {
 
 func (r *ring) bytes() int { return r.live.bytes + r.older.bytes }
 
-// pages is a queue that drops its oldest.
+// pages is a queue of pages that drops the oldest pages when it is full.
 type pages struct {
 	list  []page
 	bytes int

@@ -13,20 +13,21 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// selection is the keys of a watch.
+// selection describes the keys that a watch selects.
 type selection struct {
 	span guard.Span
-	// prefix is what all selected keys begin with. If exact is set, the prefix itself is the only selected key.
-	// If whole is set, every key with the prefix is selected.
+	// prefix is what all selected keys begin with. If the field exact is set, the prefix itself is the only selected
+	// key. If the field whole is set, every key with the prefix is selected.
 	prefix       []byte
 	exact, whole bool
-	// skipsReserved is set for a watch of the root's database 0 whose span includes other databases.
+	// skipsReserved is set if the watch is on database 0 of the root namespace, and its range of keys overlaps other
+	// databases, whose keys it must skip.
 	skipsReserved bool
 	hashes        partition.Range
 }
 
-// selectionOf validates a request with full keys, and returns the keys that it selects. keys is the keyspace
-// that the client has chosen, or nil.
+// selectionOf validates a request whose keys are full keys, as stored, and returns the keys that the request selects.
+// The argument keys is the keyspace that the client has chosen, or nil.
 func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kvpb.ErrorDetail) {
 	ways := min(1, len(r.Key)) + min(1, len(r.Prefix)) + min(1, len(r.Start)+len(r.End))
 	longest := max(len(r.Key), len(r.Prefix), len(r.Start), len(r.End))
@@ -52,7 +53,7 @@ func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kv
 	}
 	_, s.skipsReserved = keys.Divide(nil, s.span.Start, s.span.End)
 	s.whole = !s.skipsReserved && bytes.Equal(s.span.Start, s.prefix) && bytes.Equal(s.span.End, kvpb.PrefixEnd(s.prefix))
-	if s.exact || len(partition.Tag(s.prefix)) < len(s.prefix) { // all its keys have one hash
+	if s.exact || len(partition.Tag(s.prefix)) < len(s.prefix) { // all selected keys have one hash
 		hash := partition.Of(s.prefix)
 		s.hashes = partition.Range{First: hash, Last: hash}
 	}

@@ -15,11 +15,11 @@ import (
 type Stream struct {
 	// Receive returns the client's next message. It must not go on blocking after Serve has returned.
 	Receive func() (*kvpb.WatchesRequest, error)
-	// Send sends an encoded kvpb.WatchesResponse, which it must not keep. It may block. It must
-	// release the charged bytes of Budget.
+	// Send sends an encoded kvpb.WatchesResponse, and must not keep the slice. It may block. The argument charged is
+	// a number of bytes that Send must release from the field Budget.
 	Send   func(encoded []byte, charged int) error
 	Budget *budget.Budget
-	// StateTimeout bounds the wait for a client that does not read the state of a watch.
+	// StateTimeout bounds the wait for a client that does not read the initial state of a watch.
 	StateTimeout time.Duration
 }
 
@@ -42,7 +42,7 @@ type shared struct {
 	mu      sync.Mutex
 	members map[uint64]*member
 	ready   []*member
-	closed  bool // no member may join
+	closed  bool // no further watch may join the stream
 }
 
 // Serve runs the watches that a client starts on a stream, until ctx ends, the client closes the
@@ -129,8 +129,8 @@ func (s *shared) receive() error {
 	}
 }
 
-// control applies a client's control message to its watch. It ignores one for a watch that has ended, because
-// the client may not know that yet.
+// control applies a client's control message to the watch that it names. A message for a watch that has ended is
+// ignored, because the client may not know of the end yet.
 func (s *shared) control(c *kvpb.WatchControl) {
 	s.mu.Lock()
 	m := s.members[c.Id]

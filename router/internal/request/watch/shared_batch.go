@@ -15,11 +15,11 @@ const (
 	batchBytes = 16 << 10
 	// maxBatchBytes bounds what is sent as one message of gRPC, unless a single change is larger.
 	maxBatchBytes = 1 << 20
-	// messagesField is the number of WatchesResponse.messages.
+	// messagesField is the protobuf field number of WatchesResponse.messages.
 	messagesField = 1
 )
 
-// batch collects the messages of a stream. It encodes each message at once, because the watch reuses it.
+// batch collects the messages of a stream. It encodes each message at once, because the watch reuses the message.
 //
 // When a full batch is emptied, every watch that was waiting adds its message. So the batch may hold one message for
 // each watch, which is what separate streams would hold too.
@@ -30,7 +30,8 @@ type batch struct {
 	room   chan struct{} // closed when the batch is empty again; nil without waiters
 }
 
-// chunk is an encoded kvpb.WatchesResponse, and the part of the budget that it holds.
+// chunk holds an encoded kvpb.WatchesResponse, and the number of bytes that are charged to Stream.Budget for that
+// response.
 type chunk struct {
 	encoded *[]byte
 	charged int

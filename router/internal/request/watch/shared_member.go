@@ -31,7 +31,7 @@ type member struct {
 // (parked) and give up its ownership in a single operation.
 const (
 	running  = iota
-	notified // scheduled, or running and due for another turn
+	notified // queued for the stream's goroutine, or running and due to look for work again
 	parked
 )
 
@@ -91,7 +91,8 @@ func (m *member) resume(now time.Time) {
 // unpark marks the member as running. That clears any earlier notification, which the caller is about to handle.
 func (m *member) unpark() { m.state.Store(running) }
 
-// park ends the caller's ownership of the member.
+// park marks the member as idle, which ends the caller's ownership. If the member was notified meanwhile, it is
+// queued for the stream's goroutine instead.
 func (m *member) park() {
 	if !m.state.CompareAndSwap(running, parked) {
 		m.stream.schedule(m)
@@ -116,7 +117,7 @@ func (m *member) end(err error) {
 	m.stream.leave(m)
 }
 
-// send is the Sink.Send of a member.
+// send implements Sink.Send for a watch on a shared stream.
 func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	m.inState = (m.inState || r.StateBegins) && !r.StateComplete
 	s := m.stream
@@ -132,9 +133,9 @@ func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	return nil
 }
 
-// awaitRoom waits until the client has read enough of this watch, and of the stream. While the initial state is
-// sent the wait has a timeout, because the watch holds one of the router's scan slots. A router that stops does
-// not wait for a slow watch.
+// awaitRoom waits until the client has read enough of this watch's messages, and the stream's batch has room. While
+// the initial state is sent the wait has a timeout, because the watch holds one of the router's scan slots. A router
+// that stops does not wait for a slow watch.
 func (m *member) awaitRoom() error {
 	ctx := m.watch.ctx
 	if timeout := m.stream.stream.StateTimeout; m.inState {

@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// start gives the watch its positions, and sends the state if it is asked for.
+// start sets the watch's starting position in each shard. If the request asks for the initial state (the current
+// records), start also sends that state.
 func (w *watch) start(r *kvpb.WatchRequest) error {
 	if len(r.ResumeToken) > 0 {
 		return w.resume(r.ResumeToken)
@@ -22,8 +23,8 @@ func (w *watch) start(r *kvpb.WatchRequest) error {
 	if err != nil {
 		return err
 	}
-	// Bind to the cursors first. Their requests keep the shards recording changes, however long it takes to send
-	// the state.
+	// Attach the watch to the cursors first. Their requests keep the shards recording changes, however long it takes
+	// to send the initial state.
 	if d := w.bind(func([]part) []part { return partsAt(now, true) }); d != nil {
 		return kvpb.Error(d)
 	}
@@ -71,9 +72,9 @@ func (w *watch) now(ctx context.Context) ([]mark, error) {
 	}
 }
 
-// sendState sends the watch's initial state (F9). first holds the shards' positions from before the scan. A record
-// that has changed since then is skipped and arrives later as a change, so no key arrives twice or goes back in time.
-// The state is complete once the watch reaches the positions that the shards have after the scan.
+// sendState sends the watch's initial state (F9). The argument holds the shards' positions from before the scan. A
+// record that has changed after those positions is skipped and arrives later as a change, so no key arrives twice or
+// goes back in time. The state is complete once the watch reaches the positions that the shards have after the scan.
 func (w *watch) sendState(first []mark) error {
 	w.stateBegins, w.incomplete = true, true
 	err := w.readState(func(scanned *kvpb.ScanResponse) error {
@@ -98,7 +99,7 @@ func (w *watch) sendState(first []mark) error {
 	return w.aimAt(second)
 }
 
-// aimAt sets the positions at which the state is complete, or a resumed watch has caught up.
+// aimAt sets the positions at which the initial state is complete, or at which a resumed watch has caught up.
 func (w *watch) aimAt(target []mark) error {
 	ranges := make([]partition.Range, len(target))
 	for i := range target {
@@ -136,7 +137,7 @@ func markOf(marks []mark, hash partition.Hash) mark {
 	return marks[at]
 }
 
-// readState passes the present records of the selection to send.
+// readState passes the current records of the watch's keys to the callback.
 func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 	s, c := &w.selection, &w.hub.config
 	if !s.exact {
@@ -156,7 +157,7 @@ func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 	return send(&kvpb.ScanResponse{Records: []*kvpb.Record{{Key: s.prefix, Value: got.Value, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: got.Type}}})
 }
 
-// scanState is readState for a prefix or a range.
+// scanState passes the current records of the watch's prefix or range to the callback.
 func (w *watch) scanState(send func(*kvpb.ScanResponse) error) error {
 	s, scan := &w.selection, w.hub.config.Scan
 	// Scan by prefix where possible: if the prefix contains a complete hash tag, the scan asks only one shard.

@@ -23,8 +23,8 @@ const (
 	checksumBytes  = 4
 )
 
-// position is a point in the changes of a range of hashes. Versions alone order positions; the
-// generation tells a store whether the position has survived its recoveries (F5).
+// position is a point in the changes of a range of hashes. Versions alone order positions. The generation lets a
+// store tell whether the position is still valid after recoveries of the shard (F5).
 type position struct {
 	generation uint32
 	version    uint64
@@ -43,7 +43,7 @@ func later(a, b position) position {
 	return b
 }
 
-// mark is the position of a range of hashes.
+// mark is a range of hashes, together with a position in the changes of that range.
 type mark struct {
 	hashes partition.Range
 	position
@@ -63,7 +63,8 @@ func appendMark(b []byte, m mark) []byte {
 
 func endToken(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
 
-// parseToken returns marks that cover the hashes of the selection. The token may be packed.
+// parseToken decodes a resume token into positions that cover all hashes of the selection. It also accepts the
+// shorter format that PackToken writes.
 func parseToken(token []byte, by *issuer, s *selection) ([]mark, *kvpb.ErrorDetail) {
 	malformed := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token is malformed: pass one of an earlier watch unchanged")
 	body := token[:max(0, len(token)-checksumBytes)]

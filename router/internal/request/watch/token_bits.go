@@ -5,7 +5,7 @@ import (
 	"math/bits"
 )
 
-// bitWriter appends bits to bytes, the highest first.
+// bitWriter appends bits to a byte slice, the most significant bit first.
 type bitWriter struct {
 	bytes []byte
 	free  int // the unused bits of the last byte
@@ -23,8 +23,8 @@ func (w *bitWriter) write(v uint64, n int) {
 	}
 }
 
-// writeNumber appends v in an exponential Golomb code: a zero for each bit that v has beyond the order,
-// a one, and then v, without its leading bit if the zeros imply it.
+// writeNumber appends v in an exponential Golomb code of the given order. The code has a zero for each bit by which
+// the length of v exceeds the order, then a one, and then v. The leading bit of v is left out if the zeros imply it.
 func (w *bitWriter) writeNumber(v uint64, order int) {
 	zeros, rest := numberBits(bits.Len64(v), order)
 	w.write(1, zeros+1)
@@ -35,7 +35,7 @@ func numberBits(length, order int) (zeros, rest int) {
 	return max(length-order, 0), max(length-1, order)
 }
 
-// bestOrder returns the order at which writeNumber takes the fewest bits for the numbers.
+// bestOrder returns the order of the Golomb code with which writeNumber encodes the numbers in the fewest bits.
 func bestOrder(numbers []uint64) (best int) {
 	var withLength [65]int
 	for _, v := range numbers {
@@ -55,10 +55,10 @@ func bestOrder(numbers []uint64) (best int) {
 	return best
 }
 
-// bitReader reads what a bitWriter has written. Beyond the end it fails, and reads zeros.
+// bitReader reads what a bitWriter has written. A read beyond the end returns zeros, and sets the field failed.
 type bitReader struct {
 	bytes  []byte
-	at     int // in bits
+	at     int // the read position, in bits
 	failed bool
 }
 

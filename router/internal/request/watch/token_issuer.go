@@ -18,13 +18,13 @@ import (
 // It is not safe for concurrent use.
 type issuer struct {
 	cluster ident.ClusterID
-	mac     hash.Hash // nil unless tokens are signed; see guard.Reading.NamespaceMAC
+	mac     hash.Hash // signs the tokens; nil if they are not signed (see guard.Reading.NamespaceMAC)
 	scratch []byte
 }
 
-// markFor returns the field that follows the format byte of a token: the cluster's ID, or a signature. The
-// signature also covers first, the lowest hash, because a token names only the last hash of each range.
-// Otherwise the position of one key could pass for that of all lower hashes.
+// markFor returns the field that follows the format byte of a token: the cluster's ID, or a signature. The argument
+// first is the watch's lowest hash. The signature must cover that hash too, because a token names only the last hash
+// of each range. Otherwise the position for one key could be presented as the position for all lower hashes.
 func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
 	if i.mac == nil {
 		return uint64(i.cluster)

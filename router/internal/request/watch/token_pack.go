@@ -21,8 +21,8 @@ import (
 // answers HISTORY_GONE, from which clients recover, and not INVALID_ARGUMENT, at which they give up.
 const (
 	packedMark = math.MaxUint64
-	// maxPlainRanges is the most ranges that a token has without being packed. It then takes 7,490 characters in
-	// base64, and proxies commonly allow 8 KiB.
+	// maxPlainRanges is the most hash ranges that a token may have without being packed. Such a token takes 7,490
+	// characters in base64, and proxies commonly allow 8 KiB.
 	maxPlainRanges = 350
 )
 
@@ -60,7 +60,8 @@ func PackToken(token []byte) []byte {
 
 func isPacked(token []byte) bool { return binary.BigEndian.Uint64(token[1:]) == packedMark }
 
-// columnsOf takes the ranges of a plain token apart.
+// columnsOf splits the ranges of an unpacked token into three lists: the distinct shapes, the index of each range's
+// shape, and the zigzag-encoded difference between each range's version and the previous version.
 func columnsOf(ranges []byte) (shapes []shape, indexes []int, steps []uint64) {
 	indexes, steps = make([]int, 0, len(ranges)/tokenPartBytes), make([]uint64, 0, len(ranges)/tokenPartBytes)
 	known := map[shape]int{}
@@ -99,7 +100,7 @@ func unpackRanges(packed []byte) (cluster ident.ClusterID, ranges []byte, ok boo
 		return 0, nil, false
 	}
 	var m mark
-	m.hashes.Last = math.MaxUint32 // so that the first range begins at 0
+	m.hashes.Last = math.MaxUint32 // the addition below wraps around, so that the first range begins at 0
 	for range count {
 		index, step := r.read(indexBits(len(shapes))), r.readNumber(order)
 		if r.failed || index >= uint64(len(shapes)) {

@@ -18,7 +18,7 @@ type tokenTimers struct {
 // sharedTimer is one Go timer for all watches that start their token timers within timerSpread of its creation.
 type sharedTimer struct {
 	began   time.Time
-	used    int // guarded by tokenTimers.mu
+	used    int // how many entries of the array are taken; guarded by tokenTimers.mu
 	watches [64]tokenTimer
 }
 
@@ -42,7 +42,7 @@ func (t *tokenTimers) start(w *watch, now time.Time) *tokenTimer {
 
 func (t *tokenTimers) fire(s *sharedTimer) {
 	t.mu.Lock()
-	s.used = len(s.watches) // mark the timer as full, so that a delayed call of start cannot join it now
+	s.used = len(s.watches) // Mark the timer as full, so that a delayed call of t.start cannot add a watch now.
 	t.mu.Unlock()
 	for i := range s.watches {
 		if w := s.watches[i].watch.Swap(nil); w != nil {

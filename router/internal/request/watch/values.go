@@ -17,11 +17,12 @@ import (
 type values struct {
 	// slots holds an element for each running read.
 	slots chan struct{}
-	// maxBytes bounds each of the maps newer and older.
+	// maxBytes bounds the size of each of the two maps below.
 	maxBytes int
 
 	mu sync.Mutex
-	// These maps are two generations of a cache. New reads go into newer. When newer is full, it replaces older.
+	// These two maps form a cache. New reads go into the first map. When the first map is full, it replaces the
+	// second.
 	newer, older map[valueID]knownRead
 	newerBytes   int
 }
@@ -29,17 +30,17 @@ type values struct {
 type valueID struct {
 	key     string
 	version uint64
-	cause   kvpb.ChangeCause // the initial state may have the same version as a change
+	cause   kvpb.ChangeCause // tells an event of the initial state from a change with the same version
 }
 
-// knownRead is a cached read. It keeps a small value in memory. A large value is available only while some watch
-// is sending it, because only then is it charged to a budget.
+// knownRead is a cached read of a value. A small value is kept in memory. A large value stays available only while
+// some watch is sending it, because only during that time is the value charged to a memory budget.
 type knownRead struct {
 	read weak.Pointer[valueRead]
 	kept *valueRead
 }
 
-// valueRead is the read of a value. Its fields are set when done is closed.
+// valueRead is the read of a value. Its results are valid once the channel done is closed.
 type valueRead struct {
 	done    chan struct{}
 	change  *kvpb.Change
@@ -50,7 +51,8 @@ func newValues(maxBytes int) *values {
 	return &values{slots: make(chan struct{}, maxValueReads), maxBytes: maxBytes / 2, newer: map[valueID]knownRead{}}
 }
 
-// readValue joins the read of an event's value, or starts it. It waits while too many are running.
+// readValue returns the shared read of an event's value, and starts that read if necessary. It waits while too many
+// reads are running.
 func (h *Hub) readValue(e *event, deadline time.Time) *valueRead {
 	r, isNew := h.values.find(e)
 	if isNew {
@@ -91,9 +93,11 @@ func (r *valueRead) hasFailed() bool {
 	}
 }
 
-// getValue completes a read, and frees its slot. It tries again while the router is too busy.
+// getValue gets the value for the read r, and then frees the read's slot in h.values.slots. It retries after BUSY
+// until the deadline.
 func (h *Hub) getValue(r *valueRead, c *kvpb.Change, deadline time.Time) {
-	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}} // a collection may have replaced the value
+	// Accept any type, because a collection may have replaced the value.
+	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}}
 	h.config.Dispatcher.Start(h.trusted, get, deadline, func(response *kvpb.Response) {
 		r.failure = response.GetError()
 		if r.failure.GetReason() == kvpb.Reason_REASON_BUSY && time.Until(deadline) > busyPause {

@@ -17,10 +17,12 @@ import (
 type Sink struct {
 	// Budget is charged for large messages before their values are read.
 	Budget *budget.Budget
-	// Copies is how many copies of the values Send makes. They are charged too.
+	// Copies is how many copies of the values the function Send makes. The copies are charged to the field Budget
+	// too.
 	Copies int
-	// Send may block, which makes only its own watch fall behind. It must release the charged bytes
-	// of Budget. It must not modify the message, or keep it or its token; its changes may be kept.
+	// Send sends one message. It may block, which makes only its own watch fall behind. The argument charged is a
+	// number of bytes that Send must release from the field Budget. Send must not modify the message, or keep the
+	// message or its token. It may keep the message's changes.
 	Send func(m *kvpb.WatchResponse, charged int) error
 }
 
@@ -34,26 +36,26 @@ type watch struct {
 	keysOnly  bool
 	wake      chan struct{}
 	slot      int // slot is the watch's position in its list in Hub.index. The index's lock guards it.
-	// member is unused unless the watch is on a shared stream. It and the parts are stored by value: a change
-	// may go to thousands of watches, and each pointer would cost a cache miss for each of them.
+	// member is unused unless the watch is on a shared stream. This field and the watch's parts are stored by value.
+	// A change may go to thousands of watches, and a pointer would cost each of those watches a cache miss.
 	member member
 
 	mu    sync.Mutex
-	parts []part // ascending; only the watch's goroutine replaces them
+	parts []part // sorted by hash; only the watch's goroutine replaces the slice
 	// cursors holds the cursor of each part. It is nil unless every part covers all hashes of its cursor. Watches may
 	// share the slice.
 	cursors     []*cursor
-	behind      int     // parts that are not live
+	behind      int     // counts the parts that do not get live delivery from a cursor
 	ahead       []*part // includes all live parts that are beyond their cursors
 	aheadRoom   [2]*part
 	unbound     bool // some part has no cursor
 	queue       []*event
-	firstRoom   [2]*event // initial storage for queue and spare, which mostly hold one event
+	firstRoom   [2]*event // firstRoom is the initial storage for the fields queue and spare, which mostly hold one event.
 	queuedBytes int
 	tokenDue    bool
 	err         error // why the watch must end, or nil
 
-	// Owned by the goroutine that runs the watch's turns.
+	// Only the goroutine that currently runs the watch uses the following fields.
 	ctx      context.Context
 	caller   *guard.Caller
 	keys     *plainkeys.Keyspace // nil if the client uses full keys
@@ -66,11 +68,12 @@ type watch struct {
 	// ignoreContext unregisters the callback that fails the watch when ctx ends.
 	ignoreContext func() bool
 	releaseQuota  func()
-	owner         string // the user to whom its slot in Hub.slots is charged
-	// stateBegins is set until the first message of the initial state has been sent. incomplete is set until the
-	// whole initial state has been sent.
+	owner         string // the user who is charged for the watch's slot in Hub.slots
+	// stateBegins is set until the first message of the initial state has been sent. The field incomplete is set
+	// until the whole initial state has been sent.
 	stateBegins, incomplete bool
-	// catchingUp is set from a resume until the message that says that the watch has caught up (F20).
+	// catchingUp is set when the watch resumes from a token. It is cleared by the message that reports that the watch
+	// has caught up (F20).
 	catchingUp bool
 	// hasTarget is set while the parts have yet to reach the positions that were passed to aimAt.
 	hasTarget  bool
@@ -78,8 +81,8 @@ type watch struct {
 	tokenTimer *tokenTimer // nil unless changes were sent after the last token
 }
 
-// Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must
-// carry a guard.Caller. After a message with a token, no later write is missed.
+// Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must carry a
+// guard.Caller. Once the sink has received a message with a resume token, the watch misses no later write.
 func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {
 	w, d := h.open(ctx, r, sink, nil)
 	if d != nil {
@@ -94,7 +97,8 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 	return w.close(err)
 }
 
-// open admits a watch, without waiting. The caller must close the watch. If stream is not nil, sink.Send may be nil.
+// open admits a watch, without waiting. The caller must close the watch. If the argument stream is not nil, sink.Send
+// may be nil.
 func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
 	keys, d := guard.From(ctx).Keyspace("watch")
 	if d == nil {
@@ -157,7 +161,7 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	return nil
 }
 
-// releaseSlot returns what admit has taken.
+// releaseSlot frees the watch's share of the quota on watches, and its slot in Hub.slots.
 func (w *watch) releaseSlot() {
 	w.releaseQuota()
 	w.hub.slots.Release(w.owner, 1)
@@ -197,8 +201,8 @@ func (w *watch) turns() error {
 type delivery struct {
 	at     time.Time
 	events []*event
-	token  *[]byte // from tokenBuffers; nil if none is due
-	ending error   // if set, the watch ends with it after the events
+	token  *[]byte // the resume token in a buffer from tokenBuffers; nil if no token is due
+	ending error   // if set, the watch ends with this error after the events
 	// reachesTarget is set if this delivery completes the initial state, or brings a resumed watch up to date.
 	reachesTarget bool
 }
@@ -233,8 +237,8 @@ func (w *watch) take(now time.Time) delivery {
 	return due
 }
 
-// takeSmall is like take, but succeeds only if the watch is up to date and sending will not have to wait for a value,
-// for memory or for a quota. Unlike take, it locks mu itself.
+// takeSmall is like w.take, but succeeds only if the watch is up to date and sending will not have to wait for a
+// value, for memory or for a quota. Unlike w.take, it locks mu itself.
 func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
 	if w.caller.Metered() {
 		return due, false
@@ -288,9 +292,9 @@ func (w *watch) token() *[]byte {
 	return buffer
 }
 
-// appendMarks appends the position of each part to a token. If all parts are at their cursors, it reads the
-// cursors instead: those are in the CPU's cache, whereas the parts of thousands of watches are not. The caller
-// must hold mu.
+// appendMarks appends the position of each part to a token. If all parts have the positions of their cursors, it
+// reads the cursors instead. The shared cursors are in the CPU's cache, whereas the parts of thousands of watches are
+// not. The caller must hold mu.
 func (w *watch) appendMarks(b []byte) []byte {
 	if w.cursors == nil || w.behind > 0 || len(w.ahead) > 0 {
 		for i := range w.parts {

@@ -6,8 +6,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Keys count as equally cold if their idle times differ by at most 1/idlePart. Each shard only estimates its idle
-// time from a sample, and this tolerance lets evenly loaded shards evict at the same time.
+// Keys count as equally cold if their idle times differ by at most the fraction 1/idlePart. Each shard only estimates
+// the idle time of its coldest keys from a sample, and this tolerance lets evenly loaded shards evict at the same
+// time.
 const idlePart = 8
 
 // comparison says which shards of a cache have its coldest keys.
@@ -21,12 +22,12 @@ type comparison struct {
 	minIdleMs uint64
 	// largestBytes is the size of the largest key that is likely to be evicted.
 	largestBytes uint64
-	// toScan holds the parts that should only look for cold keys, without evicting any.
+	// toScan holds the shards that should only look for cold keys, without evicting any.
 	toScan []*part
 }
 
-// compareParts chooses the parts that should evict, and those that should look for cold keys first. random is in
-// [0, 1).
+// compareParts chooses the shards that should evict, and the shards that should look for cold keys first. The
+// argument random must be in [0, 1).
 func compareParts(all []*part, random float64) (c comparison) {
 	able := slices.DeleteFunc(slices.Clone(all), func(p *part) bool { return !p.answered() || p.got.Exhausted })
 	if len(able) < 2 {
@@ -55,8 +56,8 @@ func compareParts(all []*part, random float64) (c comparison) {
 	return c
 }
 
-// coldKeys returns the shard's report on its coldest keys, or nil if its store sends none. It is also nil while
-// the shard refuses to evict, so that the other shards do not wait for it.
+// coldKeys returns the shard's report on its coldest keys, or nil if the store sends no such report. The result is
+// also nil while the shard refuses to evict, so that the other shards do not wait for this shard.
 func (p *part) coldKeys() *kvpb.ColdKeys {
 	if p.refusing {
 		return nil

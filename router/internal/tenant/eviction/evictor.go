@@ -36,24 +36,25 @@ import (
 )
 
 const (
-	// maxRequests bounds the requests that one round has in flight for a namespace.
+	// maxRequests bounds the requests that one eviction step has in flight for a namespace.
 	maxRequests = 64
 	// measureTimeout is how long eviction in a cache waits for a shard to report its size. It is well below the time
 	// for which a write waits for eviction.
 	measureTimeout = 2 * time.Second
-	// refusedPause is the wait after an eviction step that no shard has accepted. A new policy ends it early.
+	// refusedPause is the wait after an eviction step that no shard has accepted. A new access policy ends the wait
+	// early.
 	refusedPause = 250 * time.Millisecond
 )
 
 // Evictor asks the shards of caches to evict keys, and counts what they remove. It is safe for concurrent use.
 type Evictor struct {
-	// shardsOf and send reach the cluster. Tests replace them.
+	// shardsOf and send are the functions through which the Evictor reaches the cluster. Tests replace them.
 	shardsOf func(prefix []byte) ([]parts.Pin, error)
 	send     func(context.Context, parts.Pin, *kvpb.EvictRequest) (*kvpb.EvictResponse, error)
 
 	guard   *guard.Guard
 	evicted *prometheus.CounterVec
-	reports singleflight.Group // by the ID of the namespace
+	reports singleflight.Group // lets concurrent calls of Removals share a measurement; keyed by namespace ID
 
 	mu   sync.Mutex
 	byID map[uint64]*tally
@@ -74,21 +75,21 @@ func New(runner *calls.Runner, g *guard.Guard, metrics prometheus.Registerer) *E
 type part struct {
 	pin    parts.Pin
 	target *kvpb.EvictTarget
-	// got is the shard's last response. If err is set, got is from an earlier call, or nil.
+	// got is the shard's last response. If the field err is set, the response is from an earlier call, or nil.
 	got *kvpb.EvictResponse
 	err error
 	// refusing is true if the shard's last request to evict keys has failed.
 	refusing bool
 }
 
-// Shrink implements guard.Shrink. It measures the cache, and asks for one step of eviction if that is over its quota.
-// It does not wait long for an unavailable shard, so that the others go on.
+// Shrink implements guard.Shrink. It measures the cache, and asks for one step of eviction if the cache is over its
+// quota. It does not wait long for an unavailable shard, so that the other shards can go on evicting.
 func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.CacheSize, error) {
 	changed := e.guard.Changed()
 	// Take the quota from the current policy, whose revision goes into the requests. The argument record may come
 	// from an older policy.
 	n, policy := guard.NamespaceOf(record), e.guard.Policy()
-	var quota *pdpb.Quota // quota stays nil, meaning no limits, if the namespace was removed or is no longer a cache.
+	var quota *pdpb.Quota // The quota stays nil, meaning no limits, if the namespace was removed or is no longer a cache.
 	if current := policy.Namespace(n.Name); current.GetId() == n.ID && access.Evicts(current.GetQuota()) {
 		quota = current.GetQuota()
 	}
@@ -119,8 +120,8 @@ func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.Cac
 
 func (p *part) answered() bool { return p.err == nil }
 
-// Removals counts the keys of any namespace that were evicted or have expired. It asks the shards, and returns
-// what it knew before if ctx ends first.
+// Removals returns how many keys of a namespace were evicted, and how many have expired. The namespace need not be a
+// cache. If ctx ends before the shards have answered, Removals returns the totals that are known so far.
 func (e *Evictor) Removals(ctx context.Context, n guard.Namespace) (evicted, expired uint64) {
 	measured := e.reports.DoChan(fmt.Sprint(n.ID), func() (any, error) {
 		return e.measure(context.Background(), n, &kvpb.EvictRequest{Prefix: n.Prefix()})
@@ -133,7 +134,7 @@ func (e *Evictor) Removals(ctx context.Context, n guard.Namespace) (evicted, exp
 	return status.Evicted, status.Expired
 }
 
-// measure asks the shards of a namespace for its size. It fails if none has answered.
+// measure asks the shards for the size of a namespace. It fails if no shard has answered.
 func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest) ([]*part, error) {
 	pins, err := e.shardsOf(request.Prefix)
 	if err != nil {
@@ -156,8 +157,8 @@ func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.
 	return nil, asked[0].err
 }
 
-// recall returns a part for each shard in pins, with its last response, and separately the parts whose shards
-// answered last time. It forgets the shards that are not in pins.
+// recall returns a part for each of the given shards, with that shard's last response. The second result holds only
+// the parts whose shards answered last time. The namespace's other shards are forgotten.
 func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -176,8 +177,8 @@ func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []
 	return all, available
 }
 
-// askAll sends a request to the shard of each part, and stores each result in its part. If hurry is true, the
-// requests time out after measureTimeout.
+// askAll sends a request to the shard of each part, and stores each result in its part. If the argument hurry is
+// true, the requests time out after measureTimeout.
 func (e *Evictor) askAll(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part, hurry bool) {
 	var group errgroup.Group
 	group.SetLimit(maxRequests)
@@ -196,7 +197,7 @@ func (e *Evictor) askAll(ctx context.Context, n guard.Namespace, request *kvpb.E
 	_ = group.Wait() // each part has its own error
 }
 
-// ask stores the result of one request in the part and in the tally.
+// ask sends one request to the shard of p. It stores the result in p, and updates the namespace's totals.
 func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, p *part) {
 	request = proto.CloneOf(request)
 	request.Target = p.target
@@ -222,8 +223,8 @@ func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.Evic
 	}
 }
 
-// probeUnavailable keeps one request under way to each shard that has failed. Once the shard answers, measure
-// asks it again.
+// probeUnavailable keeps one background request under way to each shard that has failed. Once the shard answers, the
+// method measure includes that shard again.
 func (e *Evictor) probeUnavailable(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -243,7 +244,7 @@ func (e *Evictor) probeUnavailable(ctx context.Context, n guard.Namespace, reque
 	}
 }
 
-// Status is what a router has learned of a namespace since it started.
+// Status holds what the router has learned about a namespace since the router started.
 type Status struct {
 	Evicted, Expired uint64
 	// Exhausted says that the last Shrink has found no key that it may evict.
@@ -261,8 +262,8 @@ func (e *Evictor) Status(id uint64) Status {
 	return Status{t.evicted, t.expired, t.exhausted}
 }
 
-// tallyOf returns the tally of a namespace. Whenever it has to create one, it drops those of removed namespaces.
-// The caller must hold e.mu.
+// tallyOf returns the tally of a namespace. Whenever it has to create a tally, it drops the tallies of removed
+// namespaces. The caller must hold e.mu.
 func (e *Evictor) tallyOf(n guard.Namespace) *tally {
 	if t := e.byID[n.ID]; t != nil {
 		return t

@@ -5,11 +5,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// tally adds up the removals that the leaders of a namespace's shards report. A leader counts in its memory,
-// and from zero in each term. The totals never fall, and lack only what a leader did after its last response.
+// tally adds up the evicted and expired keys that the leaders of a namespace's shards report. A leader keeps its
+// counts in memory, and starts from zero in each term. The totals here never fall. They miss only the keys that a
+// leader removed after its last response.
 type tally struct {
 	name             string
-	last             map[ident.ShardID]*kvpb.EvictResponse // an entry may be nil
+	last             map[ident.ShardID]*kvpb.EvictResponse // each shard's last response, or nil
 	evicted, expired uint64
 	exhausted        bool
 	// failures has the error of each shard whose last measurement has failed, and nil for the others.

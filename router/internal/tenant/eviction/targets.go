@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// A cache that exceeds its quota is shrunk to 1/slackPart below it, so that one log entry evicts many keys.
+// A cache that exceeds its quota is shrunk to the quota minus quota/slackPart, so that one log entry evicts many
+// keys.
 const slackPart = 64
 
 func sizeOf(all []*part) guard.CacheSize {
@@ -21,8 +22,8 @@ func sizeOf(all []*part) guard.CacheSize {
 	return size
 }
 
-// setTargets decides how much each shard should evict, and returns the parts that need a request. random is in [0,
-// 1).
+// setTargets decides how much each shard should evict, and returns the parts that need a request. The argument random
+// must be in [0, 1).
 func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*part) {
 	capUnavailable(all, quota)
 	size := sizeOf(all)
@@ -63,7 +64,8 @@ func capUnavailable(all []*part, quota *pdpb.Quota) {
 	}
 }
 
-// excess returns how much must be evicted to bring size a little below limit. A limit of zero means no limit.
+// excess returns how much must be evicted to bring the given size a little below the limit. A limit of zero means no
+// limit.
 func excess(size, limit uint64) uint64 {
 	if limit == 0 || size <= limit {
 		return 0
@@ -78,9 +80,9 @@ func target(size, share uint64) uint64 {
 	return size - min(size, share)
 }
 
-// divideBytes is like divide, but shares an excess of bytes among shards whose keys vary in size. Each shard may
-// overshoot its share by almost the size of a large key. So up to half of the excess is left for the next eviction
-// step, which sees how much was really freed.
+// divideBytes is like the function divide, but shares an excess of bytes among shards whose keys vary in size. Each
+// shard may overshoot its share by almost the size of a large key. So up to half of the excess is left for the next
+// eviction step, which sees how much was really freed.
 func divideBytes(all []*part, excess, meanKey, largestKey uint64, random float64) []uint64 {
 	if len(all) > 1 && excess >= 2*largestKey {
 		excess -= min(excess/2, uint64(len(all)-1)*(largestKey-min(largestKey, meanKey)))

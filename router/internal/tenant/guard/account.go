@@ -18,16 +18,19 @@ const namespacePrefix = "namespace:"
 
 func namespaceAccount(name string) string { return namespacePrefix + name }
 
-// account is the usage of a user's, a namespace's or the cluster's quotas. A limit that is not set is nil.
+// account tracks the usage of a user's, a namespace's or the cluster's quotas. The field for a limit that is not set
+// is nil.
 type account struct {
 	owner           string // names the user, namespace or cluster in error messages
 	requests, bytes *bucket
 	data            *dataQuota
 	watches         *watchQuota
-	auditedAt       atomic.Int64 // Unix time of the last refusal; each second has one audit line
+	// auditedAt is the Unix time of the last refusal. It limits the account to one audit line per second.
+	auditedAt atomic.Int64
 }
 
-// accountsOf opens the accounts of a policy. Limits that have not changed keep their usage.
+// accountsOf creates the quota accounts for a policy. Limits that have not changed keep their usage from the previous
+// accounts.
 func accountsOf(p *access.Policy, previous map[string]*account) map[string]*account {
 	accounts := map[string]*account{}
 	add := func(name, owner string, q *pdpb.Quota, spans []Span) {
@@ -73,7 +76,8 @@ func cacheOf(p *access.Policy, account string) *pdpb.Namespace {
 	return nil
 }
 
-// accountNames returns the keys of the accounts that the caller may have, the narrowest first.
+// accountNames returns the keys of the quota accounts that may apply to the caller: first the user's, then the
+// namespace's, then the cluster's.
 func (v *view) accountNames() []string {
 	names := make([]string, 0, 3)
 	if v.user != nil {

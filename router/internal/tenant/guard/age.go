@@ -11,8 +11,9 @@ import (
 var ErrOutdated = errors.New("no placement driver has confirmed this router's users within --max-access-age: " +
 	"use another router, and see miructl cluster health")
 
-// LimitAge refuses all callers whenever a policy that requires authentication is unconfirmed for
-// longer than limit. It checks once a second until ctx ends, so that requests read no clock.
+// LimitAge refuses all callers whenever a policy that requires authentication has not been confirmed by the placement
+// driver within the given time limit. It checks once a second until ctx ends, so that requests need not read the
+// clock.
 func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Logger) {
 	for tick := time.Tick(time.Second); ; {
 		select {

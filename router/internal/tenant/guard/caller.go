@@ -20,43 +20,43 @@ import (
 
 // Caller is the client of a connection or call. It is safe for concurrent use.
 //
-// It keeps its credentials and checks them again under each new policy. A connection therefore
-// survives when authentication is enabled, or its password is set again. The first check under
-// a policy may wait for a password hash.
+// It keeps its credentials and checks them again under each new policy. A connection therefore survives when
+// authentication is enabled, or its password is set again. The first check under a policy may wait for a password to
+// be hashed.
 //
-// The action that checks take names the command or call in the audit log.
+// Many methods take an argument action, which names the command or call in the audit log.
 type Caller struct {
 	guard    *Guard // nil if the caller's permissions do not depend on the policy
 	listener string
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
-	reportTo *atomic.Pointer[string] // see ReportUserTo; may be nil
+	reportTo *atomic.Pointer[string] // receives the user's name if ReportUserTo was called; may be nil
 	claimed  atomic.Pointer[view]    // the view under which ClaimConnection last succeeded
 
-	defaultNamespace string // see SetDefaultNamespace
-	standbyEpoch     uint64 // see ForStandby
+	defaultNamespace string // the namespace for a caller that has none of its own
+	standbyEpoch     uint64 // the epoch that was passed to ForStandby, or zero
 
-	selection *selection // see Select; may be nil
+	selection *selection // the namespace and database that were passed to Select; may be nil
 
 	mu          sync.Mutex // held while the view is replaced
 	credentials *access.Credentials
-	unchecked   bool // the credentials are from LoginLater
+	unchecked   bool // the credentials are from LoginLater, and have not been checked yet
 	certificate *x509.Certificate
 }
 
 // view is what a Caller may do under one policy. It is immutable.
 type view struct {
 	state    *state
-	untilMs  int64 // Unix time at which it is outdated; zero means never
+	untilMs  int64 // Unix time at which the view expires; zero means never
 	err      error // why the caller may do nothing
 	name     string
-	user     *access.User // if both user and err are nil, the caller may do everything
+	user     *access.User // if this field and err are both nil, the caller may do everything
 	accounts []*account   // the quotas that the caller's requests are charged to
 
-	namespace *pdpb.Namespace // nil is the root
+	namespace *pdpb.Namespace // nil stands for the root namespace
 
-	// If the caller has selected a namespace or database, these are that namespace and the translation of its
-	// keys.
+	// These fields are set if the caller has selected a namespace or database. They hold the selected namespace, and
+	// the translation between the client's keys and the stored keys.
 	selected *pdpb.Namespace
 	keys     *plainkeys.Keyspace
 }
@@ -68,8 +68,8 @@ func (g *Guard) NewCaller(listener string, remote fmt.Stringer) *Caller {
 	return &Caller{guard: g, listener: listener, remote: remote}
 }
 
-// Present gives the caller its TLS state and Authorization header; either may be missing. It
-// does not block. A header takes precedence over a certificate, even if it is wrong.
+// Present gives the caller its TLS state and Authorization header; either may be missing. It does not block. A header
+// takes precedence over a certificate, even if the header's credentials are wrong.
 func (c *Caller) Present(connection *tls.ConnectionState, header string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -160,8 +160,8 @@ func (c *Caller) current() *view {
 	return v
 }
 
-// resolve checks the caller's credentials under the current policy, and returns its view. The caller must hold
-// c.mu.
+// resolve checks the client's credentials, and returns what the client may do under the current policy. The lock c.mu
+// must be held.
 func (c *Caller) resolve() *view {
 	for {
 		s := c.guard.state.Load()
@@ -219,7 +219,7 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 	return v
 }
 
-// refuseCaller returns the refusal for a view with an error.
+// refuseCaller converts v.err, the reason why the caller may do nothing, to the error for the client.
 func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail {
 	switch {
 	case errors.Is(v.err, errNoPolicy), errors.Is(v.err, ErrOutdated):
@@ -236,7 +236,7 @@ func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail 
 	return c.refuse(v, causeCredentials, action, target, kvpb.Detail(kvpb.Reason_REASON_UNAUTHENTICATED, "%v", v.err))
 }
 
-// refuse counts a refusal, writes its audit line and returns it.
+// refuse counts a refusal, writes a line to the audit log, and returns d.
 func (c *Caller) refuse(v *view, cause, action, target string, d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	if c.guard != nil {
 		c.guard.refusals.WithLabelValues(cause).Inc()
@@ -250,7 +250,7 @@ func (c *Caller) AuditRefusal(action, cause string) {
 	c.refuse(c.current(), causeRights, action, "", kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%s", cause))
 }
 
-// Audit records an administrative action of a user; err is its failure, if any.
+// Audit records an administrative action of a user. The argument err is the action's error, or nil.
 func (c *Caller) Audit(action, target string, err error) {
 	if v := c.current(); v.name != "" {
 		c.record(v, actionEvent(action, target, err))
@@ -292,7 +292,8 @@ func ForStandby(ctx context.Context, epoch uint64) context.Context {
 // StandbyEpoch returns the epoch that was given to ForStandby, or zero for any other caller.
 func (c *Caller) StandbyEpoch() uint64 { return c.standbyEpoch }
 
-// From returns the caller of a context. Without one it returns a caller that may do nothing.
+// From returns the Caller that a context carries. If the context has no Caller, the result is a Caller that may do
+// nothing.
 func From(ctx context.Context) *Caller {
 	if c, ok := ctx.Value(callerKey{}).(*Caller); ok {
 		return c

@@ -6,11 +6,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// NewShares returns the connection limit of a port, which the namespaces and the root share. flag names the
-// command-line flag that sets the limit.
+// NewShares returns the connection limit of a port, which all namespaces share, including the root. The second
+// argument names the command-line flag that sets the limit.
 //
-// In a cluster with neither authentication nor namespaces, all clients are alike. A connection that has sent nothing
-// is then never closed to make room for another.
+// In a cluster with neither authentication nor namespaces, all clients are alike. In such a cluster, a connection
+// that has sent nothing is never closed to make room for another connection.
 func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
 	mayEvict := func() bool {
 		p := g.Policy()
@@ -32,8 +32,8 @@ func (c *Caller) ClaimConnection(slot *listen.Slot) *kvpb.ErrorDetail {
 	return c.claim(slot, v, administers)
 }
 
-// ClaimConnectionAsGuest is for a caller that is served without credentials. It counts the connection towards
-// the root's share.
+// ClaimConnectionAsGuest is for a caller that is served without credentials. It counts the connection towards the
+// root namespace's share of the port.
 func (c *Caller) ClaimConnectionAsGuest(slot *listen.Slot) *kvpb.ErrorDetail {
 	return c.claim(slot, c.current(), false)
 }
@@ -51,7 +51,8 @@ func (c *Caller) claim(slot *listen.Slot, v *view, administers bool) *kvpb.Error
 	}
 	c.claimed.Store(nil)
 	if slot.Released() {
-		// The client has left, for example while its password was hashed. That is no refusal to audit.
+		// The client has disconnected, for example while its password was hashed. This does not count as a refusal,
+		// so it is not audited.
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the connection is closed: connect again")
 	}
 	port := slot.Shares()

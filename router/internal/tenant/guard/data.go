@@ -25,18 +25,18 @@ type amount struct{ keys, bytes uint64 }
 type dataQuota struct {
 	limit amount // a field that is zero sets no limit
 	spans []Span
-	// counted holds the spans for which shards keep counters, and scanned the others.
+	// counted holds the spans for which shards keep counters. The field scanned holds the other spans.
 	counted countedSpans
 	scanned []Span
 
-	keys, bytes atomic.Uint64 // at the last count
-	uncounted   uncounted     // used only if bytes are limited
+	keys, bytes atomic.Uint64 // the usage that the last count has found
+	uncounted   uncounted     // writes that no count has included yet; used only if bytes are limited
 	rounds      countRounds
 	cache       *cacheGate // nil unless the namespace evicts
 }
 
-// newDataQuota returns a quota that has not been counted yet. cache is the namespace's record if that evicts
-// keys, and otherwise nil.
+// newDataQuota returns a quota whose usage has not been counted yet. The argument cache is the namespace's record if
+// the namespace evicts keys, and otherwise nil.
 func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota {
 	q := &dataQuota{
 		limit: limit, spans: spans,
@@ -65,15 +65,15 @@ func (q *dataQuota) reaches(bound amount) (keys, bytes bool) {
 	return bound.keys > 0 && q.keys.Load() >= bound.keys, bound.bytes > 0 && q.bytes.Load() >= bound.bytes
 }
 
-// Move says whether a write only stores what its command removes from another key.
+// Move says whether a write only stores data that the same command removes from another key.
 type Move uint8
 
 const (
-	// NoMove is any other write.
+	// NoMove marks a write that does not merely move data between keys.
 	NoMove Move = iota
-	// MoveToNewKey adds at most a key and its name.
+	// MoveToNewKey marks a move that adds at most one key, and the bytes of that key's name.
 	MoveToNewKey
-	// MoveToExistingKey adds nothing.
+	// MoveToExistingKey marks a move that adds neither keys nor bytes.
 	MoveToExistingKey
 )
 
@@ -82,7 +82,7 @@ type Part struct {
 	Move Move
 	// Margin lets the request's writes exceed a quota's limit, up to twice that limit.
 	Margin bool
-	// Wait applies if a quota needs a new count. It may be nil.
+	// Wait says how the request waits if a quota's usage must be counted again. It may be nil.
 	Wait *Wait
 }
 
@@ -93,7 +93,7 @@ func (c *Caller) AuthorizeGrowth(action string, wait *Wait) *kvpb.ErrorDetail {
 	return k.roomFor(&write.Write{Op: command.Put})
 }
 
-// AtQuota reports whether the caller's user or the cluster has reached its quota of keys or storage.
+// AtQuota reports whether the caller's user, its namespace or the cluster has reached its quota of keys or storage.
 // It does not block.
 func (c *Caller) AtQuota() bool {
 	for _, a := range c.accounts() {
@@ -115,7 +115,8 @@ func (c *Caller) accounts() []*account {
 	return nil
 }
 
-// roomFor refuses a write that a quota of keys or storage has no room for (C24). It may wait for a count.
+// roomFor refuses a write that a quota of keys or storage has no room for (C24). It may wait for the quota's usage to
+// be counted again.
 func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	growth := w.Growth()
 	if growth == write.AddsNothing || k.part.Move == MoveToExistingKey {

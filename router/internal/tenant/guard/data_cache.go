@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Shrink returns the size of a cache, after one step of eviction if it was over its quota. The size includes
-// every write that had ended before the call.
+// Shrink returns the size of a cache. If the cache is over its quota, Shrink first runs one step of eviction. The
+// size includes every write that had ended before the call.
 type Shrink func(ctx context.Context, cache *pdpb.Namespace) (CacheSize, error)
 
 // CacheSize is the result of Shrink.
@@ -33,14 +33,15 @@ type CacheSize struct {
 type cacheGate struct {
 	record    *pdpb.Namespace
 	limit     amount
-	needed    signal // asks for a count; it is the quota's countRounds.needed
+	needed    signal // asks for a new count; the same signal as the quota's countRounds.needed
 	exhausted atomic.Bool
-	// turn is a token that one waiting write holds at a time. The others queue for it, so they stay in order and
-	// a count wakes only one of them.
+	// turn is a token that one waiting write holds at a time. The other waiting writes queue for the token, so they
+	// stay in order, and a finished count wakes only one write.
 	turn signal
 
 	mu sync.Mutex
-	// size is from the last count, and allowance what all routers may add until the next.
+	// size is the cache's size at the last count. The field allowance is what all routers together may add until the
+	// next count.
 	size, allowance amount
 	// These sum up the writes that no count has included yet: those still in flight, and those that have ended.
 	inFlight, ended amount
@@ -70,15 +71,15 @@ func sameCache(a, b *pdpb.Namespace) bool {
 	return a.GetId() == b.GetId() && a.GetQuota().GetEviction() == b.GetQuota().GetEviction()
 }
 
-// cacheReservation is the growth of one write or job. The zero value is empty.
+// cacheReservation records how much one write or job may add to a cache. The zero value is empty.
 type cacheReservation struct {
 	gate     *cacheGate
 	growth   amount
-	inFlight amount // the part of growth that the gate has counted
+	inFlight amount // the part of the field growth that was added to cacheGate.inFlight
 }
 
-// reserveInCache waits for room for the growth in a cache, and adds it to the reservation. If there is no room
-// in time, it settles the whole reservation and returns the refusal.
+// reserveInCache waits until a cache has room for the given growth, and adds that growth to the reservation. If there
+// is no room in time, it ends the whole reservation with Settle, and returns the refusal.
 func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *Wait) *kvpb.ErrorDetail {
 	var ok bool
 	if r.cache, ok = a.data.cache.reserve(growth, uint64(r.caller.guard.routers.Load()), isJob, w); ok {
@@ -121,8 +122,8 @@ func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait)
 	}
 }
 
-// tryReserve admits a write of any size while some of the allowance is left. Otherwise it returns a channel that is
-// closed when the cache has been counted again.
+// tryReserve admits a write of any size while this router has not used up its share of g.allowance. Otherwise it
+// returns a channel that is closed when the cache has been counted again.
 func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r cacheReservation, counted <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -144,8 +145,8 @@ func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r ca
 	return r, nil
 }
 
-// usesUp reports whether the used amount is at least 1/shares of the allowance, in keys or in bytes. The caller must
-// hold the lock.
+// usesUp reports whether the used amount has reached g.allowance divided by the argument shares, in keys or in bytes.
+// The caller must hold the lock.
 func (g *cacheGate) usesUp(used amount, shares uint64) bool {
 	return used.keys*shares >= g.allowance.keys || used.bytes*shares >= g.allowance.bytes
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Scan calls visit for each key of a span, until visit returns false. If sized is true, it also passes the bytes that
-// the key takes.
+// Scan calls the callback for each key of a span, until the callback returns false. If the argument sized is true,
+// the callback also gets the bytes that the key takes.
 type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, bytes uint64) bool) error
 
 // Sources are the functions that measure the data under a quota. Scan is used for the spans that have no
@@ -25,13 +25,13 @@ type Sources struct {
 	Shrink Shrink
 }
 
-// counting runs the counts of a Guard, with a goroutine for each quota.
+// counting measures the data under a Guard's quotas of keys and storage, with a goroutine for each quota.
 type counting struct {
 	guard   *Guard
 	sources Sources
 	log     *slog.Logger
 	slots   chan struct{} // a semaphore that admits maxScans scans
-	// scanning counts the quotas that pause after a scan.
+	// scanning counts the quotas that are currently pausing between two scans.
 	scanning atomic.Int64
 }
 
@@ -95,8 +95,8 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 }
 
 // pauseAfterCounters waits until the shards' counters should be read again. An idle quota waits for up to
-// idleInterval. If there were writes before the last count, the next comes after countInterval, because they may
-// not have ended in time for it. A failed count is repeated after failedCountPause.
+// idleInterval. If writes arrived before the last count, the wait is only countInterval, because that count may have
+// missed writes that were still in flight. A failed count is repeated after failedCountPause.
 func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, written bool) {
 	rounds := &q.rounds
 	if last.err != nil {
@@ -178,7 +178,7 @@ func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countRes
 	return result
 }
 
-// scan adds the keys and bytes in the spans to *found, and stops at the quota's ceiling. The returned duration
+// scan adds the keys and bytes in the spans to *found, and stops at twice the quota's limit. The returned duration
 // excludes the wait for a scan slot.
 func (c *counting) scan(ctx context.Context, q *dataQuota, spans []Span, mark *countMark, found *amount) (took time.Duration, err error) {
 	select {
@@ -202,8 +202,8 @@ func (c *counting) scan(ctx context.Context, q *dataQuota, spans []Span, mark *c
 	return c.guard.now().Sub(began), err
 }
 
-// worthScanning leaves out the spans in the root's databases 1 to 15 if these have no keys at all.
-// That saves most clusters 14 scans for each grant.
+// worthScanning leaves out the spans in databases 1 to 15 of the root namespace, if those databases have no keys at
+// all. In most clusters, that saves 14 scans for each key prefix that a user is granted.
 func worthScanning(ctx context.Context, scan Scan, spans []Span) ([]Span, error) {
 	databases := Span(keyspace.ReservedRanges()[0])
 	others := slices.DeleteFunc(slices.Clone(spans), func(s Span) bool { return s.coveredBy([]Span{databases}) })

@@ -11,11 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ErrNoCounters says that a shard is below level.Counters, or is still counting its older data. Only a
-// scan can then tell the size of a namespace.
+// ErrNoCounters says that a shard is below the feature level level.Counters, or is still counting its older data. In
+// that case only a scan can find the size of a namespace.
 var ErrNoCounters = errors.New("a shard has no counters yet")
 
-// Counters is the sum of the shards' counters for one namespace, or why it is unknown.
+// Counters is the sum of the shards' counters for one namespace. If the sum is unknown, the field Err says why.
 type Counters struct {
 	keys.Counters
 	Err error
@@ -25,7 +25,8 @@ type Counters struct {
 // the call. It checks no rights.
 type ReadCounters func(ctx context.Context, namespaces ...keyspace.Namespace) []Counters
 
-// countedSpans are the spans of a quota that have counters: whole namespaces, and whole databases of them.
+// countedSpans holds the spans of a quota for which shards keep counters. Each such span is a whole namespace, or a
+// whole database in a namespace.
 type countedSpans struct {
 	spans      []countedSpan
 	namespaces []keyspace.Namespace // without duplicates
@@ -33,8 +34,8 @@ type countedSpans struct {
 
 type countedSpan struct {
 	Span
-	namespace int // its position in countedSpans.namespaces
-	database  int // or allDatabases
+	namespace int // the index of the span's namespace in countedSpans.namespaces
+	database  int // the number of the database, or allDatabases
 }
 
 const allDatabases = -1

@@ -6,10 +6,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// PipelineGrowth sums up what pipelined commands may add if they are sent together. The zero value is empty.
+// PipelineGrowth sums up the data that pipelined commands may add if they are sent together. The zero value is empty.
 //
-// A quota admits a request of any size while some of its allowance is left. A pipeline that became one
-// request could thus exceed a small quota many times over, so it is cut into batches that fit.
+// As long as a quota has any room left, it admits a request of any size. A pipeline that became one request could
+// thus exceed a small quota many times over, so a pipeline is cut into batches that fit.
 type PipelineGrowth struct {
 	total   amount
 	strings uncounted // only the field lengths is used
@@ -31,7 +31,8 @@ func (p *PipelineGrowth) Add(r *kvpb.Request, move Move) {
 	p.total = p.total.plus(amount{g.keys, g.bytes + p.strings.extend(g.offsets)})
 }
 
-// EndCommand reports whether the caller's quotas let the current command join the earlier ones. It does not wait.
+// EndCommand reports whether the caller's quotas let the current command join the batch of earlier commands. It does
+// not wait.
 func (p *PipelineGrowth) EndCommand(c *Caller) (fits bool) {
 	if p.first == (amount{}) {
 		p.first = p.total

@@ -28,14 +28,15 @@ func (s signal) take() bool {
 	}
 }
 
-// countRounds connects the writes under one quota with the goroutine that counts for it.
+// countRounds coordinates the writes under one quota with the goroutine that counts the quota's data.
 type countRounds struct {
 	// needed asks the counting goroutine for a count as soon as possible. The signal written is raised when a write
 	// arrives, and the signal refused is raised when a write is refused.
 	needed, written, refused signal
 
 	mu sync.Mutex
-	// next is closed at the end of the first count that has not begun yet. It is nil while no goroutine counts.
+	// next is closed when the next count ends. A count that is already running does not close it. The channel is nil
+	// while no goroutine counts.
 	next chan struct{}
 	// began is the start of the count under way, or zero.
 	began time.Time
@@ -86,8 +87,8 @@ func (r *countRounds) scans() bool {
 	return r.last.scanned
 }
 
-// await waits for a new count of the quota's data to end, and reports whether one has. The count must have begun
-// later than the argument after, where zero means now. limit is the deadline of the wait.
+// await waits for a new count of the quota's data, and reports whether such a count has ended. The count must have
+// begun later than the argument after, where zero means now. The argument limit is the deadline of the wait.
 //
 // await requests a count if needed. It does not wait while counts fail or take too long, so that an unavailable shard
 // does not hold up every write.

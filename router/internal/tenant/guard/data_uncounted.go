@@ -15,29 +15,29 @@ import (
 // uncounted is an upper bound on what this router's writes have added since the data under a storage quota was last
 // counted.
 //
-// The router cannot know whether a write adds bytes or replaces existing bytes, so it assumes that it adds them. Such
-// an estimate cannot prove that the quota is exceeded. Instead, the router may admit a certain number of uncounted
-// bytes, the allowance. When half of the allowance is used, a new count starts. When all is used, writes wait for
-// that count, and are refused with BUSY only if it does not end in time.
+// The router cannot know whether a write adds bytes or replaces existing bytes, so it assumes that all bytes are new.
+// Such an estimate cannot prove that the quota is exceeded. Instead, the router may admit a certain number of
+// uncounted bytes, the allowance. When half of the allowance is used, a new count starts. When all is used, writes
+// wait for that count, and are refused with BUSY only if the count does not end in time.
 //
-// A count is only sure to see the writes that ended before it began, so only those are subtracted afterwards.
+// A count is only sure to see the writes that ended before it began, so only those writes are subtracted afterwards.
 type uncounted struct {
 	mu      sync.Mutex
 	room    uint64 // the bytes left under the limit at the last count; zero before the first
 	bytes   uint64
 	settled uint64 // the part of u.bytes that belongs to finished writes
-	// lengths holds, by keyHash, the length that is already accounted for of each string that was written at an
-	// offset. Without it, each SETBIT would count as adding its whole bitmap.
+	// lengths has an entry for each string that was written at an offset, under the keyHash of its key. The value is
+	// the length that is already accounted for. Without this map, each SETBIT would count as adding its whole bitmap.
 	lengths map[uint64]uint64
-	// lengthsAt is when a count last replaced lengths.
+	// lengthsAt is when a count last replaced the map in the field lengths.
 	lengthsAt time.Time
-	// changed is closed when a write ends or the room grows. It is nil until a waiting write needs the channel.
+	// changed is closed when a write ends or the field room grows. It is nil until a waiting write needs the channel.
 	changed chan struct{}
 	// stalled is set when a write has timed out waiting on u.changed. Later writes then do not wait.
 	stalled bool
 }
 
-// Growth sums up what some writes may add. The zero value is nothing.
+// Growth sums up the keys and bytes that some writes may add. The zero value is empty.
 type Growth struct {
 	keys    uint64
 	bytes   uint64
@@ -77,7 +77,8 @@ var keySeed = maphash.MakeSeed()
 
 func keyHash(key []byte) uint64 { return maphash.Bytes(keySeed, key) }
 
-// Reservation is the growth of writes in flight. A nil one is empty.
+// Reservation holds the quota that is reserved for the data which writes in flight may add. A nil Reservation is
+// empty.
 type Reservation struct {
 	caller *Caller
 	parts  []reservedPart
@@ -108,7 +109,7 @@ func (c *Caller) ReserveFor(action string, r *kvpb.Request, w *Wait) (*Reservati
 	var g Growth
 	g.Add(r, NoMove)
 	reservation, waited, d := c.reserve(action, &g, true, w)
-	if d == nil && waited { // the new count may have reached the quota
+	if d == nil && waited { // Check again after a wait, because a new count may have shown that the quota is reached.
 		d = c.AuthorizePart(action, r, Part{Wait: w})
 	}
 	if d != nil {
@@ -170,8 +171,8 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *
 	return r, waited, nil
 }
 
-// AddDeliveries adds the growth that only the response shows; see Growth.AddDeliveries. It must be called before
-// Settle.
+// AddDeliveries adds the growth that only the response shows: the stream entries that a read has made pending in a
+// consumer group. It must be called before Settle.
 func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) {
 	if r == nil {
 		return
@@ -200,9 +201,9 @@ func (r *Reservation) Settle() {
 	r.cache.settle(uint64(r.caller.guard.routers.Load()))
 }
 
-// awaitAllowance tries reserve again after each count, for at most maxCountWait. It refuses a job, such as a
-// script, if a count reaches the quota meanwhile: the job's writes were checked against the older count, and it
-// must run again.
+// awaitAllowance retries q.reserve after each count of the quota's data, for at most maxCountWait. It refuses a job,
+// such as a script, if a count reaches the quota meanwhile. The job's writes were checked against the older count, so
+// the job must run again.
 func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool, w *Wait) (bytes uint64, ok bool) {
 	_, wasFull := q.reaches(q.limit)
 	limit := time.Now().Add(maxCountWait)
@@ -246,8 +247,8 @@ func (q *dataQuota) addUnasked(bytes, routers uint64) {
 	q.add(bytes, routers)
 }
 
-// add records uncounted bytes, and asks for a count once half of the allowance is used. The caller must hold the
-// lock.
+// add records bytes that no count has included yet, and asks for a count once they reach half of q.allowance. The
+// caller must hold the lock.
 func (q *dataQuota) add(bytes, routers uint64) {
 	u := &q.uncounted
 	u.bytes += bytes
@@ -261,8 +262,8 @@ func (q *dataQuota) allowance(routers uint64) uint64 {
 	return max(1, max(q.limit.bytes/allowancePart, min(q.uncounted.room, maxTrustedRoom))/routers)
 }
 
-// extend returns the bytes by which offsets exceed the known lengths, and remembers them. The caller must hold
-// the lock.
+// extend returns by how many bytes the given offsets exceed the known lengths of their strings. It stores those
+// offsets as the new lengths. The caller must hold the lock.
 func (u *uncounted) extend(offsets map[uint64]uint64) (bytes uint64) {
 	for hash, offset := range offsets {
 		length, known := u.lengths[hash]
@@ -299,7 +300,8 @@ func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	return u.settled > 0, u.changed
 }
 
-// stall records that a wait on the channel from progress has timed out, unless something has changed since.
+// stall records that a wait on the channel returned by u.progress has timed out. It does nothing if that channel has
+// been closed meanwhile.
 func (u *uncounted) stall(awaited <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

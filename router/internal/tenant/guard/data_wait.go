@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Wait says how a write may wait for a count or for eviction. Each field is optional, and with a nil Wait
-// only this package's own bounds apply. A write whose wait ends early gets the refusal of its quota.
+// Wait says how a write may wait for its quota's data to be counted, or for eviction. Each field is optional, and
+// with a nil Wait only this package's own time limits apply. If the wait is cut short, the quota refuses the write.
 type Wait struct {
 	// Arrived is when the router received the write. Any count of the quota's data that began after that time is
 	// recent enough to justify a refusal. So one count serves all writes of a pipeline.

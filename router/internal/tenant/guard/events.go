@@ -23,9 +23,9 @@ func (c *Caller) NarrowsKeyspaceEvents() bool {
 	return v.allows((*access.User).Administers)
 }
 
-// AuthorizeKeyspaceEvents refuses a caller that may not change notify-keyspace-events. In a namespace, that
-// needs the same permissions as FLUSHALL. Only an administrator may change the root's setting, or one that all
-// namespaces share.
+// AuthorizeKeyspaceEvents refuses a caller that may not change notify-keyspace-events. In a namespace, a change needs
+// the same permissions as FLUSHALL. Only an administrator may change the root namespace's setting, or a setting that
+// all namespaces share.
 func (c *Caller) AuthorizeKeyspaceEvents(action string) *kvpb.ErrorDetail {
 	switch k := c.begin(action); {
 	case k.setsEvents():

@@ -15,13 +15,14 @@ import (
 
 // Guard holds a router's policy and the usage of its quotas. It is safe for concurrent use.
 //
-// Every request is checked, and the policy rarely changes. So the policy and all that follows from
-// it form one state, which is replaced as a whole behind an atomic pointer. A Caller caches its
-// rights together with the state that gave them, and compares one pointer per check.
+// Every request is checked, and the policy rarely changes. So the policy and everything derived from it form one
+// state, which is replaced as a whole behind an atomic pointer. A Caller caches its permissions together with the
+// state that gave them, and compares one pointer per check.
 //
-//   - Without a state from the placement driver, every caller is refused.
-//   - A new state is stored before the old one's channel is closed, so a waiter that wakes sees it.
-//   - A quota whose limit has not changed keeps its usage: editing the policy refills no bucket.
+//   - Until the placement driver has sent a policy, every caller is refused.
+//   - A new state is stored before the old state's channel is closed, so a goroutine that is woken sees the new
+//     state.
+//   - A quota whose limit has not changed keeps its usage: editing the policy refills no token bucket.
 type Guard struct {
 	authenticator *access.Authenticator
 	audit         *access.Audit
@@ -31,28 +32,32 @@ type Guard struct {
 	failedCounts  prometheus.Counter
 	evictions     prometheus.Counter
 
-	replacing sync.Mutex   // held while state is replaced
-	draining  []*occupancy // removed namespaces that may still have requests under way; guarded by replacing
+	replacing sync.Mutex // held while the field state is replaced
+	// draining holds the removed namespaces that may still have requests under way. The mutex above guards this
+	// field.
+	draining  []*occupancy
 	state     atomic.Pointer[state]
-	confirmed atomic.Pointer[time.Time] // when a driver last sent or confirmed the policy
+	confirmed atomic.Pointer[time.Time] // when a placement driver last sent or confirmed the policy
 	routers   atomic.Int64              // how many routers the placement driver lists
 	watches   openWatches
 	sharing   sharing
 
-	blockingKey atomic.Pointer[[]byte] // see SetBlockingKey
+	// blockingKey is an existing key whose prefix keeps the cluster from enabling databases and namespaces.
+	blockingKey atomic.Pointer[[]byte]
 }
 
-// state is a policy and what follows from it.
+// state holds an access policy and everything that the router derives from that policy.
 type state struct {
-	policy   *access.Policy      // nil until a driver has sent one
-	accounts map[string]*account // of the users, the namespaces and the cluster that have a quota
-	counted  []*account          // the accounts with a quota of keys or storage
-	open     *view               // the view that callers share while authentication is off
+	policy *access.Policy // nil until a placement driver has sent a policy
+	// accounts has an entry for each user and namespace that has a quota, and for the cluster's quota.
+	accounts map[string]*account
+	counted  []*account // the accounts with a quota of keys or storage
+	open     *view      // the view that callers share while authentication is off
 	logins   logins
-	outdated bool          // see LimitAge
+	outdated bool          // LimitAge has found the policy too old, so all callers are refused
 	replaced chan struct{} // closed when there is a newer state
 
-	occupancies map[uint64]*occupancy // of the namespaces that serve clients, by ID
+	occupancies map[uint64]*occupancy // the work under way in each namespace that serves clients, by ID
 }
 
 // Causes of refusals, used as metric labels.
@@ -91,13 +96,13 @@ func New(audit *access.Audit, now func() time.Time) *Guard {
 
 // Open returns the Guard of a cluster without users.
 func Open() *Guard {
-	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler)) // only a file can fail
+	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler)) // cannot fail, because no file is opened
 	g := New(audit, time.Now)
 	g.Enforce(&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 	return g
 }
 
-// Enforce replaces the policy; nil confirms the current one.
+// Enforce replaces the policy. A nil record confirms that the current policy is still up to date.
 func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
@@ -124,7 +129,7 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	close(old.replaced)
 }
 
-// Policy returns the current policy, or nil before the first.
+// Policy returns the current policy, or nil if the router has not received a policy yet.
 func (g *Guard) Policy() *access.Policy { return g.state.Load().policy }
 
 // Enabled reports whether the policy is known and requires authentication.

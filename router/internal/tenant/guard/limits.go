@@ -14,9 +14,9 @@ const busyPause = 100 * time.Millisecond
 // connectionRetryAfter is how long a client waits before it asks for a connection again.
 const connectionRetryAfter = time.Second
 
-// Quotas of rates.
+// Quotas on requests and bytes per second.
 const (
-	// burst is how much unused rate a bucket saves up.
+	// burst is for how long a token bucket saves up its unused rate.
 	burst = time.Second
 	// maxDebt bounds how long an account's requests are refused after large responses have overdrawn its rate.
 	maxDebt = time.Minute
@@ -29,7 +29,7 @@ const throttledFor = 10 * time.Second
 // requests and on bytes both limit it. Work below one unit is covered by the request that causes it.
 const (
 	unitTime = time.Millisecond
-	// unitWork is the work of a store (C11) that takes about unitTime.
+	// unitWork is the amount of work, in the units that stores report (C11), that takes about unitTime.
 	unitWork  = 64 << 10
 	unitBytes = 1 << 10
 )
@@ -40,12 +40,12 @@ const (
 	reportInterval = 250 * time.Millisecond
 	// idleReportInterval is the time between two reports of a router on which no quota is in use.
 	idleReportInterval = time.Second
-	// silentAfter is the age at which a report no longer counts.
+	// silentAfter is the age at which another router's usage report is ignored.
 	silentAfter = 3 * time.Second
-	// usageMemory is the time constant of the moving average of a rate. It must exceed burst, or a client that
-	// pauses between bursts would be granted a whole burst on every router.
+	// usageMemory is the time constant of the moving average of a rate. It must exceed the constant burst. Otherwise
+	// a client that pauses between bursts would be granted a whole burst on every router.
 	usageMemory = 2 * time.Second
-	// minUsage is the smallest part of a rate that is reported.
+	// minUsage is the smallest used fraction of a rate quota that a router reports.
 	minUsage = 0.001
 )
 
@@ -53,8 +53,8 @@ const (
 const (
 	// watchRetryAfter is how long a client waits before it asks for a watch again.
 	watchRetryAfter = time.Second
-	// wantTime is how long a router asks the others for a larger part of the quota after it has refused a watch.
-	// It outlasts the client's retry.
+	// wantTime is how long a router keeps asking the other routers for a larger part of the quota, after refusing a
+	// watch. It is longer than the client's wait before a retry.
 	wantTime = 2 * watchRetryAfter
 	// noticeTime is how long the other routers need to learn that this one wants more watches, and to answer
 	// with their counts.
@@ -77,24 +77,25 @@ const (
 	maxCountWait   = 2 * time.Second
 	maxAwaitedScan = maxCountWait / 4
 
-	// pausePerScan is the ratio of pauses to routine scans, over all quotas that need scans.
+	// pausePerScan is the ratio of the time spent pausing to the time spent in routine scans, over all quotas that
+	// need scans.
 	pausePerScan = 20
-	// pausePerScanAtLimit is the ratio of pauses to scans for a quota that refuses writes. It is lower, so that
-	// deletions are noticed sooner.
+	// pausePerScanAtLimit is the ratio of pause time to scan time for a quota that refuses writes. It is lower than
+	// pausePerScan, so that deletions are noticed sooner.
 	pausePerScanAtLimit = 4
-	// failedCountPause is the shortest pause after a failed count. Pauses grow with the duration of the count, and
-	// for a failed count that duration is capped at this value too, because most of it was spent waiting.
+	// failedCountPause is the shortest pause after a failed count. It also caps the duration of a failed scan when
+	// the following pause is computed, because a failed scan has spent most of its time waiting.
 	failedCountPause = time.Second
 	// maxScans is how many scans may run at once. It is more than 1, so that a long scan does not hold up the writes
 	// that wait for a short scan.
 	maxScans = 4
 )
 
-// Writes between two counts.
+// The limits on writes between two counts of a quota's data.
 const (
-	// Between two counts, all routers together admit the room that the last count found under the quota, up to
-	// maxTrustedRoom. They always admit 1/allowancePart of the quota, which is therefore how far it can be
-	// exceeded.
+	// Between two counts, all routers together admit as many bytes as the last count found free under the quota, up
+	// to maxTrustedRoom. They always admit at least 1/allowancePart of the quota, so the quota can be exceeded by
+	// that fraction.
 	allowancePart  = 8
 	maxTrustedRoom = 64 << 20
 	// countRetryAfter is how long a refused client should wait.
@@ -108,8 +109,9 @@ const (
 	// Between two counts, all routers together admit 1/cacheAllowancePart of a cache's quota, provided that the
 	// last count exceeded the quota by no more than that. So the excess stays within twice that fraction.
 	cacheAllowancePart = 24
-	// The last batch of pipelined writes that each router admits may overshoot the allowance. Together they add
-	// at most 1/cacheBatchPart of the quota, which keeps the whole excess below a tenth.
+	// The last batch of pipelined writes that each router admits may overshoot the limit that cacheAllowancePart
+	// sets. Together, those batches add at most 1/cacheBatchPart of the quota, which keeps the whole excess below a
+	// tenth.
 	cacheBatchPart = 64
 	// maxEvictionWait bounds how long a write waits for room. It outlasts the election of a leader.
 	maxEvictionWait = 10 * time.Second

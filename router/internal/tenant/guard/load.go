@@ -37,7 +37,7 @@ func (v Viewer) SeesUser(name string) bool {
 	return v.SeesAllUsers() || v.user.Name() == name && !v.user.ConfinedByToken()
 }
 
-// SeesRequestsOf reports whether the viewer may see a user's requests, perhaps without the name.
+// SeesRequestsOf reports whether the viewer may see a user's requests, even if the user's name must stay hidden.
 func (v Viewer) SeesRequestsOf(name string) bool { return v.SeesCluster() || v.SeesUser(name) }
 
 // SeesKey reports whether the viewer may see the name of a key, or of every key with a prefix.
@@ -51,8 +51,8 @@ func (v Viewer) SeesKey(key []byte, isPrefix bool) bool {
 	return v.user.Key(access.Read, key)
 }
 
-// User returns the user that the last check authenticated. There is none for the router's own
-// requests. It does not block.
+// User returns the user that the caller's last check has authenticated. The router's own requests have no user. The
+// method does not block.
 func (c *Caller) User() (name string, authenticated bool) {
 	v := c.view.Load()
 	if c.guard == nil || v == nil || v.err != nil {
@@ -73,8 +73,8 @@ func (c *Caller) Remote() string {
 // authentication is off. ReportUserTo must be called before the caller's first check.
 func (c *Caller) ReportUserTo(name *atomic.Pointer[string]) { c.reportTo = name }
 
-// Credentials returns what identifies the caller to another router: an Authorization header, else
-// the user of its certificate, else nothing.
+// Credentials returns what identifies the caller to another router. That is an Authorization header if the caller has
+// credentials, and otherwise the user of its certificate. Both results may be empty.
 func (c *Caller) Credentials() (header, certificateUser string) {
 	v := c.current()
 	c.mu.Lock()
@@ -115,9 +115,9 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 
 // AuthorizeKill refuses a caller that may not close the connections of other clients.
 //
-// Without authentication, it also requires allowedIfOpen, which the operator sets. Every client is then an
-// administrator, and the operator may be relying on a firewall around the placement driver to keep clients from
-// acting as one.
+// If authentication is off, the argument allowedIfOpen must also be true; the operator sets it with --admin-actions.
+// The reason is that every client then counts as an administrator. The operator may be relying on a firewall around
+// the placement driver to keep clients from administering the cluster.
 func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	switch {
@@ -138,10 +138,10 @@ func (c *Caller) AuditAlways(action, target string) {
 	}
 }
 
-// QuotaUsage is the state of a quota at this router. A limit of zero is not set.
+// QuotaUsage is the state of a quota at this router. A maximum of zero means no limit.
 type QuotaUsage struct {
 	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys, MaxStorageBytes uint64
-	// Keys and StorageBytes are the last count, which stops at twice their limits.
+	// Keys and StorageBytes are the results of the last count. Counting stops at twice the limits.
 	Keys, StorageBytes uint64
 	Throttled          bool
 }

@@ -21,7 +21,7 @@ type loginKey struct {
 	secret [sha256.Size]byte
 }
 
-// authenticate checks credentials. Concurrent callers with the same ones share the check.
+// authenticate checks credentials. Concurrent calls with the same credentials share one check.
 func (g *Guard) authenticate(s *state, c access.Credentials) (access.Identity, error) {
 	if len(c.User) > maxNameBytes || len(c.Secret) > access.MaxPasswordBytes {
 		return access.Identity{}, access.ErrBadCredentials
@@ -34,7 +34,8 @@ func (g *Guard) authenticate(s *state, c access.Credentials) (access.Identity, e
 			l.outcomes = map[loginKey]func() (access.Identity, error){}
 		}
 		outcome = sync.OnceValues(func() (access.Identity, error) {
-			return g.authenticator.Authenticate(context.Background(), s.policy, c, g.now()) // bounds its own wait
+			// The context needs no deadline, because Authenticate bounds its own wait.
+			return g.authenticator.Authenticate(context.Background(), s.policy, c, g.now())
 		})
 		l.outcomes[key] = outcome
 	}

@@ -15,7 +15,7 @@ import (
 // root namespace.
 var ErrNoNamespace = errors.New("the namespace of this router's --redis-namespace does not exist")
 
-// Namespace is where a caller works. The zero value is the root.
+// Namespace describes the namespace in which a caller works. The zero value is the root namespace.
 type Namespace struct {
 	keyspace.Namespace
 	// ID distinguishes the namespace from a removed one that had the same name.
@@ -24,7 +24,7 @@ type Namespace struct {
 	OrderedPipelines, RedisCluster bool
 }
 
-// NamespaceOf describes a record. Nil is the root.
+// NamespaceOf converts a namespace's record to a Namespace. A nil record stands for the root namespace.
 func NamespaceOf(record *pdpb.Namespace) Namespace {
 	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines(), record.GetRedisCluster()}
 }
@@ -33,8 +33,8 @@ func NamespaceOf(record *pdpb.Namespace) Namespace {
 // must be called before the caller's first check.
 func (c *Caller) SetDefaultNamespace(name string) { c.defaultNamespace = name }
 
-// Namespace returns the caller's namespace, and false while the caller may do nothing. A login or a
-// new policy can change it. Like every check it compares one pointer, and does not allocate.
+// Namespace returns the caller's namespace. The second result is false while the caller may do nothing. A login or a
+// new policy can change the namespace. Like every check, the call compares one pointer, and does not allocate.
 func (c *Caller) Namespace() (Namespace, bool) {
 	v := c.current()
 	return NamespaceOf(v.namespace), v.err == nil
@@ -81,10 +81,11 @@ func (g *Guard) Throttles(namespace string) bool {
 	return a != nil && g.throttles(a)
 }
 
-// openView returns the view of a caller while authentication is off. Permissions are then not enforced, but a
-// user still works in its namespace, so that the keys of different applications do not mix in the root. For the
-// same reason, wrong credentials are refused if the caller has selected a database and relies on them to name
-// the namespace. The caller must hold c.mu.
+// openView returns the view of a caller while authentication is off. The lock c.mu must be held.
+//
+// Permissions are not enforced in that mode. But a user still works in its namespace, so that the keys of different
+// applications do not mix in the root namespace. For the same reason, wrong credentials are refused if the client has
+// selected a database and relies on the credentials to determine the namespace.
 func (c *Caller) openView(s *state) *view {
 	credentialsSelect := c.credentials != nil && c.selection != nil && c.selection.Namespace == ""
 	if len(s.policy.Record().Namespaces) == 0 && !credentialsSelect {
@@ -106,7 +107,8 @@ func (c *Caller) openView(s *state) *view {
 	return v
 }
 
-// withDefault moves a view of the root into the named namespace. It changes nothing if the name is empty.
+// withDefault returns a view in the named namespace if v is in the root namespace. Otherwise, or if the name is
+// empty, it returns v.
 func (v *view) withDefault(name string) *view {
 	if name == "" || v.err != nil || v.namespace != nil {
 		return v

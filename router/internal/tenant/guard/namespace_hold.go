@@ -10,10 +10,10 @@ import (
 
 // occupancy counts the work under way in one namespace.
 //
-// A request is checked once, and may then wait or be retried for a long time. If its namespace is
-// removed meanwhile, it must end before the keys are deleted and the name is free, or it would reach
-// the next namespace with that name. So it takes a Hold, and the router does not confirm the removal
-// until all are released (SettledRevision).
+// A request is checked once, and may then wait or be retried for a long time. If its namespace is removed meanwhile,
+// the request must end before the keys are deleted and the name is free. Otherwise the request could reach the next
+// namespace with that name. So each request takes a Hold, and the router does not confirm the removal until all Holds
+// are released (SettledRevision).
 type occupancy struct {
 	holds  atomic.Int64
 	closed atomic.Bool
@@ -21,12 +21,12 @@ type occupancy struct {
 	lastRevision uint64
 }
 
-// Hold delays the removal of a namespace until it is released, so that the name cannot be used again meanwhile.
-// The zero value holds nothing.
+// Hold delays the removal of a namespace until Release is called, so that the namespace's name cannot be reused
+// meanwhile. The zero value holds nothing.
 type Hold struct{ of *occupancy }
 
-// Hold takes a hold on the namespace with this ID. It returns false if that does not exist or no longer serves
-// clients.
+// Hold delays the removal of the namespace with this ID until the result is released. It returns false if the
+// namespace does not exist or no longer serves clients.
 func (g *Guard) Hold(id uint64) (Hold, bool) {
 	h := Hold{g.state.Load().occupancies[id]}
 	if h.of == nil {
@@ -63,8 +63,8 @@ func (h *Hold) Release() {
 	}
 }
 
-// SettledRevision returns the revision of the policy that the router may confirm. While a removed namespace is
-// still held, that is a revision from before its removal.
+// SettledRevision returns the revision of the policy that the router may confirm to the placement driver. While a
+// Hold on a removed namespace remains, the result is a revision from before the removal.
 func (g *Guard) SettledRevision() uint64 {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()

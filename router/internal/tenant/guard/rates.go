@@ -13,15 +13,15 @@ import (
 // bucket is a token bucket that can go into debt, because the size of a response is not known
 // in advance and a batch may exceed any burst. A nil bucket has no limit.
 type bucket struct {
-	perSecond uint64       // over all routers
+	perSecond uint64       // the allowed rate for all routers together
 	fullAt    atomic.Int64 // when the bucket will be full again, in terms of Guard.uptime
 
 	part  atomic.Uint64 // the fraction of perSecond that this router allows, as the bits of a float64
-	spent atomic.Int64  // since the last call of measure
+	spent atomic.Int64  // tokens spent since the last call of the method measure
 	usage float64       // the part of perSecond that was spent lately; guarded by sharing.mu
 }
 
-// withRate returns b if it has this rate, else a full bucket.
+// withRate returns b if b has this rate, and otherwise a new, full bucket. It returns nil for a rate of zero.
 func (b *bucket) withRate(perSecond uint64) *bucket {
 	switch {
 	case perSecond == 0:
@@ -93,8 +93,9 @@ func (c *Caller) Metered() bool {
 	return v != nil && len(v.accounts) > 0
 }
 
-// Charge admits a call as a whole and charges it, or refuses it with BUSY and charges nothing.
-// measure runs only if a quota applies. A call counts as one request for each key, at least one.
+// Charge admits a call as a whole and charges it to the caller's rate quotas, or refuses it with BUSY and charges
+// nothing. The callback runs only if a quota applies. A call counts as one request for each key, and at least as one
+// request.
 func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.ErrorDetail {
 	v := c.current()
 	if len(v.accounts) == 0 {
@@ -121,7 +122,7 @@ func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.E
 // ChargeResponse charges bytes that were read for the caller. It does not block.
 func (c *Caller) ChargeResponse(bytes int) { c.ChargeMore(0, bytes) }
 
-// ChargeMore charges a further part of a call that was admitted.
+// ChargeMore charges further requests and bytes to the rate quotas, for a call that was already admitted.
 func (c *Caller) ChargeMore(requests, bytes int) {
 	if v := c.view.Load(); v != nil {
 		for _, a := range v.accounts {

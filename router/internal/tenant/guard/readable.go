@@ -36,7 +36,7 @@ func (c *Caller) ReadableSpans() (Spans, error) {
 	}
 }
 
-// Covers reports whether the set has every key of another.
+// Covers reports whether s contains every key of the other set.
 func (s Spans) Covers(other Spans) bool {
 	return !slices.ContainsFunc(other, func(span Span) bool { return !span.coveredBy(s) })
 }

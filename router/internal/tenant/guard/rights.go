@@ -104,7 +104,7 @@ func (v *view) allows(has func(*access.User) bool) bool {
 	return v.err == nil && (v.user == nil || has(v.user))
 }
 
-// check judges one action under one policy.
+// check tests whether a caller may perform one action, under one policy.
 type check struct {
 	*view
 	caller *Caller
@@ -116,7 +116,7 @@ func (c *Caller) begin(action string) check {
 	return check{view: c.current(), caller: c, action: action}
 }
 
-// rightsByKind judges each kind of request. A test fails if a kind is missing.
+// rightsByKind holds the permission check for each kind of request. A test fails if a kind is missing.
 var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetail{
 	request.Unknown: func(check, *kvpb.Request) *kvpb.ErrorDetail { return refuseUnknown() },
 	request.Get: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
@@ -180,7 +180,8 @@ func (k check) batch(b *kvpb.BatchWriteRequest) *kvpb.ErrorDetail {
 	return nil
 }
 
-// txn checks both branches, because only the shard knows which one will run.
+// txn checks the permissions for a transaction. It checks both branches, because only the shard knows which branch
+// will run.
 func (k check) txn(t *kvpb.TxnRequest) (d *kvpb.ErrorDetail) {
 	for _, compare := range t.GetCompare() {
 		if d = k.key(access.Read, compare.GetKey()); d != nil {
@@ -215,8 +216,8 @@ func (k check) write(call write.Call) *kvpb.ErrorDetail {
 	return k.roomFor(&w)
 }
 
-// reveals reports whether the result of a write can show the stored value, as a failed
-// condition or a sum does. Operations that are not listed count as revealing.
+// reveals reports whether the result of a write can show the stored value, as a failed condition or the result of an
+// increment does. Operations that are not listed count as revealing.
 func reveals(w *write.Write) bool {
 	switch w.Op {
 	case command.Put, command.Delete, command.Append, command.SetRange, command.Expire:

@@ -18,8 +18,8 @@ import (
 // The key prefix never changes once it is determined. A request may be translated under one policy and checked under
 // the next, and a watch outlasts many policies.
 type selection struct {
-	plainkeys.Selection       // Caller.mu guards Confirmed
-	invalid             error // why it could not be parsed
+	plainkeys.Selection       // Caller.mu guards the field Confirmed
+	invalid             error // why the client's selection could not be parsed
 }
 
 // Select sets the namespace and database that the client has chosen. It takes the same arguments as plainkeys.Parse,
@@ -32,7 +32,8 @@ func (c *Caller) Select(namespace, database, confirmed []string) {
 	c.view.Store(nil)
 }
 
-// Keyspace returns the translation of the caller's keys, which is nil if it has selected nothing.
+// Keyspace returns the translation between the client's keys and the stored keys. The result is nil if the client has
+// selected no namespace or database.
 func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
 	if c.selection == nil {
 		return nil, nil
@@ -44,7 +45,8 @@ func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail
 	return v.keys, nil
 }
 
-// apply returns the view of a caller with this selection, which may be nil. The caller must hold Caller.mu.
+// apply returns the view that results from applying the selection to v. The receiver may be nil. The lock Caller.mu
+// must be held.
 func (s *selection) apply(v *view) *view {
 	if s == nil || v.err != nil {
 		return v
@@ -54,7 +56,8 @@ func (s *selection) apply(v *view) *view {
 		return &view{state: v.state, untilMs: v.untilMs, name: v.name, err: err}
 	}
 	selected := *v
-	if v.user == nil && namespace != nil { // without authentication, the quota applies to all clients
+	// Without authentication, a namespace's quota applies to every client that selects the namespace.
+	if v.user == nil && namespace != nil {
 		selected = *v.in(namespace)
 	}
 	selected.selected = namespace

@@ -27,7 +27,7 @@ import (
 type sharing struct {
 	mu         sync.Mutex
 	reports    map[string]usageReport // by the ID of the router
-	measuredAt time.Duration          // on the scale of Guard.uptime
+	measuredAt time.Duration          // when the usage was last measured, in terms of Guard.uptime
 	silent     int                    // how many routers had no recent report when the quotas were last divided
 }
 
@@ -45,8 +45,9 @@ func (g *Guard) ShareAmong(routers int) {
 	}
 }
 
-// ShareQuotas reports this router's usage, and follows that of the others, until stop is closed. Without
-// a quota of rates or watches it does nothing. report must not block.
+// ShareQuotas reports this router's usage through the callback, and adapts this router's limits to the usage of the
+// other routers. It runs until the channel stop is closed. Without a quota of rates or watches it does nothing. The
+// callback must not block.
 func (g *Guard) ShareQuotas(stop <-chan struct{}, report func([]*relaypb.AccountUsage)) {
 	var idleUntil time.Duration
 	for {
@@ -99,7 +100,7 @@ func (s *state) hasSharedQuota() bool {
 	return false
 }
 
-// measureUsage returns the accounts that are in use.
+// measureUsage returns this router's usage of each quota account that is in use.
 func (g *Guard) measureUsage(s *state) (usage []*relaypb.AccountUsage) {
 	g.sharing.mu.Lock()
 	defer g.sharing.mu.Unlock()
@@ -116,7 +117,7 @@ func (g *Guard) measureUsage(s *state) (usage []*relaypb.AccountUsage) {
 	return usage
 }
 
-// divideQuotas sets this router's limits.
+// divideQuotas sets this router's share of each quota of rates or watches, from the other routers' reports.
 func (g *Guard) divideQuotas(s *state) {
 	g.sharing.mu.Lock()
 	defer g.sharing.mu.Unlock()
@@ -148,14 +149,14 @@ func (g *Guard) countSilentRouters() float64 {
 	return float64(g.sharing.silent)
 }
 
-// pool is the part of an account's quotas that the reporting routers share.
+// pool describes the routers that report their usage to each other, and so share an account's quotas by demand.
 type pool struct {
 	reporting, routers int                     // the number of reporting routers and of all routers, each including this one
 	others             []*relaypb.AccountUsage // the usage of the other routers that use the account
 }
 
-// divideRate sets the fraction of a rate that this router allows, by max-min fairness. Routers that use less
-// than an equal share keep what they use, and the rest is divided equally between the others and this one.
+// divideRate sets the fraction of a rate that this router allows, by max-min fairness. Routers that use less than an
+// equal share keep what they use. The rest is divided equally among this router and the remaining routers.
 func (p pool) divideRate(b *bucket, usageOf func(*relaypb.AccountUsage) float64) {
 	if b == nil {
 		return

@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Span is the keys from Start up to, but without, End. An empty bound is open.
+// Span is the range of keys from Start, inclusive, to End, exclusive. An empty Start or End leaves that side
+// unbounded.
 type Span struct{ Start, End []byte }
 
-// All reports whether both bounds are open.
+// All reports whether the span is unbounded on both sides, and so contains every key.
 func (s Span) All() bool { return len(s.Start)+len(s.End) == 0 }
 
 // String describes the span for errors and the audit log.
@@ -44,7 +45,7 @@ func (s Span) coveredBy(spans []Span) bool {
 	})
 }
 
-// Within returns the intersections with spans that are not empty.
+// Within intersects s with each of the given spans, and returns the intersections that are not empty.
 func (s Span) Within(spans []Span) (parts []Span) {
 	for _, part := range spans {
 		if bytes.Compare(part.Start, s.Start) < 0 {

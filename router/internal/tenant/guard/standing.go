@@ -17,7 +17,7 @@ type Standing struct {
 	Monitors, Administers bool
 }
 
-// Standing returns the caller's standing. It writes no audit line.
+// Standing returns the caller's identity and its roles in the cluster. It writes no audit line.
 func (c *Caller) Standing() Standing {
 	v := c.current()
 	s := Standing{Monitors: v.allows((*access.User).Monitors), Administers: v.allows((*access.User).Administers)}

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Reading is a caller's lasting read of a span, such as a watch. It is not safe for concurrent use.
+// Reading repeats the permission check for a long-running read of a span, such as a watch. It is not safe for
+// concurrent use.
 type Reading struct {
 	caller  *Caller
 	action  string
@@ -19,7 +20,7 @@ type Reading struct {
 	allowed *view // the view under which the read was last authorized
 }
 
-// Reading returns the check for a lasting read.
+// Reading returns the permission check for a long-running read, such as a watch.
 func (c *Caller) Reading(action string, s Span) Reading {
 	return Reading{caller: c, action: action, span: s}
 }
@@ -38,9 +39,9 @@ func (r *Reading) Authorize() *kvpb.ErrorDetail {
 	return nil
 }
 
-// NamespaceMAC returns a MAC for the namespace to which the caller is limited, or nil if it is not limited to
-// one. The key is the same on all routers, and differs from that of any earlier namespace with the same name.
-// Authorize must have succeeded before.
+// NamespaceMAC returns a MAC for the namespace to which the caller is limited, or nil if the caller is not limited to
+// a namespace. The MAC's key is the same on all routers, and differs from the key of any earlier namespace with the
+// same name. Authorize must have succeeded before.
 func (r *Reading) NamespaceMAC() hash.Hash {
 	v := r.allowed
 	if v.user == nil || v.namespace == nil {

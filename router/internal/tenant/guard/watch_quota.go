@@ -8,24 +8,24 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// openWatches counts watches by account. It also counts those without a quota, so that a new quota
+// openWatches counts watches by account. It also counts the watches to which no quota applies, so that a new quota
 // includes the watches that are already open.
 type openWatches struct {
 	mu     sync.Mutex
 	counts map[string]uint64
 }
 
-// watchQuota is this router's part of an account's quota of watches. openWatches.mu guards it. A nil watchQuota has
-// no limit.
+// watchQuota is this router's part of an account's quota of watches. The lock openWatches.mu guards it. A nil
+// watchQuota has no limit.
 //
 // An open watch is never closed to meet the quota, so two routers must not hand out the same free capacity. Each
 // router may use an equal share of the capacity that is free according to the routers' reports. A router that needs
-// more announces that, and then gets all of the free capacity.
+// more announces that. It then shares the free capacity only with the other routers that have asked for more.
 type watchQuota struct {
-	limit   uint64 // over all routers; constant
-	allowed uint64 // on this router
-	// reported is the number of open watches in this router's last report. known is that in the report before,
-	// which the other routers have received by now.
+	limit   uint64 // the watches allowed on all routers together; never changes
+	allowed uint64 // the watches allowed on this router
+	// reported is the number of open watches in this router's last report. The field known is the number in the
+	// report before that, which the other routers have received by now.
 	reported, known uint64
 	// The period during which this router asks the others for a larger part of the quota, in terms of
 	// Guard.uptime.
@@ -43,7 +43,8 @@ func (q *watchQuota) withLimit(limit uint64) *watchQuota {
 	return &watchQuota{limit: limit}
 }
 
-// OpenWatch counts a watch until release is called, or refuses it with BUSY.
+// OpenWatch counts a watch towards the caller's quotas until the returned function is called, or refuses the watch
+// with BUSY.
 func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) {
 	g := c.guard
 	if g == nil {
@@ -97,7 +98,8 @@ func (o *openWatches) remove(names []string) {
 	}
 }
 
-// measure returns what to report of an account.
+// measure returns what to report to the other routers about an account: its open watches on this router, and whether
+// this router wants a larger part of the quota.
 func (o *openWatches) measure(name string, q *watchQuota, now time.Duration) (open uint64, wantsMore bool) {
 	if q == nil {
 		return 0, false

@@ -20,8 +20,8 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Scan calls visit for each key of a span whose hash is in the given range, until visit returns false. The records
-// have no values. If sized is true, they have their sizes.
+// Scan calls the callback for each key of a span whose hash is in the given range, until the callback returns false.
+// The records have no values. If the argument sized is true, they have their sizes.
 type Scan func(ctx context.Context, s guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error
 
 const (
@@ -38,8 +38,8 @@ const (
 	// maxScans is how many scans may run at once. It is more than 1, so that a long scan does not hold up short
 	// scans.
 	maxScans = 4
-	// maxExactKeys is the most keys that are counted exactly, which takes a few seconds. Beyond it, the size of
-	// the root or of a spread namespace is estimated from one shard.
+	// maxExactKeys is the most keys that are counted exactly, which takes a few seconds. If the root, or a namespace
+	// that is spread over shards, has more keys, its size is estimated from one shard.
 	maxExactKeys = 1 << 20
 
 	// The scans that clients ask for may take 1/pausePerAskedScan of the time, for each namespace. Up to
@@ -47,8 +47,8 @@ const (
 	pausePerAskedScan = 20
 	askedBurst        = 5 * time.Second
 
-	// The routine scans of a namespace take 1/pausePerRoutineScan of the time, over all routers. The pause
-	// between two is at least routineGap times the number of namespaces.
+	// The routine scans of a namespace take 1/pausePerRoutineScan of the time, over all routers. The pause between
+	// two such scans is at least routineGap times the number of namespaces.
 	pausePerRoutineScan = 200
 	routineGap          = 100 * time.Millisecond
 

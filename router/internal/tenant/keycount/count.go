@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Size is the result of counting a namespace. CountedAt is zero if it has never been counted.
+// Size is the result of counting a namespace. The field CountedAt is zero if the namespace has never been counted.
 type Size struct {
 	CountedAt time.Time
 	Databases [keyspace.Databases]Amount
@@ -19,12 +19,13 @@ type Size struct {
 	Other Amount
 }
 
-// Amount describes some keys.
+// Amount holds the number, size and expiry statistics of a set of keys.
 type Amount struct {
 	Keys uint64
 	// Bytes is the size of the keys, counted as a storage quota counts it. It is not counted for the root namespace.
 	Bytes uint64
-	// Expiring counts the keys with an expiry, and AverageTTL is the time that they had left.
+	// Expiring counts the keys with an expiry. AverageTTL is the mean time that those keys had left when they were
+	// counted.
 	Expiring   uint64
 	AverageTTL time.Duration
 }
@@ -39,8 +40,8 @@ func (s *Size) Total() Amount {
 	return total
 }
 
-// count scans a namespace to find its size. large is true if the namespace had too many keys for an exact count last
-// time.
+// count scans a namespace to find its size. The argument large is true if the namespace had too many keys for an
+// exact count last time.
 func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	if n.OneShard() {
 		return c.scan(n, partition.Whole, 0)
@@ -61,7 +62,8 @@ func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	return size, err
 }
 
-// scan counts the keys of a namespace in a range of hashes. It stops at limit keys, unless limit is zero.
+// scan counts the keys of a namespace in a range of hashes. The argument limit is the number of keys at which the
+// scan stops, or zero for no limit.
 func (c *Counter) scan(n keyspace.Namespace, hashes partition.Range, limit uint64) (size Size, err error) {
 	ranges, split := n.Ranges(), n.Split
 	if !c.config.Guard.HasKeyspaces() {

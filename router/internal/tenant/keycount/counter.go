@@ -19,7 +19,8 @@ import (
 type Counter struct {
 	config Config
 	slots  chan struct{} // a semaphore that admits maxScans scans
-	// ctx belongs to the scans, which outlast the calls that ask for them. It ends with Run.
+	// ctx is the context of the scans, which outlast the calls that ask for them. It is cancelled when the context of
+	// Run ends.
 	ctx  context.Context
 	stop context.CancelFunc
 
@@ -28,15 +29,15 @@ type Counter struct {
 	reserved ReservedKeys
 }
 
-// entry is the state of one namespace. It is under Counter.mu.
+// entry is the state of one namespace. Counter.mu guards all its fields.
 type entry struct {
 	size Size
 	// listed is set once a routine read has included the namespace.
 	listed bool
-	// scanning is closed when the scan under way ends. It is nil if there is none.
+	// scanning is closed when the running scan ends. It is nil if no scan runs.
 	scanning chan struct{}
-	// askedAt is the earliest start of the next scan that a client asks for, and routineAt that of the next
-	// routine scan.
+	// askedAt is the earliest start of the next scan that a client asks for. The field routineAt is the earliest
+	// start of the next routine scan.
 	askedAt, routineAt time.Time
 }
 
@@ -46,7 +47,7 @@ func New(config Config) *Counter {
 	return &Counter{config: config, slots: make(chan struct{}, maxScans), ctx: ctx, stop: stop, entries: map[uint64]*entry{}}
 }
 
-// Run reads the sizes of all namespaces regularly, and that of a new one at once, until ctx ends.
+// Run reads the sizes of all namespaces regularly until ctx ends. It reads the size of a new namespace at once.
 func (c *Counter) Run(ctx context.Context) {
 	defer context.AfterFunc(ctx, c.stop)()
 	var routineAt time.Time
@@ -73,10 +74,10 @@ func (c *Counter) Run(ctx context.Context) {
 // at the same times.
 func spread(pause time.Duration) time.Duration { return pause/2 + rand.N(pause) }
 
-// Size returns the size of a namespace or of the root. If ctx ends first, it returns the previous size, so
-// the caller decides how long fresh numbers are worth waiting for. It checks no rights.
+// Size returns the size of a namespace or of the root. If ctx ends first, it returns the previous size, so the caller
+// decides how long fresh numbers are worth waiting for. It checks no permissions.
 //
-// Without counters it starts a scan, unless the last ones took too much time.
+// If the shards keep no counters for the namespace, Size starts a scan, unless recent scans took too much time.
 func (c *Counter) Size(ctx context.Context, n guard.Namespace) Size {
 	if !n.IsRoot() {
 		counters := c.config.Counters(ctx, n.Namespace)[0]
@@ -93,7 +94,7 @@ func (c *Counter) Size(ctx context.Context, n guard.Namespace) Size {
 	return c.Last(n.ID)
 }
 
-// Last returns the last size of the namespace with an ID, and asks no shard.
+// Last returns the last known size of the namespace with the given ID, without asking any shard.
 func (c *Counter) Last(id uint64) Size {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,7 +104,8 @@ func (c *Counter) Last(id uint64) Size {
 	return Size{}
 }
 
-// list returns all namespaces or only the new ones, and forgets those that are gone.
+// list returns every namespace if the argument all is true, and otherwise only the new namespaces. It also forgets
+// the namespaces that no longer exist.
 func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

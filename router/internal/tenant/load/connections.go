@@ -35,9 +35,9 @@ type Connections struct {
 	open map[*conn]struct{}
 }
 
-// Session is a protocol's state of a connection. Any goroutine may call its methods.
+// Session is the protocol-specific state of a connection. Any goroutine may call its methods.
 type Session interface {
-	// Describe adds the user and the fields of the protocol.
+	// Describe fills in the connection's user and the protocol-specific fields.
 	Describe(*loadpb.Client)
 	// Kill drops the commands that have not started, and closes the connection.
 	Kill()
@@ -53,7 +53,7 @@ type conn struct {
 	local    localAddr
 	user     atomic.Pointer[string]  // the user of the last gRPC or HTTP call
 	session  atomic.Pointer[Session] // nil for gRPC and HTTP
-	ofRouter atomic.Bool             // another router has opened it
+	ofRouter atomic.Bool             // another router has opened the connection
 }
 
 // localAddr is a local address that also points to its connection, so that a call's handler finds the connection
@@ -122,7 +122,7 @@ func connOfCall(ctx context.Context) *conn {
 	return connOf(ctx.Value(http.LocalAddrContextKey))
 }
 
-// AttachCaller makes a new caller the user of the connection with this local address, once it has
+// AttachCaller makes the connection with this local address show the user of a new Caller, once that Caller has
 // authenticated.
 func AttachCaller(local any, caller *guard.Caller) {
 	if c := connOf(local); c != nil {
@@ -133,7 +133,8 @@ func AttachCaller(local any, caller *guard.Caller) {
 // routerName is the name of the connections that other routers have opened.
 const routerName = "miruvor-router"
 
-// MarkRouter lists the connection of a call as that of another router. It grants nothing.
+// MarkRouter marks the connection of a call as coming from another router, for the list of clients. The mark grants
+// no permissions.
 func MarkRouter(ctx context.Context) {
 	if c := connOfCall(ctx); c != nil {
 		c.ofRouter.Store(true)

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
-// maxFilterBytes has room for the longest client name.
+// maxFilterBytes bounds the size of a filter on connections. It is large enough for the longest client name.
 const maxFilterBytes = 2 << 10
 
 // filter is a validated ClientFilter. It ignores the condition on the router, which is met by sending the call only
@@ -19,7 +19,7 @@ type filter struct {
 	*loadpb.ClientFilter
 
 	ip   netip.Addr
-	port uint16 // zero for any
+	port uint16 // zero matches any port
 }
 
 func parseFilter(given *loadpb.ClientFilter) (filter, error) {
@@ -27,7 +27,8 @@ func parseFilter(given *loadpb.ClientFilter) (filter, error) {
 	if given.SizeVT() > maxFilterBytes {
 		return f, invalid("the filter has more than %d bytes: no connection has such names", maxFilterBytes)
 	}
-	if len(given.ProtoReflect().GetUnknown()) > 0 { // ignoring a condition would match too many connections
+	// Refuse unknown conditions, because a filter that ignored them would match too many connections.
+	if len(given.ProtoReflect().GetUnknown()) > 0 {
 		return f, invalid("the filter has a field that this router does not know: upgrade the router, or leave the field out")
 	}
 	if !slices.Contains([]string{"", GRPC, Redis, HTTP}, f.GetProtocol()) {

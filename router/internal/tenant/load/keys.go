@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxKeys bounds a keyTable, to about 300 KiB.
+	// maxKeys bounds the entries of a keyTable, which then takes about 300 KiB.
 	maxKeys = 1024
 	// maxKeyBytes is how much of a key is kept.
 	maxKeyBytes = 128
@@ -48,16 +48,17 @@ type keyID struct {
 type keyEntry struct {
 	keyID
 	counts
-	shard   ident.ShardID // at the last sample
+	shard   ident.ShardID // the key's shard at the time of the last sample
 	samples uint64
 	hash    uint64
 }
 
-// keyTable counts the most frequent keys. When it is full it drops its colder half, so a key that
-// gets a few of every 512 samples stays, however many other keys pass through.
+// keyTable counts the most frequent keys. When the table is full, it drops the half of the keys with the fewest
+// samples. So a key that gets a few of every 512 samples stays, however many other keys pass through.
 type keyTable struct {
 	entries []keyEntry
-	// index finds an entry by the hash of its keyID. A map would allocate for a key of that size.
+	// index maps the hash of a keyID to the position of its entry. A Go map with keys as large as a keyID would
+	// allocate for each key.
 	index map[uint64]int
 	seed  maphash.Seed
 }

@@ -11,8 +11,9 @@ import (
 // maxKeyUsers is how many users are named for a key.
 const maxKeyUsers = 3
 
-// mergeLoad adds up the responses of routers, sorts each list and truncates it to limit rows. It reuses the memory of
-// the responses. The first response must be this router's, and determines the scope of the result.
+// mergeLoad adds up the responses of routers, sorts each list, and truncates the lists to the given number of rows.
+// It reuses the memory of the responses. The first response must be this router's, and determines the scope of the
+// result.
 func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadResponse {
 	all := parts[0]
 	for _, p := range parts[1:] {
@@ -36,7 +37,7 @@ func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadRespon
 	return all
 }
 
-// combine sorts the rows, and adds those that compare as equal to the first of them.
+// combine sorts the rows, and merges each series of rows that compare as equal into its first row.
 func combine[T any](rows []T, compare func(a, b T) int, add func(to, from T)) (combined []T) {
 	slices.SortStableFunc(rows, compare)
 	for _, row := range rows {
@@ -49,7 +50,7 @@ func combine[T any](rows []T, compare func(a, b T) int, add func(to, from T)) (c
 	return combined
 }
 
-// top returns the rows with the highest scores. Equal ones keep their order.
+// top returns the rows with the highest scores. Rows with equal scores keep their order.
 func top[T any, S cmp.Ordered](rows []T, limit int, score func(T) S) []T {
 	slices.SortStableFunc(rows, func(a, b T) int { return cmp.Compare(score(b), score(a)) })
 	return rows[:min(limit, len(rows))]
@@ -96,7 +97,8 @@ func addUsage(to, from *loadpb.Usage) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
 	to.Keys = max(to.Keys, from.Keys)
 	to.StorageBytes = max(to.StorageBytes, from.StorageBytes)
-	to.QuotaStorageBytes = max(to.QuotaStorageBytes, from.QuotaStorageBytes) // an older router reports none
+	// A router of an older release does not report this field.
+	to.QuotaStorageBytes = max(to.QuotaStorageBytes, from.QuotaStorageBytes)
 	to.Throttled = to.Throttled || from.Throttled
 }
 

@@ -26,15 +26,15 @@ import (
 const (
 	// peerTimeout bounds the wait for all other routers. It leaves them time to hash the caller's password.
 	peerTimeout = 3 * time.Second
-	// maxCalls bounds the concurrent calls that ask other routers. Administrators and other users each have that
-	// many.
+	// maxCalls bounds the concurrent calls that ask other routers. Administrators share one such limit, and all other
+	// users share a second.
 	maxCalls = 4
 	// maxDials bounds the routers that one call asks at once.
 	maxDials = 64
-	// forwardedUserKey is the metadata of every call between routers. Its value is the user of the
+	// forwardedUserKey is a gRPC metadata key that every forwarded call carries. Its value is the user of the
 	// client's certificate, if the client has no other credentials.
 	forwardedUserKey = "miruvor-forwarded-user-bin"
-	// forwardedByKey is the metadata with the instance ID of the calling router.
+	// forwardedByKey is the gRPC metadata key for the instance ID of the calling router.
 	forwardedByKey = "miruvor-forwarded-by"
 )
 
@@ -68,16 +68,16 @@ type plan struct {
 	release      func()
 }
 
-// plan chooses the routers that a call asks. If local is true, that is just this router. If the argument only is set,
-// it is the router with that address. Otherwise it is all routers that the placement driver last listed. The caller
-// must release the plan.
+// plan chooses the routers that a call asks. If the argument local is true, it chooses just this router. If the
+// argument only is set, it chooses the router with that address. Otherwise it chooses all routers that the placement
+// driver last listed. The caller must release the plan.
 func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local bool, only string) (*plan, error) {
 	table := s.config.Routes.Table()
 	if table == nil || s.addr.Load() == nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")
 	}
-	// Refuse a call that this router has forwarded to itself through a shared address. It arrives on a new
-	// connection, so the client's own connection would not be recognized and spared.
+	// Refuse a call that this router has forwarded to itself through a shared address. Such a call arrives on a new
+	// connection, so KillClients would not recognize and spare the client's own connection.
 	if slices.Contains(metadata.ValueFromIncomingContext(ctx, forwardedByKey), s.instance) {
 		return nil, invalid(sharedAddress)
 	}
@@ -117,8 +117,8 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 
 type response interface{ GetCoverage() *loadpb.Coverage }
 
-// askPeers returns the responses of the other routers, and names each that gave none. It keeps no
-// connections, because calls are rare.
+// askPeers returns the responses of the other routers. The second result also names each router that did not respond.
+// No connection is kept open, because these calls are rare.
 func askPeers[Req any, Resp response](ctx context.Context, p *plan,
 	method func(loadpb.LoadClient, context.Context, Req, ...grpc.CallOption) (Resp, error), request Req,
 ) ([]Resp, *loadpb.Coverage) {

@@ -35,13 +35,14 @@ const (
 // Samples go into the current window. A report adds the previous one, and older ones are dropped.
 // So nothing is kept of a key, shard or user without recent traffic.
 type Recorder struct {
-	mask atomic.Uint32 // the interval, a power of two, minus one
-	_    [60]byte      // every request reads mask, so samples must not write to its cache line
+	mask atomic.Uint32 // the sampling interval minus one; the interval is a power of two
+	// This padding keeps the writes of samples out of the cache line of the field mask, which every request reads.
+	_ [60]byte
 
 	mu                sync.Mutex
 	current, previous window
-	samples           int    // since the last tick
-	estimate          uint64 // the keys that these samples stand for
+	samples           int    // the number of samples since the last tick
+	estimate          uint64 // the number of keys that the samples since the last tick stand for
 
 	slow slowRequests
 }
@@ -53,9 +54,9 @@ type window struct {
 	shards map[ident.ShardID]counts
 	users  map[string]counts
 
-	namespaces map[keyspace.Namespace]counts // by the prefixes of keys
+	namespaces map[keyspace.Namespace]counts // a key's prefix determines its namespace
 
-	// longestInterval is the most keys that one of its samples stands for.
+	// longestInterval is the largest sampling interval in this window: the most keys that one sample stands for.
 	longestInterval int
 }
 
@@ -126,8 +127,8 @@ func (w *window) add(user string, shard ident.ShardID, key []byte, c counts) {
 	}
 }
 
-// countSample records a sample that stands for weight keys, and doubles the interval after every samplesPerTick
-// samples. The caller must hold r.mu.
+// countSample records a sample, and doubles the sampling interval after every samplesPerTick samples. The argument is
+// the number of keys that the sample stands for. The caller must hold r.mu.
 func (r *Recorder) countSample(weight uint64) {
 	r.estimate += weight
 	r.samples++
@@ -148,7 +149,8 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-// Tick adapts the interval, and starts a new window when the current one is complete.
+// Tick adapts the sampling interval to the traffic, and starts a new window of samples when the current window is
+// complete.
 func (r *Recorder) Tick(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,7 +175,8 @@ func (w *window) reset(now time.Time) {
 	clear(w.namespaces)
 }
 
-// snapshot is a copy of both windows. A key may be in it twice.
+// snapshot is a copy of the Recorder's current and previous windows of samples. A key may appear twice, once for each
+// window.
 type snapshot struct {
 	seconds  float64
 	interval uint32
@@ -200,5 +203,6 @@ func (r *Recorder) snapshot(now time.Time) snapshot {
 	return s
 }
 
-// seconds is the time that both windows cover. The caller must hold r.mu.
+// seconds returns the time that the current and the previous window of samples cover together. The caller must hold
+// r.mu.
 func (r *Recorder) seconds(now time.Time) float64 { return max(1, now.Sub(r.previous.began).Seconds()) }

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// minSamples keeps out keys that were picked by chance. Under an even load over many keys, each
-// sample would otherwise look like a hot key.
+// minSamples is how many samples a key needs to be reported. It keeps out keys that were picked by chance. Under an
+// even load over many keys, each sample would otherwise look like a hot key.
 const minSamples = 3
 
 // report returns this router's load as far as a viewer may see it. Its lists are not sorted.

@@ -10,7 +10,7 @@ import (
 
 // Request is a finished request, or a published message.
 type Request struct {
-	Request  *kvpb.Request // nil for a message
+	Request  *kvpb.Request // nil for a published message
 	Response *kvpb.Response
 	// Shard is zero if the request was refused before it was routed. Such a request is counted for its user but not
 	// for its key. Otherwise users could make keys on which they have no permissions appear in the reports.
@@ -52,14 +52,15 @@ func (q Request) operation(i int) (key []byte, writes bool) {
 	return request.Key(q.Request), request.Writes(q.Request)
 }
 
-// txnOperation returns the i-th key of a transaction, counting the comparisons and then the branch that ran. If
-// the other branch is longer, i may be beyond them, which counts as a read without a key.
+// txnOperation returns the i-th key of a transaction, counting the comparisons and then the operations of the branch
+// that ran. If the other branch is longer, i may be past the last of those operations. The result is then a read
+// without a key.
 func txnOperation(txn *kvpb.TxnRequest, result *kvpb.TxnResponse, i int) (key []byte, writes bool) {
 	if i < len(txn.Compare) {
 		return txn.Compare[i].GetKey(), false
 	}
 	i -= len(txn.Compare)
-	ops := txn.ThenOps // also after an error, which does not say which branch ran
+	ops := txn.ThenOps // assume this branch after an error, which does not say which branch ran
 	if result != nil {
 		ops = write.Branch(txn, result)
 	}

@@ -50,8 +50,8 @@ type Service struct {
 	config   Config
 	instance string
 	addr     atomic.Pointer[string] // nil before SetAddr
-	// These semaphores bound the calls that wait for other routers. Administrators have their own,
-	// so that other users cannot keep them from finding and ending a client.
+	// These semaphores bound the calls that wait for other routers. Administrators have a separate semaphore, so that
+	// other users cannot keep them from finding and disconnecting a client.
 	adminCalls, userCalls chan struct{}
 }
 
@@ -164,7 +164,8 @@ func (s *Service) KillClients(ctx context.Context, r *loadpb.KillClientsRequest)
 	return all, nil
 }
 
-// eachClient visits this router's matching connections, except that of the call itself.
+// eachClient visits this router's connections that match the filter, except the connection on which the call itself
+// arrived.
 func (s *Service) eachClient(ctx context.Context, p *plan, f filter, visit func(*conn, *loadpb.Client)) {
 	if !p.includesSelf {
 		return

@@ -18,15 +18,16 @@ type slowRequests struct {
 	next int
 }
 
-// slowRequest keeps apart the fields that not every caller may see.
+// slowRequest is one recorded slow request. It stores the key, the user and the client's address separately, because
+// not every caller may see them.
 type slowRequest struct {
 	public       *loadpb.SlowRequest // nil in an unused slot
 	key          keyName
 	user, remote string
 }
 
-// AddSlow keeps a slow request in place of the oldest. It takes over s, whose key, user and client
-// address must be unset.
+// AddSlow records a slow request, replacing the oldest recorded request. It takes ownership of s, whose key, user and
+// client address must be unset.
 func (r *Recorder) AddSlow(caller *guard.Caller, key []byte, s *loadpb.SlowRequest) {
 	entry := slowRequest{public: s, key: nameOf(key), remote: caller.Remote()}
 	entry.user, _ = caller.User()

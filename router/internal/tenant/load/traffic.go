@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Traffic returns the rate of each shard for the placement driver, which moves leaders toward their routers.
+// Traffic returns this router's request rate for each shard. The placement driver uses the rates to move leaders
+// toward the routers that use them.
 func (r *Recorder) Traffic(now time.Time) *pdpb.RouterTraffic {
 	r.mu.Lock()
 	defer r.mu.Unlock()
