@@ -26,28 +26,27 @@ import (
 
 // Config says how a placement driver runs. Addresses are host:port.
 type Config struct {
-	// Name tells the drivers of a cluster apart. Default pd-1. A number at its
-	// end chooses the default ports.
+	// Name tells the drivers of a cluster apart. The default is pd-1. A number at the end of the name chooses the
+	// default ports.
 	Name string
-	// DataDir holds the embedded etcd. Default data/<name>. Unused with
-	// EtcdEndpoints.
+	// DataDir holds the data of the embedded etcd. The default is data/<name>. It is unused if the field
+	// EtcdEndpoints is set.
 	DataDir string
-	// Addr is where stores, routers and tools call. Default 127.0.0.1:7510 for
-	// number 1, 7520 for number 2, and so on.
+	// Addr is the address that stores, routers and tools call. The default depends on the number at the end of the
+	// driver's name: 127.0.0.1:7510 for pd-1, port 7520 for pd-2, and so on.
 	Addr string
-	// AdvertiseAddr is the address that other processes connect to. Default Addr.
+	// AdvertiseAddr is the address that other processes connect to. It defaults to the field Addr.
 	AdvertiseAddr string
-	// EtcdClientAddr, EtcdPeerAddr and MetricsAddr default to the three ports
-	// after Addr's.
+	// EtcdClientAddr, EtcdPeerAddr and MetricsAddr default to the three ports that follow the port in the field Addr.
 	EtcdClientAddr, EtcdPeerAddr, MetricsAddr string
 	// MetricsReach says from where metrics and profiles can be read.
 	MetricsReach telemetry.Reach
-	// InitialCluster lists the drivers of a cluster of several, as
-	// name=host:port of their etcd peer addresses, separated by commas. Empty
-	// means one. A driver with an empty directory joins them if they serve a cluster.
+	// InitialCluster lists the etcd peer addresses of all drivers as name=host:port, separated by commas. It is empty
+	// for a single driver. If the listed drivers already serve a cluster, a driver with an empty data directory joins
+	// them.
 	InitialCluster string
-	// Join are the etcd client addresses of running drivers. The driver joins them, replacing a
-	// dead member of its name. Ignored unless the directory is empty.
+	// Join lists the etcd client addresses of running drivers. This driver joins them, and replaces a dead member
+	// that has the same name. The list is ignored unless the data directory is empty.
 	Join []string
 	// Alone removes all other drivers, which must be permanently lost. It takes effect only once: further starts
 	// ignore it until the driver has been started without it.
@@ -56,8 +55,8 @@ type Config struct {
 	// embedded one.
 	EtcdEndpoints []string
 
-	// InitialStores must run before the initial Shards are created. Defaults 3 and 16. Both apply
-	// only at cluster creation; splits add shards later.
+	// InitialStores is how many stores must run before the first shards are created (default 3). The field Shards is
+	// the number of those shards (default 16). Both apply only at cluster creation; splits add shards later.
 	InitialStores, Shards int
 
 	// RaftLog is where the replicas of a new cluster keep their logs: memory (default) or disk.
@@ -87,7 +86,7 @@ type Config struct {
 	Insecure bool
 
 	TLS tlsconfig.Files
-	// Log defaults to none.
+	// Log is the logger. By default, nothing is logged.
 	Log *slog.Logger
 
 	// Listen and Dial replace TCP, and Etcd replaces the embedded etcd, for the simulator.
@@ -97,7 +96,7 @@ type Config struct {
 
 	// timing lets tests shorten the view's timeouts.
 	timing cluster.Timing
-	// iterations lets tests hash the first password quickly.
+	// iterations is the cost of hashing the first administrator's password. Tests lower it to save time.
 	iterations uint32
 }
 
@@ -179,7 +178,7 @@ func portAfter(addr string, n int) string {
 }
 
 func (c Config) settings() *pdpb.ClusterSettings {
-	durability, _ := c.durability() // New has checked it
+	durability, _ := c.durability() // New has validated these flags
 	return &pdpb.ClusterSettings{
 		Shards:            uint32(c.Shards),
 		ReplicationFactor: uint32(min(cluster.DefaultReplicas, c.InitialStores)),
@@ -190,7 +189,7 @@ func (c Config) settings() *pdpb.ClusterSettings {
 }
 
 func (c Config) embedded() etcd.Config {
-	host, _, _ := net.SplitHostPort(c.AdvertiseAddr) // New has checked it
+	host, _, _ := net.SplitHostPort(c.AdvertiseAddr) // New has validated the address
 	return etcd.Config{
 		Name:           c.Name,
 		Dir:            filepath.Join(c.DataDir, "etcd"),

@@ -46,17 +46,17 @@ import (
 //     being no new store, holds term.registry until the view has the result.
 type coordinator struct {
 	*term
-	// shards are the records as last read or written; their revisions guard the
-	// next write.
+	// shards holds each shard's record as last read or written. The next write of a record succeeds only if etcd
+	// still has the revision cached here.
 	shards map[ident.ShardID]meta.Shard
 	// stale is set after a write with an unknown outcome. The records must then be read again.
 	stale   bool
 	placing placing
-	// durability is the record as last read or written.
+	// durability is the durability plan as last read from etcd or written to it.
 	durability meta.DurabilityPlan
 	// replacedSplits keeps the records of abandoned splits that a later attempt has overwritten in etcd.
 	replacedSplits []*metapb.Shard
-	// roster is the list of routers in etcd, unless the last write of it failed.
+	// roster is the list of routers that etcd stores. After a failed write, the two may differ.
 	roster        []meta.Router
 	rosterUnknown bool
 	synced        storedSynced
@@ -151,8 +151,8 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 	return c.storeRoster(ctx)
 }
 
-// loadRecords reads all records from etcd. It ignores shards until all initial ones are
-// written, because the route table would have gaps.
+// loadRecords reads all records from etcd. It ignores the shards' records until all initial shards are written,
+// because a part of them would give a route table with gaps.
 func (c *coordinator) loadRecords(ctx context.Context) error {
 	release, err := c.holdRegistry(ctx)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )
 
-// watchDisk returns an error when the disk of the embedded etcd is about to be full.
+// watchDisk checks the disk of the embedded etcd every second, and returns an error when that disk is nearly full.
 func (s *Server) watchDisk(ctx context.Context) error {
 	if s.member.Load() == nil {
 		return nil

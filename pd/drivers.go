@@ -32,7 +32,8 @@ func (d *driverCount) of(t *term) int {
 	return 0
 }
 
-// update reads the expected number once in each term. It raises that if etcd has a larger, odd number of members.
+// update reads the expected number of drivers from etcd, once in each term. It raises the expected number if etcd has
+// a larger, odd number of members.
 func (d *driverCount) update(t *term, members int) error {
 	n := d.of(t)
 	if n == 0 {
@@ -50,7 +51,7 @@ func (d *driverCount) update(t *term, members int) error {
 
 func (d *driverCount) write(t *term, n int) error {
 	if err := t.metaTerm.WriteDriverCount(t.ctx, n); err != nil {
-		d.latest.Store(nil) // the outcome is unknown
+		d.latest.Store(nil) // the failed write may have taken effect, so the number must be read again
 		return err
 	}
 	d.latest.Store(&countOfTerm{t, n})
@@ -108,7 +109,8 @@ func (s *Server) findDrivers() (issues []health.Issue) {
 	return append(issues, driverCountIssues(len(all), s.drivers.of(s.leading()))...)
 }
 
-// driverCountIssues compares the number of members with the expected one, which is zero if unknown.
+// driverCountIssues compares the number of etcd members with the expected number of drivers. The argument expected is
+// zero if that number is unknown.
 func driverCountIssues(members, expected int) []health.Issue {
 	var what string
 	switch {

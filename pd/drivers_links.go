@@ -26,7 +26,7 @@ import (
 // published. A quorum does not prove that: two drivers that cannot reach each other both serve as
 // long as the third one does. The results travel to the leader in the driver's report.
 type driverLinks struct {
-	// states belongs to the goroutine of watchLinks.
+	// states holds the test results of each link. Only the goroutine of watchLinks uses it.
 	states map[link]*linkState
 	// report holds the results. It is nil while any link is undecided: it has not passed its test, but has not been
 	// failing for linkFailedAfter either.
@@ -60,7 +60,7 @@ type linkState struct {
 	err                  error
 }
 
-// watchLinks keeps the results current until ctx ends.
+// watchLinks tests the links to the other drivers repeatedly, until ctx ends.
 func (s *Server) watchLinks(ctx context.Context) error {
 	member := s.member.Load()
 	if member == nil {

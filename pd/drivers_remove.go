@@ -50,7 +50,7 @@ func (a *admin) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest)
 	return resp, nil
 }
 
-// planRemoval returns the member to remove, and describes the others in resp.
+// planRemoval returns the etcd member to remove, and lists the remaining members in the response.
 func planRemoval(members []etcd.Member, req *pdpb.RemoveDriverRequest, resp *pdpb.RemoveDriverResponse) (etcd.Member, error) {
 	at := slices.IndexFunc(members, func(m etcd.Member) bool { return m.Name == req.Name })
 	var stopped []string

@@ -25,7 +25,7 @@ func (t *term) durabilityPlan() (plan *metapb.DurabilityPlan) {
 	return plan
 }
 
-// setDurability begins a change (R53), and returns what to tell the administrator.
+// setDurability begins a change of a durability setting (R53), and returns the lines to show the administrator.
 func (c *coordinator) setDurability(ctx context.Context, s pdpb.DurabilitySetting, req *pdpb.SetConfigRequest) ([]string, error) {
 	before := c.durabilityPlan().Target
 	next, err := c.planDurability(s, req)
@@ -51,7 +51,8 @@ func (c *coordinator) setDurability(ctx context.Context, s pdpb.DurabilitySettin
 	return lines, nil
 }
 
-// planDurability returns the plan that a request asks for, nil if it changes nothing, or a refusal.
+// planDurability returns the durability plan that a request asks for, or a refusal. The plan is nil if the request
+// changes nothing.
 func (c *coordinator) planDurability(s pdpb.DurabilitySetting, req *pdpb.SetConfigRequest) (next *metapb.DurabilityPlan, err error) {
 	before := c.durabilityPlan().Target
 	target, err := s.With(before, req.Value)
@@ -83,7 +84,7 @@ func refuseBelowLevel(setting string, needed, current level.Level) error {
 		setting, needed, current)
 }
 
-// advanceDurability takes the next step of a change, if the stores have confirmed the last.
+// advanceDurability takes the next step of a durability change, if the stores have confirmed the previous step.
 func (c *coordinator) advanceDurability(ctx context.Context) error {
 	var next *metapb.DurabilityPlan
 	c.withView(func(v *cluster.View) { next = v.Durability().Advance() })

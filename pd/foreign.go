@@ -43,9 +43,9 @@ func (s *Server) checkCall(ctx context.Context, method string) error {
 	return nil
 }
 
-// checkStore is checkCaller for stores of older releases, which name their
-// cluster only in their identity. A refusal would stop such a store; Unavailable
-// makes it log the cause and try its next placement driver.
+// checkStore refuses a store of another cluster, as checkCaller does. It is needed for stores of older releases,
+// which name their cluster only in their identity message. The usual refusal would stop such a store. The code
+// Unavailable instead makes the store log the cause and try its next placement driver.
 func (t *term) checkStore(identity *pdpb.RegisterRequest) error {
 	err := t.checkCaller(client.Caller{Cluster: ident.ClusterID(identity.GetCluster()), Member: "store at " + identity.GetAddr()})
 	if err != nil {
@@ -54,8 +54,8 @@ func (t *term) checkStore(identity *pdpb.RegisterRequest) error {
 	return t.copies.checkCurrent()
 }
 
-// checkCaller refuses a caller of another cluster. It records stores and routers
-// for cluster health.
+// checkCaller refuses a caller of another cluster. If that caller is a store or a router, it is recorded so that
+// cluster health can report it.
 func (t *term) checkCaller(c client.Caller) error {
 	if !t.cluster.ID.Conflicts(c.Cluster) {
 		return nil

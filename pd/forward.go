@@ -75,7 +75,8 @@ func (f *forwarder) leader() (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// target returns where to forward a call, nil if it is served here.
+// target returns the connection on which to forward a call. The connection is nil if this driver handles the call
+// itself.
 func (f *forwarder) target(ctx context.Context, method string) (context.Context, *grpc.ClientConn, error) {
 	if !needsLeader(method) || f.server.leading() != nil {
 		return ctx, nil, nil

@@ -57,8 +57,8 @@ func actionRequired(status *pdpb.ClusterStatusResponse) (n int) {
 	return n
 }
 
-// refresh brings the cluster snapshot and the issues up to date for a request. However
-// many requests come, this takes a tenth of the coordinator's time at most.
+// refresh brings the cluster snapshot and the issues up to date for a request. It skips the work if the last refresh
+// was too recent, so that refreshes take at most a tenth of the coordinator's time.
 func (c *coordinator) refresh() {
 	if snap := c.placing.snapshot; snap == nil || !snap.Settled {
 		// The stores' first reports are still arriving, and a new snapshot would let the request act on incomplete
@@ -81,7 +81,7 @@ func (c *coordinator) updateSnapshot(now time.Time) {
 	c.updateIssues(now)
 }
 
-// updateIssues publishes what placement cannot repair by itself.
+// updateIssues publishes, for cluster health, the problems that placement cannot repair by itself.
 func (c *coordinator) updateIssues(now time.Time) {
 	issues := slices.Concat(
 		c.pauseIssues(now),

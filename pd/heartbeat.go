@@ -58,8 +58,7 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 	return s.server.notLeader()
 }
 
-// receive hears one report after another until the stream breaks or a report is
-// refused. It never returns nil.
+// receive handles the store's reports until the stream breaks or a report is refused. It never returns nil.
 func (h *heartbeatStream) receive() error {
 	defer h.feed.close()
 	for {
@@ -100,7 +99,7 @@ func (h *heartbeatStream) handleReport(report *pdpb.StoreReport) (err error) {
 	case <-h.heard:
 	default:
 	}
-	h.heard <- report.StoresVersion // has room: only this goroutine fills it
+	h.heard <- report.StoresVersion // cannot block: only this goroutine sends on the channel
 	return nil
 }
 
@@ -126,7 +125,8 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 		if resp.Copy, err = h.feed.next(); err != nil {
 			return err
 		}
-		if reported || sentRevision > 0 { // only a report shows that this driver's records are not outdated
+		// Wait for the store's first report, because only a report shows that this driver's records are not outdated.
+		if reported || sentRevision > 0 {
 			resp.AccessRevision = h.policy.Load().Record().Revision
 		}
 		if !reported && len(resp.Orders)+len(resp.KeptCalls) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 && resp.AccessRevision == sentRevision {

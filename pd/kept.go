@@ -18,7 +18,7 @@ import (
 const (
 	// maxKeptCalls bounds the calls that wait for stores. Each answer is a page of about 1 MiB.
 	maxKeptCalls = 8
-	// keptCallTimeout ends a call that its store has dropped, if the caller has set no earlier deadline.
+	// keptCallTimeout bounds the wait for a store that never answers a call. The caller may set an earlier deadline.
 	keptCallTimeout = 30 * time.Second
 )
 
@@ -93,7 +93,7 @@ func (s *service) AnswerKeptCall(_ context.Context, req *pdpb.AnswerKeptCallRequ
 	return &pdpb.AnswerKeptCallResponse{}, nil
 }
 
-// add reports whether there was room for the call.
+// add puts a call on the waiting list. It returns false if the list is full.
 func (k *keptCalls) add(call *keptCall) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -104,7 +104,8 @@ func (k *keptCalls) add(call *keptCall) bool {
 	return true
 }
 
-// remove returns the call, or nil if it no longer waits.
+// remove takes the call with the given ID off the waiting list and returns it. The result is nil if no such call
+// waits.
 func (k *keptCalls) remove(id uint64) *keptCall {
 	k.mu.Lock()
 	defer k.mu.Unlock()

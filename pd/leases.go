@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// leaseSetting is reads.lease, which changes through the plan for the durability (R80).
+// leaseSetting reads and changes the setting reads.lease. A change is stored in the durability plan (R80).
 type leaseSetting struct{ coordinator *coordinator }
 
 func (s leaseSetting) get() *pdpb.Setting {
@@ -24,7 +24,7 @@ func (s leaseSetting) get() *pdpb.Setting {
 	return setting
 }
 
-// set begins a change, and returns what to tell the administrator.
+// set begins a change of reads.lease, and returns the lines to show the administrator.
 func (s leaseSetting) set(ctx context.Context, value string) ([]string, error) {
 	before := s.get().Value
 	next, err := s.plan(value)
@@ -50,7 +50,8 @@ func (s leaseSetting) set(ctx context.Context, value string) ([]string, error) {
 	}, nil
 }
 
-// plan returns the plan that a value asks for, nil if it changes nothing, or a refusal.
+// plan returns the durability plan that sets reads.lease to the given value, or a refusal. The plan is nil if nothing
+// would change.
 func (s leaseSetting) plan(value string) (next *metapb.DurabilityPlan, err error) {
 	var on bool
 	switch value {

@@ -44,7 +44,7 @@ func (c *coordinator) raiseLevel(ctx context.Context, target func(*cluster.View,
 		return nil
 	}
 	if err := c.metaTerm.RaiseLevel(ctx, to); err != nil {
-		c.stale = true // the outcome may be unknown
+		c.stale = true // the write to etcd may have taken effect
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.SetLevel(to) })

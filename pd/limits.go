@@ -11,19 +11,20 @@ const (
 
 // For access_feed.go.
 const (
-	// confirmInterval is how often a router hears that its policy is current.
+	// confirmInterval is how often the driver confirms to a router that the router's access policy is current.
 	confirmInterval = time.Second
 )
 
 // For admin_requests.go.
 const (
-	// maxRequests bounds the pending requests.
+	// maxRequests bounds the pending requests of administrators.
 	maxRequests = 1000
-	// Requests expire because the cluster changes meanwhile. Leaders change faster than replicas,
-	// so leader transfers expire sooner.
+	// These are the times after which an administrator's pending request expires, because the cluster changes while
+	// the request waits. Leaders change faster than replicas, so requests for a leader transfer expire sooner.
 	requestLife  = 24 * time.Hour
 	transferLife = 2 * time.Minute
-	// requestStuckAfter is how long a request may lack an operation before it is reported.
+	// requestStuckAfter is how long an administrator's request may wait for an operation to start before cluster
+	// health reports the request.
 	requestStuckAfter = time.Minute
 )
 
@@ -43,10 +44,12 @@ const (
 
 // For processes.go.
 const (
-	// followerReportInterval lets the leader know a follower's clock a few seconds after its start.
+	// followerReportInterval is how often a driver that does not lead reports to the leader. It is short, so that the
+	// leader knows a follower's clock a few seconds after that follower has started.
 	followerReportInterval = 2 * time.Second
 	followerReportTimeout  = 5 * time.Second
-	// passReportTimeout leaves the reporting process time to get its answer.
+	// passReportTimeout bounds the forwarding of a process's report to the leader. It is short, so that the reporting
+	// process still gets its answer in time.
 	passReportTimeout     = 500 * time.Millisecond
 	maxProcessReports     = 1024
 	maxProcessReportBytes = 4096
@@ -63,7 +66,7 @@ const (
 	// diskFullBytes is the free space below which a placement driver stops, because
 	// etcd panics when a write fails.
 	diskFullBytes = 8 << 20
-	// diskLowBytes is room for two files of etcd's log.
+	// diskLowBytes is the free space below which cluster health warns. It is the size of two files of etcd's log.
 	diskLowBytes = 128 << 20
 )
 
@@ -79,8 +82,8 @@ const (
 
 // For health.go.
 const (
-	// reviewTimeout bounds the wait for a coordinator that is blocked on etcd. The status
-	// then holds the issues of the last review.
+	// reviewTimeout bounds how long a status request waits for the coordinator, which may be blocked on etcd. After
+	// the timeout, the status shows the issues that the coordinator computed last.
 	reviewTimeout = 250 * time.Millisecond
 )
 
@@ -92,14 +95,15 @@ const (
 
 // For placing.go.
 const (
-	// passInterval is the time between scheduling passes. stride is the time between checks of running operations.
+	// passInterval is the time between scheduling passes. The constant stride is the time between checks of running
+	// operations.
 	passInterval = time.Second
 	stride       = 200 * time.Millisecond
 )
 
 // For routers.go.
 const (
-	// confirmTimeout is how long a change of the access policy waits for the routers.
+	// confirmTimeout is how long the driver waits for the routers to confirm a change of the access policy.
 	confirmTimeout = time.Second
 )
 
@@ -124,19 +128,22 @@ const (
 
 // For rebuild_offers.go.
 const (
-	// offerLifetime is how long a store's offer of its copy of the records stays valid. Stores repeat it every 2 s.
+	// offerLifetime is how long the driver remembers that a store has offered its copy of etcd's records for a
+	// rebuild. Stores repeat the offer every 2 s.
 	offerLifetime = 10 * time.Second
-	// The offers of 4,096 shards with five replicas take about 5 MiB.
+	// These bound the copies of etcd's records that stores offer for a rebuild. With 4,096 shards of five replicas
+	// each, the offers take about 5 MiB.
 	maxOffers     = 4096
 	maxOfferBytes = 32 << 20
 )
 
 // For oldcopy.go.
 const (
-	// witnessInterval is how often the driver writes to etcd how far each store has synced. A failover or power
-	// failure loses at most that much of this knowledge.
+	// witnessInterval is how often the driver writes to etcd how far each store has synced. After a failover or power
+	// failure, the stored positions are therefore out of date by at most this interval.
 	witnessInterval = 3 * time.Second
-	// servingAfter is for how long a single store can still mark the records as outdated, after other stores have
-	// confirmed them. Every running store calls a new leader within this time.
+	// servingAfter is a period that begins once enough stores have confirmed that etcd's records are current. During
+	// that period, a single store can still mark the records as outdated. Every running store calls a new leader
+	// within this time.
 	servingAfter = 5 * time.Second
 )

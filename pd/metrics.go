@@ -81,7 +81,7 @@ func newMetrics(s *Server) *metrics {
 	}
 	m.namespaces = newNamespaceMetrics()
 	m.verify = newVerifyMetrics()
-	// A counter that does not start at 0 shows no increase for its first event.
+	// Create both counters at 0. Otherwise Prometheus would show no increase for the first event.
 	m.reformed.WithLabelValues("none")
 	m.reformed.WithLabelValues("possible")
 	return m
@@ -160,7 +160,7 @@ func (m *metrics) counted() []prometheus.Collector {
 
 func (m *metrics) countInstructions(instructions []*pdpb.Order) {
 	for _, instr := range instructions {
-		// The name of the step, as in *pdpb.Order_RaiseFence.
+		// Take the label from the step's type name: *pdpb.Order_RaiseFence gives "raisefence".
 		_, step, _ := strings.Cut(fmt.Sprintf("%T", instr.Step), "_")
 		m.instructions.WithLabelValues(strings.ToLower(step)).Inc()
 	}

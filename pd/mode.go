@@ -15,8 +15,8 @@ import (
 // stores it in etcd so that it is known even without routers.
 type reportedMode struct {
 	mu     sync.Mutex
-	newest meta.Mode // under mu
-	stored meta.Mode // the coordinator owns it
+	newest meta.Mode // guarded by the field mu
+	stored meta.Mode // the mode that etcd has; only the coordinator uses this field
 }
 
 func (m *reportedMode) load(ctx context.Context, from *meta.Term) (err error) {
@@ -25,7 +25,7 @@ func (m *reportedMode) load(ctx context.Context, from *meta.Term) (err error) {
 	return err
 }
 
-// apply takes a router's report, and returns whether the cluster has another mode now.
+// apply records the mode that a router has reported, and returns whether the cluster's mode has changed.
 func (m *reportedMode) apply(seen *pdpb.ObservedMode) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -56,8 +56,8 @@ func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	return nil
 }
 
-// modeName returns the cluster's mode. Routers of release 0.4 report none, so it also recognizes a standby by
-// the standby's own reports.
+// modeName returns the cluster's mode. Routers of release 0.4 do not report the mode. If no mode was reported, the
+// cluster counts as a standby if a backup report says that it is one.
 func (t *term) modeName() string {
 	if name := t.mode.get().Name; name != "" {
 		return name

@@ -56,7 +56,8 @@ func (t *term) checkNamespaces(next *pdpb.AccessPolicy) error {
 	return access.ValidateChange(next, t.policy.Load().Record())
 }
 
-// watchKeyFor returns the stored key, or a new one for the first policy with a namespace.
+// watchKeyFor returns the value of the field WatchKey for the next access policy. A random key is generated when the
+// policy first has a namespace, and is kept from then on.
 func watchKeyFor(next, stored *pdpb.AccessPolicy) []byte {
 	if len(stored.WatchKey) > 0 || len(next.Namespaces) == 0 {
 		return stored.WatchKey
@@ -64,8 +65,8 @@ func watchKeyFor(next, stored *pdpb.AccessPolicy) []byte {
 	return []byte(rand.Text())
 }
 
-// reserveNewKeyspaces reserves the prefixes of databases and namespaces in a cluster that has no
-// shards yet, if its level allows it. Routers therefore never serve a new cluster without them.
+// reserveNewKeyspaces reserves the key prefixes of databases and namespaces in a cluster that has no shards yet, if
+// the feature level allows that. The prefixes are thus reserved before routers serve the first request.
 func (c *coordinator) reserveNewKeyspaces(ctx context.Context) error {
 	var at level.Level
 	c.withView(func(v *cluster.View) { at = v.Level() })
@@ -83,8 +84,8 @@ func (c *coordinator) reserveDueKeyspaces(ctx context.Context) error {
 	return c.storeKeyspaceState(ctx, due)
 }
 
-// storeKeyspaceState writes the state into the access policy. It keeps the policy's revision, because no
-// administrator's edit can conflict with this change.
+// storeKeyspaceState records in the access policy how far the key prefixes of databases and namespaces have been
+// reserved. The policy keeps its revision, because no administrator's edit can conflict with this change.
 func (c *coordinator) storeKeyspaceState(ctx context.Context, state pdpb.KeyspaceState) error {
 	if state == c.policy.Load().Record().Keyspaces {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// namespaceMetrics describes the gauges of namespaces. Their label is not "namespace", which
-// Kubernetes sets on every target.
+// namespaceMetrics describes the gauges of namespaces. They avoid the label name "namespace", because Kubernetes sets
+// that label on every scrape target.
 type namespaceMetrics struct {
 	count, keys, bytes, reads, writes, maxBytes, eviction *prometheus.Desc
 }

@@ -9,8 +9,8 @@ type notifier struct {
 	next chan struct{}
 }
 
-// listen returns a channel that the next notify closes. Call it before reading the state, so
-// that no change is missed.
+// listen returns a channel that is closed by the next call of notify. Call listen before reading the state, so that
+// no change is missed.
 func (n *notifier) listen() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()

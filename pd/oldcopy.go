@@ -29,11 +29,12 @@ func (t *term) checkRegistration(caller *pdpb.RegisterRequest) (err error) {
 	return err
 }
 
-// checkHeartbeat runs before a store's session opens. A store opens one only after it has registered. So if etcd
-// does not know the store's boot, etcd is outdated, even if the store keeps no copy of the records.
+// checkHeartbeat runs before a store's session opens. A store opens a session only after it has registered its boot.
+// If etcd does not know that boot, etcd must therefore be outdated. This check works even if the store keeps no copy
+// of the records.
 func (t *term) checkHeartbeat(caller *pdpb.RegisterRequest) error {
 	if caller.GetCluster() == 0 {
-		return nil // the view refuses it
+		return nil // the view refuses a store without a cluster ID later
 	}
 	record := t.recordOf(caller)
 	unknownBoot := record.GetBoot() < caller.Boot && record.GetState() != metapb.StoreState_STORE_STATE_REMOVED
@@ -59,14 +60,14 @@ func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 		t.withView(func(v *cluster.View) { err = v.RefuseUnknownRecords(caller, time.Now()) })
 		return err
 	}
-	// Marking the records as outdated fails if this driver has merely been deposed. If it succeeds, the next term
-	// finds the mark.
+	// MarkOutdated fails if this driver has merely been deposed. If the call succeeds, the next leader finds the mark
+	// in etcd.
 	err = errors.Join(errors.New("a store has newer records than this placement driver"), t.metaTerm.MarkOutdated(t.ctx))
 	t.end(err)
 	return err
 }
 
-// storedSynced is the last write of what the stores have synced (R1).
+// storedSynced remembers what the driver last wrote to etcd about how far each store has synced, and when (R1).
 type storedSynced struct {
 	all []meta.Synced
 	at  time.Time

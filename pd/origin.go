@@ -18,7 +18,7 @@ func (s *Server) originOf(ctx context.Context) client.Origin {
 	if len(metadata.ValueFromIncomingContext(ctx, client.ForwardedByKey)) == 0 {
 		return direct
 	}
-	// A follower of an older release sends no origin, so its calls are anonymous.
+	// A driver of an older release forwards calls without saying who made them. Such calls count as anonymous.
 	var o client.Origin
 	if !direct.Trusted || json.Unmarshal([]byte(header(ctx, client.OriginKey)), &o) != nil {
 		return client.Origin{Remote: direct.Remote}
@@ -37,11 +37,12 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 		return client.Origin{}
 	}
 	sender, o := tlsconfig.PeerFrom(ctx), client.PeerOrigin(ctx)
-	// Trusting such a sender adds no risk: without --tls-require-role, a sender that passes this test can also read
-	// and write etcd.
+	// Trusting a sender without a node certificate adds no risk here. That happens only without --tls-require-role,
+	// and such a sender can then also read and write etcd.
 	o.Trusted = sender.Node || s.config.TLS.AdmitsAsNode(sender) && (s.config.Insecure || isLoopback(from.Addr))
 	if users := metadata.ValueFromIncomingContext(ctx, client.UserKey); o.Trusted && len(users) > 0 {
-		// A router's client does not get the router's rights, even if it has no name.
+		// A call that a router makes for a client never gets the router's rights, even if the client has no user
+		// name.
 		o.User, o.Remote = cmp.Or(users[0], noUser), header(ctx, client.RemoteKey)+" via "+o.Remote
 	}
 	return o
@@ -50,7 +51,8 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 // noUser stands for a router's client that has no user name. No real user can have this name.
 const noUser = "-"
 
-// memberOf is client.CallerOf, but a client cannot pose as a store or router in cluster health.
+// memberOf returns the caller's description of itself, as client.CallerOf does. With --tls-require-role, it drops the
+// name of a caller without a node certificate, so that a client cannot pose as a store or router in cluster health.
 func (s *Server) memberOf(ctx context.Context) client.Caller {
 	c := client.CallerOf(ctx)
 	if s.config.TLS.RequireRole && !s.originOf(ctx).Node {

@@ -18,7 +18,7 @@ import (
 // placing is the coordinator's scheduling state.
 type placing struct {
 	controller *operation.Controller
-	// numbered is the highest number that may be given to an operation.
+	// numbered is the highest operation number that this driver has reserved in etcd.
 	numbered uint64
 	config   meta.SchedulerConfig
 	rules    placement.Rules
@@ -26,16 +26,18 @@ type placing struct {
 	ignored map[string]error
 	// snapshot is the latest snapshot of the cluster.
 	snapshot *cluster.Snapshot
-	// looked and cost are the start time and the duration of the last call of coordinator.place. These calls take at
-	// most a tenth of the coordinator's time.
+	// The fields looked and cost are the start time and the duration of the last call of coordinator.place. They are
+	// used to space out the checks of running operations, so that these take at most a tenth of the coordinator's
+	// time.
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
 	// nextRefresh is the earliest time at which a query takes a new cluster snapshot.
 	nextRefresh time.Time
-	// pendingRemovals holds, by shard, the stores that are leaving it and the fence that it must apply first.
+	// pendingRemovals holds, for each shard, the stores that are leaving and the fence that the shard must apply
+	// first.
 	pendingRemovals map[ident.ShardID]pendingRemoval
-	// drains is what each drained store had when its drain was first seen.
+	// drains records how much data each draining store held when this driver first saw it draining.
 	drains map[ident.StoreID]drain
 	// hostsChanged says that the heartbeat streams have yet to be notified of changed shard records. They are
 	// notified only once per coordinator round, because each notification makes every stream scan all replicas of its
@@ -43,14 +45,14 @@ type placing struct {
 	hostsChanged bool
 	// splitting says that a split is under way.
 	splitting bool
-	// history is the load that automatic splits depend on.
+	// history records the past load of the shards, on which automatic splits depend.
 	history schedule.History
 	// locality is where the traffic of each shard comes from.
 	locality schedule.Locality
 }
 
-// pendingRemoval lists the stores that are leaving a shard, and the fence that the shard must apply first. That
-// fence is higher than that of any instruction which added one of them.
+// pendingRemoval lists the stores that are leaving a shard, and the fence that the shard must apply first. That fence
+// invalidates every earlier instruction that could add one of these stores back.
 type pendingRemoval struct {
 	fence  *metapb.Fence
 	stores []ident.StoreID
@@ -76,7 +78,7 @@ func (p *placing) due(now time.Time) bool {
 	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.pendingRemovals) > 0 || p.splitting)
 }
 
-// place advances running operations and schedules new ones once a second.
+// place advances the running operations. At most once a second, it also runs the schedulers to start new operations.
 func (c *coordinator) place(ctx context.Context, now time.Time) error {
 	c.placing.looked = now
 	defer func() { c.placing.cost = time.Since(now) }()
@@ -109,7 +111,8 @@ func (c *coordinator) place(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// act writes the actions' record changes and returns their instructions.
+// act handles the next actions of operations. It writes changes of shard records to etcd, and returns the
+// instructions to send, by store.
 func (c *coordinator) act(ctx context.Context, acts []*operation.Act) (map[ident.StoreID][]*pdpb.Order, error) {
 	instructions := map[ident.StoreID][]*pdpb.Order{}
 	for _, act := range acts {
@@ -156,7 +159,8 @@ func (c *coordinator) advanceRemovals(ctx context.Context, instructions map[iden
 		if !known || slices.ContainsFunc(leavers, func(s ident.StoreID) bool { return !slices.Contains(f.stores, s) }) {
 			c.withView(func(v *cluster.View) { f.fence = v.NextFence() })
 		}
-		// Forget stores that have left: one that is added and removed again needs a new fence.
+		// Forget the stores that have left. If such a store is added and removed again, its removal needs a new
+		// fence.
 		f.stores = leavers
 		c.placing.pendingRemovals[sh.ID] = f
 		gone, err := c.dropHosts(ctx, sh, f, leavers)
@@ -189,7 +193,8 @@ func (c *coordinator) leavers(sh *cluster.ShardInfo) []ident.StoreID {
 	return leavers
 }
 
-// dropHosts drops the stores that may leave, and reports whether all have.
+// dropHosts removes from a shard's record each leaving store that can safely go. It reports whether all leaving
+// stores are gone.
 func (c *coordinator) dropHosts(ctx context.Context, sh *cluster.ShardInfo, f pendingRemoval, leavers []ident.StoreID) (gone bool, err error) {
 	gone = true
 	for _, s := range leavers {
@@ -245,8 +250,8 @@ func (c *coordinator) startOperation(ctx context.Context, op *operation.Operatio
 	return nil
 }
 
-// reserveNumbers keeps operation numbers unique across leaders: a user may cancel by a number
-// that an earlier leader gave.
+// reserveNumbers reserves more operation numbers in etcd when they run out. The numbers must be unique across
+// leaders, because a user may cancel an operation by a number that an earlier leader assigned.
 func (c *coordinator) reserveNumbers(ctx context.Context) error {
 	const atOnce = 100
 	p := &c.placing

@@ -17,13 +17,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// processReports holds what other processes have said about themselves with Discover.
+// processReports holds what other processes have reported about themselves in their Discover calls.
 type processReports struct {
 	mu  sync.Mutex
 	all map[processKey]processReport
 }
 
-// processKey has the machine too, because routers may advertise the same address.
+// processKey identifies a process. It includes the machine, because routers on different machines may advertise the
+// same address.
 type processKey struct{ name, machine string }
 
 type processReport struct {
@@ -32,7 +33,7 @@ type processReport struct {
 	status  *pdpb.ProcessStatus
 }
 
-// note replaces the report of a process.
+// note stores a process's report in place of its previous report.
 func (p *processReports) note(req *pdpb.DiscoverRequest, now time.Time) {
 	if req.GetProcess() == nil || proto.Size(req.Process) > maxProcessReportBytes {
 		return
@@ -47,7 +48,7 @@ func (p *processReports) note(req *pdpb.DiscoverRequest, now time.Time) {
 		return
 	}
 	if known {
-		// A delayed report makes a clock look slow, so the higher of two values is the better one.
+		// A delayed report makes the sender's clock look slow, so use the higher of the last two estimates.
 		report.status.ClockAheadMs = new(max(report.aheadMs, previous.aheadMs))
 	}
 	if p.all == nil {
@@ -56,7 +57,7 @@ func (p *processReports) note(req *pdpb.DiscoverRequest, now time.Time) {
 	p.all[key] = report
 }
 
-// list returns the current reports and the leader's own, by name.
+// list returns the reports that have not expired, together with the leading driver's own report, sorted by name.
 func (p *processReports) list(own *pdpb.DiscoverRequest, now time.Time) []*pdpb.ProcessStatus {
 	leader := processStatus(own)
 	leader.ClockAheadMs = new(int64(0))
@@ -103,8 +104,8 @@ func (s *Server) noteProcess(ctx context.Context, req *pdpb.DiscoverRequest) {
 	}
 }
 
-// passReportOn sends the leader what a process has reported to this follower. A process that once
-// failed to reach the leader keeps using a follower for as long as its stream lasts.
+// passReportOn forwards to the leading driver what a process has reported to this driver. A process that has once
+// failed to reach the leader keeps reporting to another driver, for as long as its stream to that driver lasts.
 func (s *Server) passReportOn(ctx context.Context, req *pdpb.DiscoverRequest, own ident.ClusterID) {
 	caller := client.CallerOf(ctx)
 	conn, _ := s.forward.leader()
@@ -113,7 +114,8 @@ func (s *Server) passReportOn(ctx context.Context, req *pdpb.DiscoverRequest, ow
 	}
 	ctx, cancel := context.WithTimeout(caller.Outgoing(s.originOf(ctx).Forwarded(ctx, s.config.Name)), passReportTimeout)
 	defer cancel()
-	_, _ = pdpb.NewPDClient(conn).Discover(ctx, req) // the process reports again in seconds
+	// An error is ignored, because the process reports again within seconds.
+	_, _ = pdpb.NewPDClient(conn).Discover(ctx, req)
 }
 
 // fromProcess reports whether the caller is a store, router or placement driver.
@@ -131,7 +133,8 @@ func (s *Server) ownReport() *pdpb.DiscoverRequest {
 	return &pdpb.DiscoverRequest{Process: report, CertificateIssues: client.CertificateIssues(s.config.TLS)}
 }
 
-// reportToLeader sends a follower's reports until ctx ends.
+// reportToLeader sends this driver's report to the leading driver at intervals, until ctx ends. It sends nothing
+// while this driver leads.
 func (s *Server) reportToLeader(ctx context.Context) error {
 	for tick := time.Tick(followerReportInterval); ; {
 		select {

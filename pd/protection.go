@@ -17,8 +17,8 @@ import (
 const needsRoles = "run all processes with node certificates and --tls-require-role (docs/operations/enable-tls.md), " +
 	"or the placement drivers with --insecure if a firewall guards their ports and those of the stores (docs/operations/security.md)"
 
-// checkProtectable fails if authentication cannot be enforced, because the driver could not tell clients from
-// routers, which may read the password hashes.
+// checkProtectable fails if authentication cannot be enforced. That is the case if the driver cannot tell clients
+// from routers, because routers are allowed to read the password hashes.
 func (s *Server) checkProtectable() error {
 	if s.config.TLS.RequireRole || s.config.Insecure || isLoopback(s.listener.Addr()) {
 		return nil
@@ -26,7 +26,8 @@ func (s *Server) checkProtectable() error {
 	return errors.New("clients could bypass users by connecting to stores, placement drivers or etcd: " + needsRoles)
 }
 
-// ensureCluster returns the cluster. It creates a new one with its first administrator.
+// ensureCluster returns the cluster, and creates it if etcd has none. With --admin-password-file, a new cluster also
+// gets its first administrator.
 func (s *Server) ensureCluster(ctx context.Context, metaTerm *meta.Term) (meta.Cluster, error) {
 	path := s.config.AdminPasswordFile
 	if path == "" {
@@ -50,8 +51,8 @@ func (s *Server) ensureCluster(ctx context.Context, metaTerm *meta.Term) (meta.C
 	return c, err
 }
 
-// firstPassword reads the file, or creates it. The file is durable before etcd has the hash, so
-// no crash leaves a cluster with an unknown password.
+// firstPassword reads the first administrator's password from a file, or creates the file with a random password. The
+// file is synced before etcd gets the password's hash, so no crash leaves a cluster with an unknown password.
 func firstPassword(path string) (string, error) {
 	password, err := access.ReadSecretFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,7 +72,8 @@ func authenticationOf(policy *access.Policy) pdpb.Authentication {
 	return pdpb.Authentication_AUTHENTICATION_REQUIRED
 }
 
-// securityWarnings lists what leaves the cluster open, for the log, cluster health and metrics.
+// securityWarnings lists the ways in which the cluster is unprotected. The warnings appear in the log, in cluster
+// health and in the metrics.
 func (s *Server) securityWarnings(policy *access.Policy) (warnings []*pdpb.Finding) {
 	if s.config.Insecure {
 		return nil

@@ -32,7 +32,8 @@ func (c Config) checkRoleKept() error {
 		"set the flag again, or remove %s if you accept that", marker)
 }
 
-// recordRole updates the marker. The embedded etcd must hold the lock of the directory.
+// recordRole creates the file roleMarker if --tls-require-role is set, and removes it otherwise. The embedded etcd
+// must already hold the lock of the data directory.
 func (c Config) recordRole() error {
 	marker := filepath.Join(c.DataDir, roleMarker)
 	if c.TLS.RequireRole {

@@ -34,7 +34,8 @@ func (a *admin) RecoverDrivers(ctx context.Context, req *pdpb.RecoverDriversRequ
 	if err != nil {
 		return nil, err
 	}
-	release, err := t.holdRegistry(ctx) // no store registers between the check and the end of the term
+	// This lock keeps stores from registering between the check below and the end of the term.
+	release, err := t.holdRegistry(ctx)
 	if err != nil {
 		return nil, a.service.statusOf(t, err)
 	}
@@ -109,8 +110,8 @@ func planRebuild(from *storeOffers, dead []uint64) (*plannedRebuild, error) {
 	return r, r.separateFromOriginal()
 }
 
-// separateFromOriginal adapts the records if this cluster is, or may be, a clone: one whose stores run on copies of
-// the recorded stores' directories.
+// separateFromOriginal adapts the records if this cluster is, or may be, a clone. The stores of a clone run on copies
+// of the recorded stores' directories.
 func (r *plannedRebuild) separateFromOriginal() error {
 	if restored := ident.ClusterID(r.offers[0].Identity.Cluster); restored != r.Cluster.ID {
 		r.plan.Notes = append(r.plan.Notes, fmt.Sprintf("it is restored from volumes of cluster %v, and needs a backup location of its own", r.Cluster.ID))

@@ -23,8 +23,8 @@ var outdatedIssue = health.Issue{
 
 // storeCopies tracks, for one term, the copies of etcd's records that the stores keep (R51).
 type storeCopies struct {
-	// history and outdated do not change during the term. outdated is set if an earlier term has met a store with
-	// newer records than etcd.
+	// The fields history and outdated do not change during the term. The field outdated is set if an earlier leader
+	// has found that a store has newer records than etcd.
 	history  meta.History
 	outdated bool
 	// vouched is when enough stores had confirmed that their copies are no newer than etcd's records. It is nil until
@@ -69,7 +69,7 @@ func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 		var hasShards bool
 		t.withView(func(v *cluster.View) { hasShards = v.Bootstrapped() })
 		if !hasShards || c.outdated || c.vouched.Load() != nil {
-			return nil // checkCurrent refuses outdated records
+			return nil // if the records are outdated, checkCurrent refuses the router's call
 		}
 		select {
 		case <-changed:
@@ -81,8 +81,8 @@ func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 	}
 }
 
-// await waits until the connected stores have synced the present records, so that a rebuild does not
-// undo an acknowledged change. Like awaitRouters, it leaves the caller half of its deadline.
+// await waits until the connected stores have synced their copies of the current records. A later rebuild from these
+// copies then cannot undo an acknowledged change. The wait takes at most half of the caller's remaining time.
 func (c *storeCopies) await(ctx context.Context, t *term) {
 	wait := confirmTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -92,7 +92,7 @@ func (c *storeCopies) await(ctx context.Context, t *term) {
 	defer cancel()
 	snapshot, err := t.metaTerm.Snapshot(ctx)
 	if err != nil {
-		return // the next heartbeats carry the change
+		return // the stores get the change with their next heartbeats
 	}
 	t.instructions.notify()
 	for ctx.Err() == nil {
@@ -118,7 +118,7 @@ func (c *storeCopies) allHave(version uint64) bool {
 	return true
 }
 
-// covers reports whether etcd has all that a store's copy has.
+// covers reports whether etcd has every change that a store's copy of the records has.
 func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,8 +126,8 @@ func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	return checked && saved.GetTermNonce() == 0 || c.history.Covers(saved)
 }
 
-// note records a store's copy, which is no newer than etcd, and checks whether enough stores have now confirmed
-// the records.
+// note remembers the version of a store's copy of the records. The caller has checked that the copy is no newer than
+// etcd. If enough stores have now passed that check, note marks etcd's records as confirmed.
 func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +140,7 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	}
 	t := f.term
 	t.withView(func(v *cluster.View) {
-		if !checked { // up to release 0.4, no store has a copy
+		if !checked { // Stores up to release 0.4 keep no copy of the records, so a store may also count without a copy.
 			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || v.Level() <= level.Namespaces
 		}
 		if c.vouched.Load() == nil && v.Vouched(c.checked, !t.policy.Load().Enabled()) {
@@ -150,17 +150,18 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	})
 }
 
-// copyFeed adds the records to one heartbeat stream.
+// copyFeed keeps one store's copy of etcd's records up to date, through that store's heartbeat stream.
 type copyFeed struct {
 	store   *pdpb.RegisterRequest
 	term    *term
 	trusted bool        // the store may read password hashes
 	sent    uint64      // sent is the version of the records that was last sent. The responding goroutine owns it.
-	wanted  atomic.Bool // the store keeps a copy
+	wanted  atomic.Bool // set if the store keeps a copy of the records
 }
 
 // observe checks the copy of the records that a store's report describes. It must be called before the report is
-// applied. That way no instruction is sent without its records, and outdated records never replace a store's newer copy.
+// applied. That way every instruction is sent with the records from which it derives, and outdated records never
+// replace a store's newer copy.
 func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	t, c := f.term, &f.term.copies
 	if !c.covers(f.store.Store, saved) {
@@ -172,7 +173,7 @@ func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	return nil
 }
 
-// close forgets the stream's store. observe must not be called afterwards.
+// close stops tracking the store's copy of the records. The method observe must not be called afterwards.
 func (f *copyFeed) close() {
 	c := &f.term.copies
 	c.mu.Lock()
@@ -182,7 +183,7 @@ func (f *copyFeed) close() {
 }
 
 // next returns the records that the store's copy lacks, which may be none. Call it after choosing the store's
-// instructions, so that the result includes the records from which these derive.
+// instructions, so that the result includes the records from which the instructions derive.
 func (f *copyFeed) next() (*pdpb.RecordsCopy, error) {
 	if !f.wanted.Load() {
 		return &pdpb.RecordsCopy{}, nil

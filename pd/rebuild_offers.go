@@ -17,7 +17,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// OfferRecords implements pdpb.PDServer. Its errors are Unavailable, so that the store asks its next driver.
+// OfferRecords implements pdpb.PDServer. It declines a valid offer with the code Unavailable, so that the store tries
+// its next driver.
 func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsRequest) (*pdpb.OfferRecordsResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -46,13 +47,15 @@ func (t *term) needsRecords() bool {
 	return empty || t.copies.outdated
 }
 
-// storeOffers holds the recent offers of stores, and the records of the newest copy among them.
+// storeOffers tracks the stores that have recently offered their copies of etcd's records for a rebuild. It keeps the
+// contents of the newest copy only.
 type storeOffers struct {
 	mu sync.Mutex
 	// byAddr holds the offers without their records. The key is the address, because two processes may claim to be
 	// the same store.
 	byAddr map[string]receivedOffer
-	// whole has the records of the copy that was last found to be the newest. wholeOf is the ID of its cluster.
+	// whole has the records of the copy that was last found to be the newest. The field wholeOf is the ID of that
+	// copy's cluster.
 	whole   *pdpb.RecordsCopy
 	wholeOf uint64
 }
@@ -63,7 +66,8 @@ type receivedOffer struct {
 	bytes int
 }
 
-// add takes an offer, and reports whether its records are needed.
+// add remembers that a store offers its copy of the records, and reports whether the store should send the copy's
+// contents.
 func (s *storeOffers) add(offer *rebuild.Offer, now time.Time) (wanted bool, err error) {
 	sent := offer.Copy
 	offer.Copy = &pdpb.RecordsCopy{Term: sent.Term, Version: sent.Version, Abandoned: sent.Abandoned}

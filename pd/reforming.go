@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// resolve advances the recovery of shards: it ends the generations that cannot elect a leader, and begins the next
-// ones.
+// resolve advances the recovery of shards. If a shard cannot elect a leader, it ends the shard's generation and
+// begins a new generation.
 func (c *coordinator) resolve(ctx context.Context) error {
 	for {
 		due := c.resolutions()
@@ -68,11 +68,12 @@ func (c *coordinator) logResolution(was, is *metapb.Shard) {
 	}
 }
 
-// recovery carries a forced recovery to the coordinator, the only writer of shards.
+// recovery is an administrator's request to force a shard's recovery. It is passed to the coordinator, because only
+// the coordinator writes shard records.
 type recovery struct {
 	shard ident.ShardID
 	dead  []ident.StoreID
-	done  chan error // has room for one
+	done  chan error // receives the result; buffered, so that the coordinator does not block
 }
 
 // RecoverShard implements pdpb.PDServer.

@@ -10,11 +10,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Drivers that start at new addresses cannot tell whether they have moved or are a clone (R69). They assume a clone:
-// they give out a store's address only once that store has registered again, and they give the cluster another ID in
-// backups. If a store calls from its recorded address, the drivers have only moved.
+// Drivers that start at new addresses cannot tell whether they have moved or are a clone (R69). They assume that they
+// are a clone. They give out a store's address only once that store has registered again, and they give the cluster
+// another ID in backups. If a store then calls from its recorded address, that shows that the drivers have only
+// moved.
 
-// pendingRelocation returns nil unless the embedded etcd has found a relocation that is not recorded yet.
+// pendingRelocation returns the change of address that the embedded etcd detected at its start. It returns nil if
+// there was none, or if the change is already recorded in etcd.
 func (s *Server) pendingRelocation() *etcd.Relocation {
 	if member := s.member.Load(); member != nil {
 		return member.Relocation()
@@ -22,8 +24,8 @@ func (s *Server) pendingRelocation() *etcd.Relocation {
 	return nil
 }
 
-// dropFormerCandidates removes the candidates that a relocated etcd has inherited. It must run before this
-// driver campaigns.
+// dropFormerCandidates removes the old election keys from an etcd that has started at a new address. It must run
+// before this driver campaigns.
 func (s *Server) dropFormerCandidates(ctx context.Context) error {
 	if r := s.pendingRelocation(); r == nil || r.NewEtcd || !s.waitForMember(ctx) {
 		return nil
@@ -44,9 +46,9 @@ func (s *Server) importFormerEtcd(ctx context.Context, t *meta.Term) error {
 	return s.member.Load().FinishRelocation()
 }
 
-// recordRelocation writes a pending relocation to etcd, and returns the last recorded one. It must run after
-// ExtendHistory. Otherwise this write would raise the version at which the term began, and a store's newer copy
-// could look older than the records.
+// recordRelocation writes a pending change of the drivers' addresses to etcd, and returns the latest such record. It
+// must run after ExtendHistory, which notes the version of the records at the start of the term. Otherwise this write
+// would raise the noted version, and a store's newer copy could look older than etcd's records.
 func (s *Server) recordRelocation(ctx context.Context, t *meta.Term) (meta.Relocation, error) {
 	if s.pendingRelocation() != nil {
 		if err := t.Relocate(ctx); err != nil {
@@ -59,8 +61,9 @@ func (s *Server) recordRelocation(ctx context.Context, t *meta.Term) (meta.Reloc
 	return t.ReadRelocation(ctx)
 }
 
-// checkRelocation cancels the relocation if a store has kept its address. That ends the term, so that all
-// stores and routers get the whole list of stores again.
+// checkRelocation checks whether a store still has its old address after the drivers have changed theirs. If so, the
+// cluster is not a clone, and the record of the relocation is cancelled. The term then ends, so that all stores and
+// routers get the whole list of stores again.
 func (t *term) checkRelocation(caller *pdpb.RegisterRequest, record *metapb.Store) error {
 	if !t.relocation.Doubts(record) || record.Addr != caller.Addr {
 		return nil

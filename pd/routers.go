@@ -58,8 +58,8 @@ func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster
 			return err
 		}
 		state := report.State
-		// Remove the state, because the rest of the report is published, and each change of it is sent to all
-		// routers.
+		// Take the field State out of the report. The report is published, and every change of a published report is
+		// sent to all routers.
 		report.State = nil
 		t.handleRouter(attached, report, state)
 		if state.GetStopping() {
@@ -124,7 +124,7 @@ func (a *admin) ForgetRouter(ctx context.Context, req *pdpb.ForgetRouterRequest)
 	})
 }
 
-// loadRoster adopts the routers of an earlier term.
+// loadRoster reads the list of routers that an earlier leader has stored in etcd, and adds them to the view.
 func (c *coordinator) loadRoster(ctx context.Context) (err error) {
 	c.roster, err = c.metaTerm.ReadRouters(ctx)
 	if err != nil {

@@ -37,26 +37,29 @@ type Server struct {
 	grpc      *grpc.Server
 	telemetry *telemetry.Server
 
-	// Set by Run before anything uses them; a test may give a client of its own.
+	// Run sets the next two fields before anything uses them. A test may supply its own etcd client.
 	member atomic.Pointer[etcd.Server] // nil if etcd runs elsewhere
-	etcd   *clientv3.Client            // replaced together with member, so only code under useEtcd may use it
+	// etcd is replaced whenever the embedded etcd restarts. Only the goroutines that Server.useEtcd runs may
+	// therefore use it.
+	etcd *clientv3.Client
 
-	// entryErr is why the embedded etcd waits for its peers before its start, nil if it does not.
+	// entryErr says why the embedded etcd is waiting for its peers before it can start. It is nil if etcd is not
+	// waiting.
 	entryErr atomic.Pointer[error]
 
-	// term is the leadership of this server, nil while it does not lead.
+	// term holds this server's state as the leader. It is nil while the server does not lead.
 	term atomic.Pointer[term]
-	// campaignErr is why this server could not lead when it last tried, nil if it
-	// could.
+	// campaignErr is the error of this server's last attempt to lead, or nil if that attempt succeeded.
 	campaignErr atomic.Pointer[error]
-	// election is the state that etcd last reported, nil before.
+	// election is the state of the drivers' election as last read from etcd. It is nil until the first read.
 	election atomic.Pointer[meta.Election]
 	// forward passes calls on to the server that leads.
 	forward *forwarder
 
 	certificates certificateReports
 	processes    processReports
-	// share and started go into the driver's report about itself. Run sets them before the server answers calls.
+	// The fields share and started go into the driver's report about itself. Run sets them before the server answers
+	// calls.
 	share   memory.Share
 	started time.Time
 	drivers driverCount
@@ -123,13 +126,13 @@ func (s *Server) MetricsAddr() string { return s.telemetry.Addr() }
 // cannot go on.
 func (s *Server) Run(ctx context.Context) error {
 	s.share, s.started = memory.ShareFrom(ctx), time.Now()
-	// The ports answer first, because a driver with an empty directory may wait long for its peers.
+	// Serve the ports before starting etcd, because a driver with an empty directory may wait long for its peers.
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.grpc.Serve(s.listener) })
 	group.Go(s.telemetry.Serve)
 	if err := s.openEtcd(ctx); err != nil {
 		if ctx.Err() != nil {
-			err = nil // it was told to stop
+			err = nil // the driver was told to stop, so the start has not failed
 		}
 		s.closePorts()
 		if failure := group.Wait(); !errors.Is(failure, grpc.ErrServerStopped) {
@@ -155,7 +158,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 // stop shuts the server down in at most 4.5 s. It gives up the leadership first, so that another driver takes over at
-// once. It then ends the calls, and stops etcd last, because the first two steps need it.
+// once. It then ends the calls. It stops etcd last, because the first two steps need etcd.
 func (s *Server) stop(atEtcd *sync.WaitGroup) {
 	within(1500*time.Millisecond, atEtcd.Wait)
 	s.closePorts()
@@ -175,7 +178,8 @@ func (s *Server) closePorts() {
 	_ = s.telemetry.Close(ctx)
 }
 
-// within runs the function, and reports whether it returned within d. If not, the function keeps running.
+// within runs the function, and reports whether it returned within the given time. If not, the function keeps
+// running.
 func within(d time.Duration, do func()) bool {
 	done := make(chan struct{})
 	go func() {
@@ -216,7 +220,7 @@ func (s *Server) ready() error {
 // errNoQuorum means that no driver can lead, whatever the last election said.
 var errNoQuorum = errors.New("the placement drivers have no quorum: most of them do not run, or cannot reach each other")
 
-// withoutQuorum reports whether the etcd inside is cut off from a majority.
+// withoutQuorum reports whether the embedded etcd is cut off from a majority of its members.
 func (s *Server) withoutQuorum() bool {
 	member := s.member.Load()
 	return member != nil && !member.HasLeader()

@@ -27,7 +27,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// service answers calls. Its streams are in heartbeat.go and watch.go.
+// service implements the gRPC services PD and Discovery. The handlers of its streams are in heartbeat.go, routers.go
+// and watch.go.
 type service struct {
 	pdpb.UnimplementedPDServer
 	pdpb.UnimplementedDiscoveryServer
@@ -161,8 +162,8 @@ func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*p
 	return resp, nil
 }
 
-// Discover implements pdpb.PDServer and pdpb.DiscoveryServer. Every driver
-// answers; one that does not lead asks the leader which routers there are.
+// Discover implements pdpb.PDServer and pdpb.DiscoveryServer. Every driver answers this call. A driver that does not
+// lead asks the leader for the list of routers.
 func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	if t, err := s.leading(); err == nil {
 		s.server.noteCertificates(ctx, req.GetCertificateIssues())
@@ -188,9 +189,9 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 	return resp, nil
 }
 
-// askLeader forwards Discover, but only once, so that two drivers which take each other for the
-// leader do not ask in circles.
-// It uses the forwarder's connection, which may take longer to open than one call.
+// askLeader forwards a Discover call to the leader, unless the call was forwarded already. Two drivers that take each
+// other for the leader thus do not forward it in circles. It reuses the forwarder's connection, because opening a
+// connection may take longer than one call may last.
 func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error) {
 	conn, err := s.server.forward.leader()
 	if err != nil {
@@ -204,7 +205,7 @@ func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error)
 	return pdpb.NewPDClient(conn).Discover(ctx, &pdpb.DiscoverRequest{}, grpc.WaitForReady(true))
 }
 
-// leading returns the term, or the response of a driver that does not lead.
+// leading returns the current term if this driver leads, and otherwise the error to send to the caller.
 func (s *service) leading() (*term, error) {
 	if t := s.server.leading(); t != nil {
 		return t, nil
@@ -212,7 +213,7 @@ func (s *service) leading() (*term, error) {
 	return nil, s.server.notLeader()
 }
 
-// leading is the term of a server that leads, nil if it does not.
+// leading returns the current term, or nil if this server does not lead.
 func (s *Server) leading() *term {
 	if t := s.term.Load(); t != nil && t.ctx.Err() == nil {
 		return t
@@ -220,7 +221,8 @@ func (s *Server) leading() *term {
 	return nil
 }
 
-// notLeader names the leader, if another driver is known to be it.
+// notLeader returns the error with which a driver that does not lead refuses a call. The error names the leader if
+// that is known.
 func (s *Server) notLeader() error {
 	if s.withoutQuorum() {
 		return client.NotLeader("", errNoQuorum.Error())
@@ -231,7 +233,7 @@ func (s *Server) notLeader() error {
 	return client.NotLeader("", "no placement driver leads at the moment")
 }
 
-// statusOf converts a term's error to a gRPC status.
+// statusOf converts an error that occurred while this driver was leading to a gRPC status.
 func (s *service) statusOf(t *term, err error) error {
 	var refusal meta.Refusal
 	var oldCopy *lineage.OldCopyError

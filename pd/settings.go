@@ -119,8 +119,9 @@ func survival(voters int) string {
 	return "a shard with " + replicas + " survives the failure of " + plural.Of((voters-1)/2, "store")
 }
 
-// inputWithSetting is the schedulers' input if a setting were changed. It omits pauses, which
-// are temporary, and admin requests, which no setting affects.
+// inputWithSetting returns the input that the schedulers would have if a setting were changed. It treats paused
+// schedulers as running, because pauses are temporary. It leaves out the requests of administrators, which no setting
+// affects.
 func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Input, error) {
 	in := c.input()
 	in.Paused = func(name string) bool { return name == "admin" }
@@ -198,7 +199,7 @@ func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	v.SetSplitLimits(cluster.SplitLimits{DiskStop: rules.DiskStop, StoreReplicas: rules.StoreReplicas})
 }
 
-// settingIssues reports stored settings that are ignored, unsafe or out of reach.
+// settingIssues reports stored settings that are ignored, are unsafe, or cannot be met.
 func (c *coordinator) settingIssues() []health.Issue {
 	var issues []health.Issue
 	stored, ignored := c.placing.config.GetSettings(), c.placing.ignored
@@ -227,8 +228,8 @@ func (c *coordinator) settingIssues() []health.Issue {
 	return issues
 }
 
-// findShrunk reports that too few stores are left for the replicas with which the cluster was
-// created, as after a forced recovery that has banned some.
+// findShrunk reports that too few stores are left for the number of replicas with which the cluster was created. That
+// can happen after a forced recovery has banned stores.
 func findShrunk(snap *cluster.Snapshot, replicas int) []health.Issue {
 	short := func(sh cluster.ShardInfo) bool { return sh.Leader != 0 && len(sh.Peers) < replicas }
 	if snap.Hosts() >= replicas || !slices.ContainsFunc(snap.Shards, short) {

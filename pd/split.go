@@ -28,8 +28,8 @@ func (c *coordinator) maySplit(id ident.ShardID, now time.Time) (err error) {
 	return nil
 }
 
-// beginSplit begins to split a shard, for an administrator or a scheduler, and returns its record.
-// It sets the number of the operation. If the shard cannot be split now, the error is a meta.Refusal.
+// beginSplit begins to split a shard, for an administrator or a scheduler, and returns the shard's new record. It
+// gives the split an operation number. If the shard cannot be split now, the error is a meta.Refusal.
 func (c *coordinator) beginSplit(ctx context.Context, id ident.ShardID, origin cluster.SplitOrigin) (*metapb.Shard, error) {
 	if err := c.maySplit(id, time.Now()); err != nil {
 		return nil, err
@@ -53,11 +53,11 @@ func (c *coordinator) beginSplit(ctx context.Context, id ident.ShardID, origin c
 	if was.Split != nil {
 		c.replacedSplits = append(c.replacedSplits[max(0, len(c.replacedSplits)+1-maxReplacedSplits):], was)
 	}
-	c.updateSnapshot(time.Now()) // so that nothing else is planned for the shard
+	c.updateSnapshot(time.Now()) // The snapshot must show the split, so that nothing else is planned for the shard.
 	return step.Parent, nil
 }
 
-// advanceSplits writes the next step of every split that has one.
+// advanceSplits writes the next step to etcd for every split that can advance.
 func (c *coordinator) advanceSplits(ctx context.Context) error {
 	var steps []cluster.SplitStep
 	c.withView(func(v *cluster.View) { steps = v.SplitSteps(time.Now()) })
@@ -68,7 +68,7 @@ func (c *coordinator) advanceSplits(ctx context.Context) error {
 	}
 	c.withView(func(v *cluster.View) { c.placing.splitting = v.Splitting() })
 	if c.placing.splitting {
-		c.instructions.notify() // one store's report may have made another's instruction due
+		c.instructions.notify() // After one store's report, an instruction to another store may be due.
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (c *coordinator) writeSplit(ctx context.Context, step cluster.SplitStep) er
 	}
 	written, err := c.metaTerm.Split(ctx, parent, children)
 	if err != nil {
-		c.stale = true // the outcome may be unknown
+		c.stale = true // the write to etcd may have taken effect
 		return err
 	}
 	c.withView(func(v *cluster.View) { // apply all records under one lock, or the routes would have a gap
@@ -98,7 +98,8 @@ func (c *coordinator) writeSplit(ctx context.Context, step cluster.SplitStep) er
 	return nil
 }
 
-// logSplit logs and counts the change of a split, if there is one between two records.
+// logSplit compares a shard's old and new record. If the state of the shard's split has changed, it logs and counts
+// the change.
 func (c *coordinator) logSplit(was, is *metapb.Shard) {
 	split := is.Split
 	if split.GetState() == was.Split.GetState() {

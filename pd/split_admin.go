@@ -21,7 +21,7 @@ import (
 func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error) {
 	resp := &pdpb.SplitShardResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
-		if c.stale { // an earlier try may have been written
+		if c.stale { // an earlier attempt of this call may have reached etcd
 			if err := c.loadRecords(ctx); err != nil {
 				return err
 			}
@@ -41,7 +41,8 @@ func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*p
 	return resp, err
 }
 
-// splitOnRequest returns the parent's record with the split that the request has begun, or would.
+// splitOnRequest begins the split that an administrator has requested, and returns the parent's new record. In a dry
+// run it only returns the record that would be written.
 func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRequest, needsConfirmation bool) (record *metapb.Shard, err error) {
 	id, now := ident.ShardID(req.Shard), time.Now()
 	if was := c.shards[id].Shard; req.Nonce != 0 && was.GetSplit().GetNonce() == req.Nonce {
@@ -106,7 +107,7 @@ func (c *coordinator) describedSplit(parent *metapb.Shard) *pdpb.Operator {
 	return o
 }
 
-// splitRecords lists the parents' records of all known attempts.
+// splitRecords returns the parent shard's record for every known attempt to split.
 func (c *coordinator) splitRecords() (all []*metapb.Shard) {
 	c.withView(func(v *cluster.View) { all = v.SplitRecords() })
 	return append(all, c.replacedSplits...)
@@ -127,7 +128,8 @@ func (c *coordinator) addSplits(resp *pdpb.ListOperatorsResponse, history int) {
 	resp.History = resp.History[:min(history, len(resp.History))]
 }
 
-// cancelSplit gives up the split that the request names, and reports whether it names one.
+// cancelSplit cancels the split that the request names. The result found is false if the request names no split that
+// is running or was cancelled.
 func (c *coordinator) cancelSplit(ctx context.Context, req *pdpb.CancelOperatorRequest) (found bool, err error) {
 	all := c.splitRecords()
 	i := slices.IndexFunc(all, func(parent *metapb.Shard) bool {
@@ -140,7 +142,8 @@ func (c *coordinator) cancelSplit(ctx context.Context, req *pdpb.CancelOperatorR
 		return false, nil
 	}
 	if split := all[i].Split; split.EndedMs != 0 {
-		// Either a retry after a lost response, or an operation that is not running.
+		// The split is already over. If it was cancelled, treat this call as a retry after a lost response. Otherwise
+		// there is no running split to cancel.
 		return splitOutcome(split).Outcome == operation.Cancelled, nil
 	}
 	var next *metapb.Shard

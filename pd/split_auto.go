@@ -25,7 +25,8 @@ func (c *coordinator) splitAutomatically(ctx context.Context) error {
 	return nil
 }
 
-// plannedSplits lists the automatic splits that are due, for the preview of a setting.
+// plannedSplits lists the automatic splits that are due. The list is shown when an administrator previews the change
+// of a setting.
 func plannedSplits(in schedule.Input) (moves []*pdpb.PlannedMove) {
 	for _, s := range schedule.DueSplits(in) {
 		sh := in.Snapshot.Shard(s.Shard)

@@ -17,12 +17,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// IsolateNamespace implements pdpb.PlacementServer. It stores nothing but the split that it begins. Each
-// call plans from the present shards, so any driver can answer the next one (S30).
+// IsolateNamespace implements pdpb.PlacementServer. It stores nothing but the split that it begins. Each call plans
+// from the present shards, so the next call also works under a new leader (S30).
 func (a *admin) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespaceRequest) (*pdpb.IsolateNamespaceResponse, error) {
 	resp := &pdpb.IsolateNamespaceResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
-		if c.stale { // an earlier try may have been written
+		if c.stale { // an earlier attempt of this call may have reached etcd
 			if err := c.loadRecords(ctx); err != nil {
 				return err
 			}
@@ -70,9 +70,10 @@ func checkCreatable(name string, policy *access.Policy) error {
 	return nil
 }
 
-// isolate begins the next split of an isolation if it can, and describes what remains.
+// isolate begins the next split that is needed to give a namespace its own shard, if that is possible now. The
+// response describes what remains to be done.
 func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceRequest, resp *pdpb.IsolateNamespaceResponse) error {
-	c.updateSnapshot(time.Now()) // a cut must fit the present namespaces and ranges
+	c.updateSnapshot(time.Now()) // the split point must fit the current namespaces and ranges
 	hash := partition.Of(keyspace.Namespace{Name: req.Name}.Prefix())
 	plan, err := schedule.Isolate(c.input(), cluster.NamespaceInfo{Name: req.Name, Hash: hash})
 	if err != nil {

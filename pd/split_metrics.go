@@ -12,10 +12,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// voidCancelled is the reason of a split that an administrator cancelled.
+// voidCancelled is the metric label for a split that was abandoned because an administrator cancelled it.
 const voidCancelled = "cancelled"
 
-// splitMetrics counts splits, and describes the gauges of those that run.
+// splitMetrics counts splits, and describes the gauges of running splits.
 type splitMetrics struct {
 	begun, void *prometheus.CounterVec
 	ended       prometheus.Counter
@@ -45,7 +45,7 @@ func newSplitMetrics() *splitMetrics {
 		notices: prometheus.NewDesc("miruvor_pd_split_notices",
 			"1 while cluster health has a note of this kind about shards that should split and do not.", []string{"kind"}, nil),
 	}
-	// A counter that does not start at 0 shows no increase for its first event.
+	// Create the counters at 0. Otherwise Prometheus would show no increase for the first event.
 	m.begun.WithLabelValues("admin")
 	m.begun.WithLabelValues(schedule.SplitScheduler)
 	for _, reason := range append(cluster.VoidKinds(), voidCancelled) {
@@ -54,7 +54,7 @@ func newSplitMetrics() *splitMetrics {
 	return m
 }
 
-// count records that a split has reached its state.
+// count updates the metrics for a split that has just entered a new state.
 func (m *splitMetrics) count(split *metapb.Split, now time.Time) {
 	switch split.State {
 	case metapb.SplitState_SPLIT_STATE_BUILDING:
@@ -72,7 +72,7 @@ func (m *splitMetrics) count(split *metapb.Split, now time.Time) {
 	}
 }
 
-// collectGauges exports the state of the cluster, which only the leader knows.
+// collectGauges exports the gauges of the cluster's splits. Only the leading driver knows their values.
 func (m *splitMetrics) collectGauges(ch chan<- prometheus.Metric, t *term, status *pdpb.ClusterStatusResponse) {
 	var running int
 	var remaining uint64

@@ -12,11 +12,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A standby reports each delta that it has applied, in the same way as a continuous backup. The reports only
-// inform the driver. The shards store and enforce the standby mode themselves.
+// A standby cluster reports to the driver after each incremental backup (delta) that it has applied. It uses the same
+// reports as a continuous backup. The reports are only informational: the shards store and enforce the standby mode
+// themselves.
 
-// standbyIssue describes the state of a standby. A healthy one gets a notice, so that health and the console
-// always show that the cluster is a standby.
+// standbyIssue describes the state of a standby. Even a healthy standby gets a notice, so that cluster health and the
+// console always show that the cluster is a standby.
 func standbyIssue(b meta.Backup, lag time.Duration) health.Issue {
 	name, cause := "this cluster is a read-only standby of "+b.Location, ""
 	if b.Error != "" {

@@ -13,34 +13,37 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// term is one leadership: the right to write, and the view.
+// term holds the state of this driver during one period of leadership: the right to write to etcd, and the view of
+// the cluster.
 type term struct {
-	// ctx ends with the term, and end ends it.
+	// ctx is cancelled when the term ends. Calling the field end ends the term.
 	ctx context.Context
 	end context.CancelCauseFunc
 
 	metaTerm *meta.Term
 	cluster  meta.Cluster
-	// relocation does not change during the term, because cancelling a relocation ends the term.
+	// relocation records the last change of the drivers' addresses. It is constant during the term, because the
+	// driver ends the term when it cancels that record.
 	relocation meta.Relocation
 	log        *slog.Logger
 	metrics    *metrics
 
-	// registry serialises changes of store records, which the view must get in order. It is a
-	// channel and not a mutex because it is held while writing to etcd.
+	// registry is a lock that serialises changes of store records, which the view must get in order. It is held
+	// during writes to etcd, so it is a channel, on which a wait can be cancelled.
 	registry chan struct{}
-	// policy is the access policy in etcd. It changes under registry.
+	// policy is the access policy that etcd stores. It changes only while the lock in the field registry is held.
 	policy atomic.Pointer[access.Policy]
-	// informed is set once the coordinator's snapshot has the reports of all stores, or the wait for them is over.
+	// informed is set once the coordinator's cluster snapshot has the reports of all stores, or the driver has
+	// stopped waiting for these reports.
 	informed atomic.Bool
 	// work wakes the coordinator.
 	work chan struct{}
-	// timing is the view's timing, unless settings override it.
+	// timing holds the timeouts that the view uses unless settings override them.
 	timing cluster.Timing
 	// calls queues functions for the coordinator.
 	calls chan func(*coordinator)
-	// placementIssues are what placement cannot repair by itself, as of the last
-	// pass.
+	// placementIssues lists the problems that placement cannot repair by itself, as the coordinator last computed
+	// them.
 	placementIssues atomic.Pointer[[]health.Issue]
 	backups         backupReports
 	mode            reportedMode
@@ -49,11 +52,11 @@ type term struct {
 	offers          storeOffers
 
 	mu   sync.Mutex
-	view *cluster.View // under mu, which is never held during I/O
-	// verifier is under mu too.
+	view *cluster.View // guarded by the field mu, which is never held during I/O
+	// verifier schedules the comparison of replicas. It is guarded by the field mu.
 	verifier *cluster.Verifier
 
-	// These wake route watchers and heartbeat streams.
+	// The field routes wakes the streams that watch routes, and the field instructions wakes the heartbeat streams.
 	routes, instructions notifier
 	// routerStates wakes the calls that wait for routers to confirm a change.
 	routerStates notifier
@@ -150,7 +153,7 @@ func (t *term) updateDrivers(election *atomic.Pointer[meta.Election]) {
 func (t *term) wakeCoordinator() {
 	select {
 	case t.work <- struct{}{}:
-	default: // it is awake already
+	default: // a wake-up is already pending
 	}
 }
 
@@ -174,8 +177,8 @@ func (t *term) runOnCoordinator(ctx context.Context, do func(*coordinator) error
 	}
 }
 
-// holdRegistry takes the lock t.registry, which is needed to change store records. Unless it fails, the caller must
-// call release.
+// holdRegistry takes the lock t.registry, which is needed to change store records. After success, the caller must
+// call the returned function to release the lock.
 func (t *term) holdRegistry(ctx context.Context) (release func(), err error) {
 	select {
 	case t.registry <- struct{}{}:

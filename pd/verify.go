@@ -20,8 +20,9 @@ func (a *admin) VerifyShards(ctx context.Context, req *pdpb.VerifyShardsRequest)
 	return askVerifier(ctx, a, (*cluster.Verifier).Request, req)
 }
 
-// RebuildReplica implements pdpb.PlacementServer. If the request names no copy of the replica's data, the
-// present one is chosen and recorded, so that a retry does not rebuild the new copy again.
+// RebuildReplica implements pdpb.PlacementServer. The request's field Copy identifies the copy of the replica's data
+// to be replaced. If that field is zero, the current copy is chosen and recorded, so that a retry does not rebuild
+// the replica a second time.
 func (a *admin) RebuildReplica(ctx context.Context, req *pdpb.RebuildReplicaRequest) (*pdpb.RebuildReplicaResponse, error) {
 	if req.Copy == 0 {
 		req = proto.CloneOf(req) // Copy the request, because the coordinator may still use it after this call has returned.
@@ -87,8 +88,8 @@ func (t *term) advanceVerification(ctx context.Context) error {
 	return nil
 }
 
-// findDifferences reports the replicas whose data differs. It names their keys only to a caller that could also
-// call VerifyShards.
+// findDifferences reports the replicas whose data differs. The issues name the affected keys only if the caller is
+// also allowed to call VerifyShards.
 func (t *term) findDifferences(p principal) (issues []health.Issue) {
 	withKeys := !t.policy.Load().Enabled() || p.owner || p.user != nil && p.user.Administers()
 	t.withVerifier(func(x *cluster.Verifier) { issues = health.DifferenceIssues(x.Differences(), withKeys) })

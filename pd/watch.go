@@ -54,7 +54,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		select {
 		case <-confirm.C:
 		case <-changed:
-			time.Sleep(minUpdateGap) // gathers changes; nothing waits for it
+			time.Sleep(minUpdateGap) // collects further changes for the next update
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		case <-t.ctx.Done():

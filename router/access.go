@@ -18,7 +18,8 @@ import (
 // authentication.
 type AccessPlacement interface {
 	Placement
-	// WatchRoutesAndAccess calls enforce before the first routes; see guard.Guard.Enforce.
+	// WatchRoutesAndAccess passes route updates to the callback apply, and access policies to the callback enforce.
+	// The first policy comes before the first routes. guard.Guard.Enforce describes the second callback's argument.
 	WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error
 	// EditAccess changes the policy atomically and returns its new revision.
 	EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (uint64, error)
@@ -26,7 +27,7 @@ type AccessPlacement interface {
 
 var _ AccessPlacement = (*pd.Client)(nil)
 
-// openGuard opens the audit log and creates the guard.
+// openGuard opens the audit log and creates the guard, which enforces the access policy.
 func (r *Router) openGuard(registry *prometheus.Registry) error {
 	audit, err := access.OpenAudit(r.config.AuditLog, r.config.Log)
 	if err != nil {
@@ -40,7 +41,8 @@ func (r *Router) openGuard(registry *prometheus.Registry) error {
 	return nil
 }
 
-// routeSource returns the source of routes, which also feeds the guard.
+// routeSource returns the source of routes. If the placement driver also has an access policy, the source passes that
+// policy to Router.onPolicy.
 func (r *Router) routeSource() routes.Source {
 	if p, ok := r.placement.(AccessPlacement); ok {
 		return policySource{p, r.onPolicy}
@@ -74,7 +76,7 @@ func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
 	}
 }
 
-// editAccess changes the policy for a user, and waits until this router enforces the change.
+// editAccess changes the access policy on behalf of a user, and waits until this router enforces the change.
 func (r *Router) editAccess(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error {
 	p, ok := r.placement.(AccessPlacement)
 	if !ok {

@@ -25,7 +25,8 @@ type ceiling struct {
 	log     *slog.Logger
 }
 
-// openCeiling creates the ceiling. It must run before any component with a memory budget is created.
+// openCeiling creates the ceiling, which limits all memory budgets together. It must run before any component with a
+// memory budget is created.
 func (r *Router) openCeiling(*prometheus.Registry) error {
 	if plan := r.config.Memory; plan != nil {
 		r.ceiling = &ceiling{maxLive: plan.MaxLive(), log: r.config.Log}
@@ -34,8 +35,8 @@ func (r *Router) openCeiling(*prometheus.Registry) error {
 	return nil
 }
 
-// registerCeiling registers the metrics of the ceiling. It must run after all components with a memory budget
-// are created.
+// registerCeiling registers the metrics of the memory budgets and of their common limit. It must run after all
+// components with a memory budget are created.
 func (r *Router) registerCeiling(registry *prometheus.Registry) error {
 	c := r.ceiling
 	if c == nil {
@@ -72,8 +73,8 @@ func (c *ceiling) run(stopping <-chan struct{}) {
 			collected = memory.NextCollection()
 		case <-time.After(remeasureAfter):
 			// A router that refuses work makes little garbage, so Go may not collect for a long time. Force a
-			// collection, because only that shows that the heap has shrunk, and releases the responses of broken
-			// connections (vtcodec.Charged).
+			// collection, because the live heap is measured only then. A collection also releases the memory charged
+			// for responses to broken connections (vtcodec.Charged).
 			if c.Frozen() || c.denials() > denials {
 				runtime.GC()
 			}

@@ -39,14 +39,15 @@ const minAccessAge = 5 * time.Second
 // read changes, and those must arrive while the leader still has the changes in memory (F6).
 const maxWriteInterval = 20 * time.Millisecond
 
-// maxWatchTimeout is how long a shard may be unavailable before its watches end, so that their
-// clients learn of it and try another router.
+// maxWatchTimeout is how long a shard may be unavailable before the watches on its keys end. Their clients then learn
+// of the outage, and try another router.
 const maxWatchTimeout = 5 * time.Second
 
-// remeasureAfter is how long a router whose memory is full waits for a garbage collection before it starts one.
+// remeasureAfter is how long a router whose memory is full waits for Go to collect garbage, before the router forces
+// a collection.
 const remeasureAfter = 2 * time.Second
 
-// memoryWarningEvery spaces the warnings of a router whose memory is full.
+// memoryWarningEvery is the shortest time between two warnings that the router's memory is full.
 const memoryWarningEvery = time.Minute
 
 // Config configures a Router.
@@ -76,7 +77,8 @@ type Config struct {
 	RedisMaxCursors int
 	// RedisAllowFlush allows FLUSHALL in the root namespace, and FLUSHDB in database 0 of that namespace.
 	RedisAllowFlush bool
-	// RedisSplitMulti lets EXEC run one transaction for each tag instead of one over all its keys.
+	// RedisSplitMulti lets EXEC run a separate transaction for each hash tag, instead of a single transaction over
+	// all its keys.
 	RedisSplitMulti bool
 	// RedisMultiKey is how MSET, MGET, DEL and the like treat their keys: "atomic", the default, or "per-key".
 	RedisMultiKey string
@@ -85,10 +87,11 @@ type Config struct {
 	// RedisNamespace is the namespace of a Redis client if neither its user nor its token specifies a namespace.
 	// Default: the root namespace.
 	RedisNamespace string
-	// RedisKeyspaceEvents is the value of notify-keyspace-events for namespaces that have none. Default: none.
+	// RedisKeyspaceEvents is the value of notify-keyspace-events for namespaces that have not set their own. Default:
+	// no events.
 	RedisKeyspaceEvents string
-	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It needs RedisAddr, and
-	// has RedisMaxClients connections of its own.
+	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It requires that RedisAddr is on.
+	// The limit RedisMaxClients applies to this port separately.
 	SentinelAddr string
 	// SentinelMasterAddr is a further Redis port, which Sentinel announces in place of RedisAddr. Default Off,
 	// because a firewall must let clients reach it. It needs SentinelAddr.
@@ -96,7 +99,7 @@ type Config struct {
 	// SentinelReplicaAddr is a further Redis port, which Sentinel lists as a replica. Default Off. It
 	// needs SentinelAddr.
 	SentinelReplicaAddr string
-	// SentinelNoPassword serves SentinelAddr to clients without credentials too.
+	// SentinelNoPassword lets clients without credentials use the Sentinel port.
 	SentinelNoPassword bool
 	// HTTPAddr serves HTTP/JSON. Default 127.0.0.1:7402; Off disables it.
 	HTTPAddr string
@@ -104,14 +107,15 @@ type Config struct {
 	HTTPMaxClients int
 	// HTTPMaxBodyBytes bounds the bodies of all HTTP clients together. Default: derived from --memory, or 256 MiB.
 	HTTPMaxBodyBytes int64
-	// HTTPHosts, unless empty, are the only names that HTTPAddr serves, beside localhost and ConsoleHosts.
+	// HTTPHosts, unless empty, restricts the host names that the HTTP listener accepts. The name localhost and the
+	// names in the field ConsoleHosts are accepted too.
 	HTTPHosts []string
-	// NoConsole turns off the console at /console/ of HTTPAddr.
+	// NoConsole turns off the console, which the HTTP listener otherwise serves at /console/.
 	NoConsole bool
 	// ConsoleHosts are the names under which other machines may open the console without a login.
 	ConsoleHosts []string
-	// AdminActions lets administrators change the cluster in the console. Without users, it also lets
-	// every client close the connections of others.
+	// AdminActions lets administrators change the cluster in the console. In a cluster without authentication, it
+	// also lets every client close the connections of other clients.
 	AdminActions bool
 	// MetricsAddr serves metrics, health and profiles. Default 127.0.0.1:7403.
 	MetricsAddr string
@@ -119,46 +123,47 @@ type Config struct {
 	MetricsReach telemetry.Reach
 	// OTLPEndpoint is the OpenTelemetry collector that gets the spans of sampled calls. Default: no tracing.
 	OTLPEndpoint string
-	// Advertise is the address that Discover gives to clients. Default: Addr, as
-	// it was bound.
+	// Advertise is the address that Discover gives to clients. Default: the address to which the gRPC listener is
+	// bound.
 	Advertise string
-	// AdvertisePeer is where other routers reach Addr. Default: Advertise.
+	// AdvertisePeer is the address at which other routers reach this router's gRPC listener. It defaults to the field
+	// Advertise.
 	AdvertisePeer string
 	// PD lists placement drivers. Default 127.0.0.1:7510.
 	PD []string
-	// Labels say where the router runs, such as zone=a, in the terms of the stores' labels.
+	// Labels say where the router runs, such as zone=a. They use the same names and values as the stores' labels.
 	Labels map[string]string
 	// DefaultTimeout bounds a request whose client set no deadline. Default 10 s:
 	// long enough to live through an election.
 	DefaultTimeout time.Duration
-	// MaxInflight bounds the requests that the router works on at once. Default
-	// 16,384; one more is answered BUSY at once.
+	// MaxInflight bounds the requests that the router works on at once. Default 16,384. A further request is answered
+	// BUSY at once.
 	MaxInflight int
 	// MaxInflightBytes bounds the bytes of the requests that the router works on at once. Default: derived from
 	// --memory, or 256 MiB.
 	MaxInflightBytes int64
-	// MaxQueueDelay is how long requests may wait in the router to be sent to a
-	// store; while they wait longer, further ones for that store are answered
-	// BUSY. Default 250 ms.
+	// MaxQueueDelay is how long requests may wait in the router to be sent to a store. While the wait is longer, new
+	// requests for that store are answered BUSY. Default 250 ms.
 	MaxQueueDelay time.Duration
 	// WriteInterval is how long writes may wait in the router, so that more of them share a message.
 	// Default 0: they leave at once.
 	WriteInterval time.Duration
-	// NoTxnGroups sends each step of a transaction over shards at once, even if many are under way.
+	// NoTxnGroups makes the router send each step of a cross-shard transaction at once, instead of grouping the steps
+	// of concurrent transactions.
 	NoTxnGroups bool
 	// SlowRequest is the threshold of the slow log. Default 1 s; negative disables it.
 	SlowRequest time.Duration
-	// MaxInflightPerStream bounds the requests of one client's Stream. Default
-	// 4,096; beyond it the router stops reading from that client.
+	// MaxInflightPerStream bounds the requests in flight on one client's gRPC stream. Default 4,096. At the limit,
+	// the router stops reading from that stream.
 	MaxInflightPerStream int
 	// MaxInflightPerStore bounds the requests in flight to one store, per stream.
 	// Default 8,192.
 	MaxInflightPerStore int
-	// StreamsPerStore is 1 to 4. Default 1.
+	// StreamsPerStore is how many streams the router opens to each store, from 1 to 4. Default 1.
 	StreamsPerStore int
-	// MaxScans bounds the scans in flight. Default 64; one more is answered BUSY.
+	// MaxScans bounds the scans in flight. Default 64. A further scan is answered BUSY.
 	MaxScans int
-	// ScanSendTimeout is how long a scan waits for its gRPC client to read the next message before it
+	// ScanSendTimeout is how long a scan waits for its gRPC client to read the next message. After that time the scan
 	// fails. Default 30 s.
 	ScanSendTimeout time.Duration
 	// ScanWindowBytes is the size of one scan's buffer, which is divided among the shards. Records larger than a
@@ -171,22 +176,25 @@ type Config struct {
 	// WatchRingBytes bounds the recent changes that are kept for watches that fall behind. Default: derived from
 	// --memory, or 64 MiB.
 	WatchRingBytes int
-	// LeaveDelay is how long a stopping router keeps serving, unlisted and not ready, so that load
-	// balancers notice. Default 0.
+	// LeaveDelay is how long a stopping router keeps serving, so that load balancers have time to notice the stop.
+	// During that time the router reports that it is not ready, and Discover omits it. Default 0.
 	LeaveDelay time.Duration
-	// StopTimeout bounds the wait for requests in flight after LeaveDelay. Default 4 s.
+	// StopTimeout bounds how long a stopping router waits for requests in flight, once LeaveDelay has passed. Default
+	// 4 s.
 	StopTimeout time.Duration
 	TLS         tlsconfig.Files
-	// AuditLog is the file for refusals and administrative actions. Default: they go to Log.
+	// AuditLog is the file that records refusals and administrative actions. By default they go to the router's
+	// normal log.
 	AuditLog string
-	// MaxAccessAge makes the router refuse all clients while no placement driver has confirmed its
-	// users for this long. Default 0: it keeps serving with the users that it has.
+	// MaxAccessAge is how long the router may use its list of users without a confirmation from a placement driver.
+	// After that time the router refuses all clients. With the default of 0, it keeps serving with the list that it
+	// has.
 	MaxAccessAge time.Duration
 	// Insecure silences the warning about a cluster without authentication.
 	Insecure bool
 	// Log may be nil, which disables logging.
 	Log *slog.Logger
-	// Placement is the placement driver. Nil means a client of PD.
+	// Placement is the placement driver. If it is nil, the router connects to the addresses in the field PD.
 	Placement Placement
 	// LocalStore is the store in this process, or nil.
 	LocalStore LocalStore
@@ -234,7 +242,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// DivideMemory sets Memory, and each field marked "derived from --memory" that is still zero.
+// DivideMemory divides the router's memory among its budgets. It sets the field Memory, and each field marked
+// "derived from --memory" that is still zero.
 func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	m := &memory.Router{
 		Requests: memory.Size(c.MaxInflightBytes), Responses: memory.Size(c.MaxHeldBytes),
@@ -272,7 +281,7 @@ func (c *Config) FitConnections(most int) (wanted int) {
 	return wanted
 }
 
-// Check returns the error that New would return for a setting, and opens nothing.
+// Check validates the settings as New does, but opens no port or connection.
 func (c Config) Check() error { return c.withDefaults().validate() }
 
 func (c Config) validate() error {

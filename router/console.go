@@ -21,8 +21,8 @@ func (c Config) consoleOptions() console.Options {
 	return console.Options{Actions: c.AdminActions, Hosts: c.ConsoleHosts}
 }
 
-// openConsole creates the console and returns the value of rest.Config.Console. That is nil if the
-// console is off, or Config.Placement is no client of a placement driver.
+// openConsole creates the console, and returns the value for rest.Config.Console. It returns nil if the console is
+// turned off, or if Config.Placement is not a real client of a placement driver.
 func (r *Router) openConsole(registry *prometheus.Registry) func(rest.Host) http.Handler {
 	client, ok := r.placement.(*pd.Client)
 	if r.config.NoConsole || !ok {

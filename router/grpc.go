@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/api/rpc"
 )
 
-// openGRPC opens the frontend that every router has.
+// openGRPC opens the gRPC listener, which cannot be turned off.
 func (r *Router) openGRPC(registry *prometheus.Registry) error {
 	driver, _ := r.placement.(*pd.Client)
 	f, err := rpc.Listen(r.config.Addr, rpc.Config{

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// openHTTP opens the frontend for HTTP clients, if it has an address.
+// openHTTP opens the listener for HTTP clients, unless its address is Off.
 func (r *Router) openHTTP(registry *prometheus.Registry) error {
 	if r.config.HTTPAddr == Off {
 		return nil
@@ -45,7 +45,7 @@ func (c Config) servedHosts() rest.Hosts {
 	return slices.Concat(c.HTTPHosts, c.ConsoleHosts)
 }
 
-// HTTPAddr is where HTTP clients reach the router, "" if they do not.
+// HTTPAddr returns the address of the HTTP listener, or "" if that listener is off.
 func (r *Router) HTTPAddr() string {
 	if r.http == nil {
 		return ""

@@ -50,7 +50,7 @@ import (
 type View struct {
 	cluster  ident.ClusterID
 	settings *pdpb.ClusterSettings
-	// revision numbers the term; route versions begin with it.
+	// revision is the number that identifies this term. It is the first part of every route version.
 	revision uint64
 	began    time.Time
 	timing   Timing
@@ -64,18 +64,18 @@ type View struct {
 	durabilityPlan *metapb.DurabilityPlan
 
 	stores map[ident.StoreID]*store
-	// shards holds the shards that serve, and dormant all others. splits holds the parents of the splits that are
-	// under way, each of which is also in one of the first two maps (split.go).
+	// shards holds the shards that serve, and the map dormant holds all others. The map splits holds the parents of
+	// the splits that are under way. Each such parent is also in one of the first two maps (split.go).
 	shards, dormant, splits map[ident.ShardID]*shard
 	splitLimits             SplitLimits
-	// sorted caches the shards sorted by id, and byRange by their hashes; nil if stale.
+	// sorted caches the shards in the order of their IDs. The field byRange caches them in the order of their hash
+	// ranges. Each list is nil when it must be rebuilt.
 	sorted, byRange []*shard
 	// medianWrite is the median write latency of the stores at the last cluster snapshot.
 	medianWrite time.Duration
 	// fences counts the fences given in this term.
 	fences uint64
-	// storesVersion grows with every change of a recorded store and means the
-	// same in every term.
+	// storesVersion grows with every change of a store's record. Its values can be compared across terms.
 	storesVersion uint64
 	// bootstrapped is set once all initial shards are recorded.
 	bootstrapped bool
@@ -93,28 +93,30 @@ type View struct {
 	namespaces       namespaces
 	// contacts holds the time of the latest contact of each kind with other clusters.
 	contacts map[Contact]time.Time
-	// conflicts holds the latest refusal of each process that may be a copy, by its address.
+	// conflicts holds, by address, the latest refusal of each process that may be running on a copy of a store's
+	// data.
 	conflicts map[string]Conflict
 
-	// changes counts the changes that watchers of routes must receive. directoryChanged is its value at the last
-	// change of the lists of stores, drivers and routers. Each shard keeps such a value too.
+	// changes counts the changes that watchers of routes must receive. The field directoryChanged is the value of
+	// this counter at the last change of the lists of stores, drivers and routers. Each shard likewise remembers the
+	// value at its own last change.
 	changes          uint64
 	directoryChanged uint64
-	// rangesChanged is the value of changes when a shard last took over the range of another.
+	// rangesChanged is the value that the field changes had when a shard last took over the range of another shard.
 	rangesChanged uint64
 }
 
-// Attachment names a router for as long as it stays attached.
+// Attachment identifies a router for as long as the router stays connected to this driver.
 type Attachment uint64
 
 type store struct {
-	// rebuildAdvancedAt is when the rebuild of any of its suspended replicas last took a step.
+	// rebuildAdvancedAt is when the rebuild of any suspended replica on this store last made progress.
 	rebuildAdvancedAt time.Time
 
 	record  *metapb.Store
-	version uint64 // the etcd revision of record
+	version uint64 // the etcd revision of the store's record
 
-	// session is the store's newest stream, zero if it had none in this term.
+	// session identifies the store's newest heartbeat stream. It is zero if the store has had no stream in this term.
 	session uint64
 	// hasFullReport is set once the current session has sent its full report. Until then, the map of replicas may be
 	// incomplete.
@@ -126,21 +128,22 @@ type store struct {
 	// hosts are the shards whose records list this store.
 	hosts       map[ident.ShardID]*shard
 	storeHealth storeHealth
-	// joined is when it first registered, zero if that was before this term.
+	// joined is when the store first registered. It is zero if that was before this term.
 	joined time.Time
 	// absent is set from the end of the store's session until a new session sends its full report.
 	absent bool
-	// scheduled are the current instructions from placement.
+	// scheduled holds the instructions that placement currently has for this store.
 	scheduled []*pdpb.Order
-	// newest is the highest feature level that its session reported.
+	// newest is the highest feature level that the store has reported in its session.
 	newest level.Level
-	// synced is the highest sequence number that the registered boot has reported as synced.
+	// synced is the highest sequence number that the store has reported as synced to disk since it last started.
 	synced uint64
-	// oldCopy is why its last registration was refused, nil if it has reported since.
+	// oldCopy is the error with which the store's last registration was refused. It is nil if the store has reported
+	// since.
 	oldCopy error
 	// replace is the store's request to be replaced. It is nil if there was none, or if the store has reported since.
 	replace *replaceRequest
-	// laggedAt is when one of its replicas was last seen far behind.
+	// laggedAt is when a replica on this store was last seen far behind its leader.
 	laggedAt time.Time
 }
 
@@ -163,7 +166,8 @@ type shard struct {
 	sealingSince, lastSeal time.Time
 	traffic                traffic
 	contention             contention
-	// away is since when each member has been missing from its connected store.
+	// away holds the members that are missing although their stores are connected. The value is when the member went
+	// missing.
 	away map[ident.PeerID]time.Time
 	// end is the newest proof that the shard has ended in a split.
 	end  *pdpb.EndProof
@@ -197,9 +201,10 @@ func (v *View) SetDownAfter(d time.Duration) { v.downAfter = d }
 // SetReplicas sets how many voters each shard should have, zero for the default.
 func (v *View) SetReplicas(n int) { v.replicas = n }
 
-// ApplyStore applies a store's record, unless a later version (its etcd revision) is known.
-// Records of different stores must arrive in version order, or a store might take an
-// incomplete list for a complete one. A restart of the store ends its previous session.
+// ApplyStore applies a store's record, unless a later version is known. The version is the record's etcd revision.
+// Records of different stores must arrive in version order. Otherwise a store might receive an incomplete list of
+// stores and believe it complete. If the record shows that the store has restarted, the store's previous session
+// ends.
 func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	id := ident.StoreID(record.Id)
 	s := v.stores[id]
@@ -288,8 +293,8 @@ func (v *View) StoreIDs() []ident.StoreID {
 	return ids
 }
 
-// RunningStores lists the running stores, on which the initial shards can be placed. A registered
-// store that never returns would block their formation.
+// RunningStores lists the running stores, on which the initial shards can be placed. It omits stores that have
+// registered but do not run: if such a store never returned, the shards placed on it could not start.
 func (v *View) RunningStores(now time.Time) []ident.StoreID {
 	return slices.DeleteFunc(v.StoreIDs(), func(id ident.StoreID) bool {
 		s := v.stores[id]
@@ -317,7 +322,7 @@ func (v *View) OverLimit(stores []ident.StoreID) (need int, overLimit []ident.St
 // StoresVersion is the version that Stores would return.
 func (v *View) StoresVersion() uint64 { return v.storesVersion }
 
-// Stores lists the recorded stores and their version.
+// Stores returns the records of all stores, and the version of that list.
 func (v *View) Stores() (version uint64, stores []*metapb.Store) {
 	for _, s := range v.sortedStores() {
 		stores = append(stores, s.record)

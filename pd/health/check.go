@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// check holds the facts that several of its methods need, so that they are collected once.
+// check is one health check of the cluster. It holds the facts that several methods need, so that they are collected
+// only once.
 type check struct {
 	in       cluster.Inspector
 	term     cluster.TermFacts

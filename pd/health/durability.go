@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findDurability says what a change of wal.sync, raft.log or reads.lease waits for,
-// and names the stores' flags that a change has outdated.
+// findDurability says what a change of wal.sync, raft.log or reads.lease waits for. It also names the flags that
+// stores ignore as a result of such a change.
 func (c *check) findDurability() []Issue {
 	d := c.in.Durability()
 	all := c.findLeases(d)

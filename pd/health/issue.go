@@ -13,7 +13,7 @@ type Issue struct {
 	What string
 	// Todo is the required action; empty if the issue resolves itself.
 	Todo string
-	// Outage is set if some keys cannot be read or written meanwhile.
+	// Outage is set if some keys cannot be read or written while the issue lasts.
 	Outage bool
 	// Notice is set if the issue is only worth knowing, and leaves the cluster healthy.
 	Notice bool

@@ -65,13 +65,13 @@ func ExplainOutages(in cluster.Inspector, statuses []*pdpb.ShardStatus) {
 	}
 }
 
-// isLeaderless reports whether a shard has had no leader for a while. During a driver's takeover
-// this needs reports from all stores of the shard.
+// isLeaderless reports whether a shard has had no leader for a while. While a newly leading driver still awaits the
+// first reports of the shard's stores, the result is false.
 func isLeaderless(sh cluster.ShardFacts) bool {
 	return sh.Record.Generation > 0 && sh.Leader == 0 && sh.SinceLed > reportAfter && !sh.AwaitsReports
 }
 
-// whyLeaderless returns the cause and the remedy.
+// whyLeaderless returns the reason why a shard has no leader, and the remedy.
 func whyLeaderless(in cluster.Inspector, sh cluster.ShardFacts) (why, todo string) {
 	switch outage := in.Outage(sh.ID); {
 	case outage.Stateless && sh.Record.GetSeal().GetRecovery() == nil:

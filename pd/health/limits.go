@@ -5,8 +5,8 @@ import "time"
 const (
 	// reportAfter is how long a condition must last to be reported. It is longer than an election and a heartbeat take.
 	reportAfter = 5 * time.Second
-	// linkGrace is how long a link may be down between running processes before it requires action.
-	// It exceeds the longest pause between two attempts to connect, 3 s. Placement does not wait for it.
+	// linkGrace is how long a link between running processes may be down before action is required. The value exceeds
+	// the longest pause between two attempts to connect, 3 s. Placement reacts to a broken link without this delay.
 	linkGrace = 4 * time.Second
 	// catchUpReportedAfter is how long a replica must be catching up before it is reported. The delay hides short
 	// transfers, and lets the estimate of the time left rest on several reports.

@@ -76,7 +76,7 @@ func shardsOf(replicas []cluster.ReplicaFacts) (ids []ident.ShardID) {
 	return ids
 }
 
-// replicasInWords counts replicas and names the first.
+// replicasInWords describes the replicas of the given shards, as in "3 replicas (of shard 7 and others)".
 func replicasInWords(of []ident.ShardID) string {
 	if len(of) == 1 {
 		return fmt.Sprintf("1 replica (of shard %v)", of[0])

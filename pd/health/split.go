@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// findSplits reports replicas that differ, parents that cannot be discarded, and shards that an old
-// copy of etcd lacks.
+// findSplits reports three problems of splits: a split was abandoned because the shard's replicas differ, the
+// replicas of a parent cannot be discarded, or etcd was restored from an old copy that lacks the new shards.
 func (c *check) findSplits() (all []Issue) {
 	for _, sh := range c.shards {
 		if split := sh.Record.Split; split.GetDiverged() && c.in.Now().Sub(time.UnixMilli(split.EndedMs)) <= cluster.LossShown {

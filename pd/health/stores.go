@@ -38,7 +38,7 @@ func (c *check) findStores() (all []Issue) {
 	return all
 }
 
-// findReplaced reports a replaced store for as long as shards count on it.
+// findReplaced reports a replaced store for as long as any shard's record still lists that store.
 func findReplaced(s cluster.StoreFacts) []Issue {
 	if s.Shards == 0 {
 		return nil
@@ -47,8 +47,8 @@ func findReplaced(s cluster.StoreFacts) []Issue {
 		s.ID, s.Record.Addr, s.Shards)}
 }
 
-// successionIssue reports a store whose address another one has taken. It requires no action.
-// Other issues say if repair cannot go on.
+// successionIssue reports a store whose address another store has taken. The issue requires no action. If the old
+// store's replicas cannot be rebuilt, separate issues report that.
 func successionIssue(s cluster.StoreFacts, successor ident.StoreID, leftToRebuild int) Issue {
 	issue := issuef("store %v runs at %s in place of store %v, on another data directory (replicas left to rebuild: %d); "+
 		"if the disk of store %[3]v is only not mounted, mount it and restart the process",
@@ -64,13 +64,13 @@ func (c *check) findStarting(s cluster.StoreFacts) []Issue {
 	case s.Silence > reportAfter:
 		issue = issue.do("its log says whether its start failed; start it again, or `miructl store remove %v`", s.ID)
 	case !c.term.Bootstrapped:
-		return nil // findBootstrap counts it
+		return nil // findBootstrap already counts this store
 	}
 	return []Issue{issue}
 }
 
-// missingIssue describes a store whose stream has ended or is silent. Its last report
-// often holds the cause.
+// missingIssue describes a store whose heartbeat stream has ended or is silent. It quotes the problems in the store's
+// last report, because they often show the cause.
 func missingIssue(s cluster.StoreFacts) Issue {
 	since := "for " + phrase.Duration(s.Silence)
 	if !s.Reported {
@@ -161,7 +161,7 @@ func (c *check) noticeAvoided() []Issue {
 	return all
 }
 
-// Avoided is the notice of a store that placement passes over for some time.
+// Avoided returns the notice that a store gets no leaders or new replicas for some time.
 func Avoided(id ident.StoreID, howLong string) Issue {
 	issue := issuef("store %v gets no leaders or new replicas %s", id, howLong)
 	issue.Notice = true

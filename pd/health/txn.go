@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findStuckTransactions reports the shards with locks that do not end. It groups them by the transaction's home,
-// which is the shard that decides whether it commits.
+// findStuckTransactions reports the shards on which a transaction has held locks for too long. It groups them by the
+// transaction's home, which is the shard that decides whether the transaction commits.
 func (c *check) findStuckTransactions() []Issue {
 	locked, longest := map[ident.ShardID][]ident.ShardID{}, map[ident.ShardID]time.Duration{}
 	for _, sh := range c.shards {
@@ -48,7 +48,8 @@ func ExplainStuck(in cluster.Inspector, rows []*pdpb.ShardTransactions) {
 	}
 }
 
-// whyStuck returns the cause and the remedy for the transactions of one home.
+// whyStuck returns the reason why transactions are stuck, and the remedy. The argument home is the shard that decides
+// whether these transactions commit.
 func whyStuck(in cluster.Inspector, home cluster.ShardFacts) Issue {
 	if home.Leader == 0 {
 		why, todo := whyLeaderless(in, home)

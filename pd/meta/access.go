@@ -53,7 +53,7 @@ func putAccess(policy *pdpb.AccessPolicy) (clientv3.Op, error) {
 type FirstAccess func() (*pdpb.AccessPolicy, error)
 
 // writes returns the etcd writes of a new cluster's feature level and access policy. They are committed together with
-// the cluster's ID, so that a cluster which should require authentication never exists without it.
+// the cluster's ID, so that the cluster never exists without its access policy.
 func (first FirstAccess) writes() ([]clientv3.Op, error) {
 	if first == nil {
 		// The cluster stays at the first feature level until the releases of its initial stores are known (L14).

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// backupsKey holds the last reports of continuous backups. Like the records in processes.go, it needs no
-// feature level.
+// backupsKey holds the last reports of continuous backups. It needs no feature level, because a driver that does not
+// know this key never reads it.
 const backupsKey = root + "backups"
 
 // Backup is the last report of a continuous backup; see pdpb.BackupStatus.
@@ -29,7 +29,7 @@ func (t *Term) ReadBackups(ctx context.Context) (all []Backup, err error) {
 	return all, err
 }
 
-// WriteBackups replaces the backups.
+// WriteBackups replaces the stored reports of continuous backups.
 func (t *Term) WriteBackups(ctx context.Context, all []Backup) error {
 	return t.writeJSON(ctx, backupsKey, all)
 }

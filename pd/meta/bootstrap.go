@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// BootstrapPlan determines the initial shards. It is written before them, and marked done after the last. Any leader
-// can thus write the missing shards, a chunk at a time.
+// BootstrapPlan determines the initial shards. The plan is written to etcd before the shards, and is marked done
+// after the last shard. Any leader can thus continue by writing the shards that are still missing.
 type BootstrapPlan struct {
 	FirstShard ident.ShardID   `json:"first_shard"`
 	Shards     int             `json:"shards"`
@@ -30,7 +30,7 @@ type BootstrapPlan struct {
 }
 
 // EnsureCluster returns the cluster, and creates it with the given settings if there is none. It refuses records that
-// a newer release wrote. If the FirstAccess is nil, a new cluster requires no authentication.
+// a newer release wrote. If the argument first is nil, a new cluster requires no authentication.
 func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings, first FirstAccess) (Cluster, error) {
 	if _, err := t.Level(ctx); err != nil {
 		return Cluster{}, err
@@ -62,8 +62,8 @@ func randomCluster() ident.ClusterID {
 	}
 }
 
-// Bootstrap does one write of the bootstrap and reports whether it is complete. An existing plan
-// overrides the given stores.
+// Bootstrap does the next etcd write that is needed to create the initial shards, and reports whether the bootstrap
+// is complete. If etcd already has a BootstrapPlan, the argument stores is ignored.
 func (t *Term) Bootstrap(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID) (done bool, err error) {
 	p, err := t.Read(ctx)
 	if err != nil {
@@ -81,8 +81,8 @@ func (t *Term) Bootstrap(ctx context.Context, settings *pdpb.ClusterSettings, st
 	}
 }
 
-// plan takes the shard ids and writes the plan in one transaction, so no id is
-// lost and none is given twice.
+// plan reserves the shard IDs and writes the BootstrapPlan in one transaction, so that no ID is lost or given out
+// twice.
 func (t *Term) plan(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID) error {
 	if len(stores) == 0 {
 		return errors.New("no shards without stores")
@@ -166,7 +166,7 @@ func (plan BootstrapPlan) shards() []*metapb.Shard {
 	return all
 }
 
-// number is a counter or an id in etcd; zero if it is not there.
+// number is a counter or an ID as read from etcd. Its value is zero if the key does not exist.
 type number struct {
 	key      string
 	value    uint64

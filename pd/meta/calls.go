@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// callTarget is what an administrator's call has chosen to act on (R79).
+// callTarget records what an administrator's call acts on, so that a retry of the call acts on the same target (R79).
 type callTarget struct {
 	Call   uint64 `json:"call"`
 	Target uint64 `json:"target,omitempty"`
 }
 
-// ReadCallTarget returns what WriteCallTarget has stored for a call, in this term or an earlier one.
-// Call zero is one without an ID, for which nothing is stored.
+// ReadCallTarget returns what WriteCallTarget has stored for a call, in this term or an earlier term. The argument
+// call is the call's ID. It is zero for a call without an ID, and nothing is stored for such a call.
 func (t *Term) ReadCallTarget(ctx context.Context, call uint64) (target uint64, found bool, err error) {
 	if call == 0 {
 		return 0, false, nil
@@ -27,8 +27,8 @@ func (t *Term) ReadCallTarget(ctx context.Context, call uint64) (target uint64, 
 	return 0, false, nil
 }
 
-// WriteCallTarget stores the target of a call, and forgets the oldest beyond maxCallTargets. Only one
-// goroutine may call it.
+// WriteCallTarget stores what an administrator's call acts on. Only the newest maxCallTargets calls are kept. Only
+// one goroutine may use this method.
 func (t *Term) WriteCallTarget(ctx context.Context, call, target uint64) error {
 	if call == 0 {
 		return nil

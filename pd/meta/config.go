@@ -19,7 +19,7 @@ type SchedulerConfig struct {
 	Revision int64
 }
 
-// ReadSchedulerConfig returns the record, empty if it was never written.
+// ReadSchedulerConfig returns the scheduler config, which is empty if it was never written.
 func (t *Term) ReadSchedulerConfig(ctx context.Context) (SchedulerConfig, error) {
 	resp, err := t.etcd.Get(ctx, schedulerConfigKey)
 	if err != nil {
@@ -37,7 +37,7 @@ func (t *Term) ReadSchedulerConfig(ctx context.Context) (SchedulerConfig, error)
 		return s, fmt.Errorf("read the settings from etcd: %w", err)
 	}
 	if len(later.Kvs) > 0 {
-		err = decodeJSON(later.Kvs[0].Key, later.Kvs[0].Value, &s.Settings) // adds to the map
+		err = decodeJSON(later.Kvs[0].Key, later.Kvs[0].Value, &s.Settings) // adds to the settings decoded above
 	}
 	return s, err
 }
@@ -74,7 +74,7 @@ func configWrites(s *pdpb.SchedulerRecord) ([]clientv3.Op, error) {
 	return []clientv3.Op{clientv3.OpPut(schedulerConfigKey, record), clientv3.OpPut(laterSettingsKey, settings)}, err
 }
 
-// knownAtFirstLevel lists the settings of level 1. The list never changes.
+// knownAtFirstLevel reports whether a setting exists at feature level 1. The list never changes.
 func knownAtFirstLevel(setting string) bool {
 	switch setting {
 	case "placement.replicas", "placement.labels", "placement.isolation", "placement.disk-stop", "placement.store-replicas",

@@ -9,10 +9,12 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// durabilityKey holds the plan of the last change of the durability. It exists from level.Durability on.
+// durabilityKey holds the plan of the last change of the durability settings. The key exists only at feature level
+// level.Durability or higher.
 const durabilityKey = root + "durability"
 
-// DurabilityPlan is the recorded plan, nil if there is none, and the revision of etcd that last changed it.
+// DurabilityPlan holds the plan that etcd stores, and the etcd revision of its last change. The field Plan is nil if
+// no plan is stored.
 type DurabilityPlan struct {
 	Plan     *metapb.DurabilityPlan
 	Revision int64
@@ -44,7 +46,8 @@ func (t *Term) WriteDurability(ctx context.Context, read DurabilityPlan, next *m
 	return DurabilityPlan{next, revision}, nil
 }
 
-// durability returns the target of the image's plan, or else the durability at the cluster's creation.
+// durability returns the durability that this copy of the records specifies. That is the target of the durability
+// plan or, without a plan, the durability with which the cluster was created.
 func (m Image) durability(c Cluster) (*metapb.Durability, error) {
 	plan := metapb.FirstPlan(c.Settings.GetDurability())
 	if m[durabilityKey] == nil {

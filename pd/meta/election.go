@@ -15,24 +15,25 @@ import (
 // Candidate is a driver that leads or would like to.
 type Candidate struct {
 	Name string `json:"name"`
-	// Addr is where it serves, host:port.
+	// Addr is the host:port at which the driver serves.
 	Addr string `json:"addr"`
-	// Newest is the highest feature level that it supports; zero means 1.
+	// Newest is the highest feature level that the driver supports. Zero means level 1.
 	Newest level.Level `json:"newest_level,omitempty"`
 	// KnowsStorageQuotas is false if the driver's release cannot read an access policy that has a storage quota.
 	KnowsStorageQuotas bool `json:"knows_storage_quotas,omitempty"`
-	// Flags are its flags that apply only to a new cluster.
+	// Flags holds those command-line flags of the driver that apply only to a new cluster.
 	Flags map[string]string `json:"flags,omitempty"`
 }
 
-// Election is the state of the election as etcd last told it.
+// Election is the state of the drivers' leader election, as last read from etcd.
 type Election struct {
-	// Leader is the zero Candidate if there is none.
+	// Leader is the leading driver, or the zero Candidate if no driver leads.
 	Leader Candidate
 	// All are the live drivers, the oldest candidacy first.
 	All []Candidate
 
-	// revision is the etcd revision at which this state was read. begun has the revision at which each candidacy began.
+	// revision is the etcd revision at which this state was read. The field begun has the revision at which each
+	// candidacy began.
 	revision int64
 	begun    []int64
 }
@@ -59,8 +60,8 @@ func (e Election) Addrs() []string {
 	return addrs
 }
 
-// Campaign waits until the candidate leads, and opens its term. Its lease expires ttl after
-// the last keepalive, so a dead leader is replaced after that time.
+// Campaign waits until the candidate leads, and returns its term. The argument ttl is how long the candidate's etcd
+// lease lasts after the last keepalive. A dead leader is replaced after that time.
 func Campaign(ctx context.Context, etcd *clientv3.Client, self Candidate, ttl time.Duration) (*Term, error) {
 	if err := removePredecessors(ctx, etcd, self); err != nil {
 		return nil, err
@@ -72,7 +73,8 @@ func Campaign(ctx context.Context, etcd *clientv3.Client, self Candidate, ttl ti
 	if err != nil {
 		return nil, fmt.Errorf("get a lease from etcd: %w", err)
 	}
-	// The session uses the client's context, so that it can be revoked after ctx ends.
+	// The session uses the etcd client's context instead of ctx, so that its lease can still be revoked after ctx
+	// ends.
 	session, err := concurrency.NewSession(etcd, concurrency.WithLease(lease.ID), concurrency.WithTTL(int(lease.TTL)))
 	if err != nil {
 		return nil, fmt.Errorf("keep a lease in etcd: %w", err)
@@ -126,7 +128,7 @@ func removePredecessors(ctx context.Context, etcd *clientv3.Client, self Candida
 	return nil
 }
 
-// revoke releases a lease. On failure the next leader waits for it to expire.
+// revoke releases an etcd lease. If that fails, the next leader has to wait until the lease expires.
 func revoke(etcd *clientv3.Client, lease clientv3.LeaseID) {
 	const timeout = time.Second
 	ctx, cancel := context.WithTimeout(etcd.Ctx(), timeout)
@@ -134,8 +136,8 @@ func revoke(etcd *clientv3.Client, lease clientv3.LeaseID) {
 	_, _ = etcd.Revoke(ctx, lease)
 }
 
-// Follow publishes the election now and at each change until ctx ends or the
-// watch breaks.
+// Follow passes the state of the election to the callback, at once and after each change. It returns when ctx ends or
+// the watch breaks.
 func Follow(ctx context.Context, etcd *clientv3.Client, publish func(Election)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -182,7 +184,7 @@ func decodeElection(resp *clientv3.GetResponse) (Election, error) {
 	return e, nil
 }
 
-// waitForChange returns at the first event of the election from revision on.
+// waitForChange waits for the first change of the election's keys at or after the given etcd revision.
 func waitForChange(ctx context.Context, etcd *clientv3.Client, revision int64) error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel()
@@ -194,7 +196,7 @@ func waitForChange(ctx context.Context, etcd *clientv3.Client, revision int64) e
 		return fmt.Errorf("watch the election in etcd: the watch ended")
 	}
 	if resp.CompactRevision != 0 {
-		return nil // read again
+		return nil // the revision was compacted away, so the caller must read the election again
 	}
 	if err := resp.Err(); err != nil {
 		return fmt.Errorf("watch the election in etcd: %w", err)

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Formed is a shard and the formation of its next generation.
+// Formed pairs a shard's current record with the description of its next generation.
 type Formed struct {
 	Shard     Shard
 	Formation *metapb.Formation
@@ -51,7 +51,8 @@ func (f Formed) apply() *metapb.Shard {
 	checkMembers(f.Formation)
 	s := proto.CloneOf(f.Shard.Shard)
 	s.Generation, s.Formation = f.Formation.Generation, f.Formation
-	s.Stores = nil // a store that is left out never had data of the shard
+	// A store that is not a member of the new generation never had data of the shard, and need not stay listed.
+	s.Stores = nil
 	for _, m := range f.Formation.Members {
 		s.Stores = append(s.Stores, m.Store)
 	}

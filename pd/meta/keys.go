@@ -12,9 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// Format is the newest version of the records below. The version in use is the
-// cluster's feature level. It is stored under formatKey, and a driver does not
-// campaign if it finds a newer one (L8).
+// Format is the newest format version of the records in etcd. The version in use equals the cluster's feature level,
+// and is stored under formatKey. A driver does not campaign if the stored version is newer than Format (L8).
 const Format = uint32(level.Newest)
 
 // The layout in etcd. Values are JSON, so that they are readable with etcdctl.
@@ -25,41 +24,42 @@ const (
 	bootstrapKey = root + "founding"
 	lastStoreKey = root + "ids/store" // the highest store id ever given
 	lastShardKey = root + "ids/shard" // the highest shard id ever given
-	// the highest reserved operation number
+	// lastOperationKey holds the highest reserved operation number.
 	lastOperationKey = root + "ids/operator"
 	storePrefix      = root + "stores/"
 	shardPrefix      = root + "shards/"
-	// placement settings, pauses and admin requests
+	// schedulerConfigKey holds the placement settings, the paused schedulers and the requests of administrators.
 	schedulerConfigKey = root + "steering"
-	// settings that releases of level 1 do not have
+	// laterSettingsKey holds the settings that were added after feature level 1.
 	laterSettingsKey = root + "settings"
-	// users, roles and quotas
+	// accessKey holds the users, roles and quotas.
 	accessKey = root + "access"
-	// the store that may stop
+	// stopGrantKey holds the latest permission for a store to stop.
 	stopGrantKey = root + "stop-grant"
-	// routers that have not announced their stop
+	// routersKey lists the routers that have not announced that they stop.
 	routersKey = root + "routers"
-	// how many placement drivers there should be
+	// driversKey holds the expected number of placement drivers.
 	driversKey = root + "drivers"
-	// directory id -> store id
+	// directoryPrefix is followed by the ID of a data directory. The value is the ID of that directory's store.
 	directoryPrefix = root + "directories/"
-	// the offset that is added to term numbers after the records were rebuilt from the stores
+	// termBaseKey holds the offset that is added to term numbers after the records were rebuilt from the stores.
 	termBaseKey = root + "ids/term"
-	// The state of a rebuild (rebuild.go), which stores do not copy.
+	// These keys hold the state of a rebuild of the records (rebuild.go). They are not copied to the stores.
 	rebuildPrefix = root + "rebuild/"
 	outdatedKey   = rebuildPrefix + "outdated"
 	stagedKey     = rebuildPrefix + "staged"
 	stagedPrefix  = rebuildPrefix + "records"
-	// The election's keys, one per candidate, under the candidate's lease.
+	// electionPrefix begins the keys of the leader election. Each candidate has one key, which is attached to its
+	// lease.
 	electionPrefix = root + "election"
 	// These hold the last terms (rebuild_history.go), and how far the stores have synced (witness.go). They begin
 	// with electionPrefix because no release copies such keys to the stores. The election ignores them, because a
 	// candidate's key has a slash after the prefix.
 	historyKey = electionPrefix + "-history"
 	syncedKey  = electionPrefix + "-witness"
-	// This holds the targets of the last administrative calls. It is not copied to the stores either.
+	// callsKey holds what the latest administrative calls have acted on. It is not copied to the stores.
 	callsKey = electionPrefix + "-calls"
-	// the last change of the drivers' addresses
+	// relocationKey records the last change of the drivers' addresses.
 	relocationKey = root + "relocation"
 )
 
@@ -69,7 +69,7 @@ func shardKey(id ident.ShardID) string { return fmt.Sprintf("%s%020d", shardPref
 
 func directoryKey(id string) string { return directoryPrefix + id }
 
-// parseNumber reads a counter or an id. What is not there counts as zero.
+// parseNumber parses a counter or an ID. An empty value counts as zero.
 func parseNumber(value []byte) (uint64, error) {
 	if len(value) == 0 {
 		return 0, nil

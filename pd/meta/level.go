@@ -9,8 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Level returns the cluster's feature level. It fails if this release does not
-// support it.
+// Level returns the cluster's feature level. It fails if this release does not support that level.
 func (t *Term) Level(ctx context.Context) (level.Level, error) { return readLevel(ctx, t.etcd) }
 
 func readLevel(ctx context.Context, etcd *clientv3.Client) (level.Level, error) {
@@ -32,8 +31,8 @@ func (t *Term) RaiseLevel(ctx context.Context, to level.Level) error {
 	return err
 }
 
-// checkLevel refuses a store that is too old for the cluster's feature level (L10). It reads that level from etcd
-// each time, because a write that raised it may have taken effect despite an error.
+// checkLevel refuses a store that is too old for the cluster's feature level (L10). The level is read from etcd each
+// time, because a write that raises the level may take effect despite an error.
 func (t *Term) checkLevel(ctx context.Context, req *pdpb.RegisterRequest) error {
 	required, err := t.Level(ctx)
 	if err != nil {

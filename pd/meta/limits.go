@@ -4,28 +4,29 @@ import "time"
 
 // For access.go.
 const (
-	// maxAccessBytes keeps the record below etcd's limit of 1.5 MiB.
+	// maxAccessBytes keeps the stored access policy below etcd's limit of 1.5 MiB per request.
 	maxAccessBytes = 1 << 20
 )
 
 // For moving.go.
 const (
-	// maxShardStores bounds a shard's allowed stores, above any real need. It stops a planner that
-	// adds stores and never drops one.
+	// maxShardStores bounds the stores that a shard's record may list. No real cluster needs so many. The limit stops
+	// a faulty planner that keeps adding stores without dropping any.
 	maxShardStores = 32
 )
 
 // For rebuild_history.go.
 const (
-	// maxHistory bounds the terms that etcd remembers. If a store's copy of the records is from an older term, only
-	// its version can be checked.
+	// maxHistory bounds the past terms that etcd remembers. If a store's copy of the records is from a term that is
+	// no longer remembered, only the copy's version can be checked.
 	maxHistory = 256
 )
 
 // For rebuild_image.go.
 const (
-	// skippedIDs is how many store and shard IDs a rebuild skips, because the lost drivers may have given out some
-	// after the newest copy. Far fewer are given out within one heartbeat.
+	// skippedIDs is how many store and shard IDs are skipped when the records are rebuilt from the stores' copies.
+	// The lost drivers may have given out IDs that even the newest copy does not show. Far fewer IDs than this are
+	// given out within one heartbeat.
 	skippedIDs = 100
 )
 
@@ -38,19 +39,19 @@ const (
 
 // For term.go.
 const (
-	// maxOps is etcd's bound on the operations of a transaction (--max-txn-ops),
-	// which counts comparisons and writes apart.
+	// maxOps is etcd's limit on the operations of a transaction (--max-txn-ops). It applies to comparisons and to
+	// writes separately.
 	maxOps = 128
 	// chunk is how many records one transaction writes at most. Even with the check of the term and one further
 	// record, such a transaction stays well below maxOps, and below 1.5 MiB.
 	chunk = 64
-	// writeTimeout bounds one transaction. A term whose writes take longer is
-	// better ended than continued.
+	// writeTimeout bounds one etcd transaction. A driver whose writes take longer had better stop leading.
 	writeTimeout = 5 * time.Second
 )
 
 // For calls.go.
 const (
-	// maxCallTargets bounds the calls whose targets etcd remembers. A retry is recognized only within that many later calls.
+	// maxCallTargets is how many administrative calls etcd remembers, each with what it acted on. The retry of an
+	// older call is not recognized as a retry.
 	maxCallTargets = 64
 )

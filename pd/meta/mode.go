@@ -12,7 +12,7 @@ type Mode struct {
 	Epoch uint64 `json:"epoch"`
 }
 
-// ReadMode returns zero if no router has reported a mode.
+// ReadMode returns the stored cluster mode, or the zero Mode if no router has reported a mode.
 func (t *Term) ReadMode(ctx context.Context) (m Mode, err error) {
 	err = t.readJSON(ctx, modeKey, &m)
 	return m, err

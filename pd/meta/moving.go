@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/process/invariant"
 )
 
-// AddStore allows a store to host a voter of a shard. It must precede any instruction that
-// adds the replica (R23). It is idempotent.
+// AddStore adds a store to a shard's record, which allows the store to host a voter. It must be called before any
+// instruction adds a replica on that store (R23). It is idempotent.
 func (t *Term) AddStore(ctx context.Context, s Shard, store ident.StoreID) (Shard, error) {
 	switch {
 	case slices.Contains(s.Stores, uint64(store)):

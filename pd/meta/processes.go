@@ -12,7 +12,7 @@ import (
 
 // These records need no feature level: a driver that does not know their keys never reads them.
 
-// StopGrant allows one boot of one store to stop.
+// StopGrant is the permission for one store to stop. It is valid only during the recorded boot of that store.
 type StopGrant struct {
 	Store ident.StoreID `json:"store"`
 	Boot  uint64        `json:"boot"`
@@ -25,13 +25,14 @@ type Router struct {
 	Instance string `json:"instance"`
 }
 
-// ReadStopGrant returns the latest grant, which may have ended; zero if there is none.
+// ReadStopGrant returns the latest permission for a store to stop, which may have expired. The result is zero if
+// there is none.
 func (t *Term) ReadStopGrant(ctx context.Context) (g StopGrant, err error) {
 	err = t.readJSON(ctx, stopGrantKey, &g)
 	return g, err
 }
 
-// WriteStopGrant replaces the grant.
+// WriteStopGrant replaces the stored permission for a store to stop.
 func (t *Term) WriteStopGrant(ctx context.Context, g StopGrant) error {
 	return t.writeJSON(ctx, stopGrantKey, g)
 }
@@ -42,7 +43,7 @@ func (t *Term) ReadRouters(ctx context.Context) (all []Router, err error) {
 	return all, err
 }
 
-// WriteRouters replaces the routers.
+// WriteRouters replaces the stored list of routers.
 func (t *Term) WriteRouters(ctx context.Context, all []Router) error {
 	return t.writeJSON(ctx, routersKey, all)
 }
@@ -53,12 +54,12 @@ func (t *Term) ReadDriverCount(ctx context.Context) (n int, err error) {
 	return n, err
 }
 
-// WriteDriverCount replaces the number.
+// WriteDriverCount stores how many placement drivers there should be.
 func (t *Term) WriteDriverCount(ctx context.Context, n int) error {
 	return t.writeJSON(ctx, driversKey, n)
 }
 
-// readJSON leaves v unchanged if the key does not exist.
+// readJSON decodes a key's value into the argument v, which stays unchanged if the key does not exist.
 func (t *Term) readJSON(ctx context.Context, key string, v any) error {
 	resp, err := t.etcd.Get(ctx, key)
 	if err != nil {

@@ -8,14 +8,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A rebuild replaces all records, which are too many for one transaction (R51):
+// A rebuild replaces all records. They are too many for one transaction, so it takes three steps (R51):
 //
-//  1. Stage writes them under stagedPrefix, and then stagedKey. That write is the commit point.
+//  1. Stage writes the new records under stagedPrefix, and then writes stagedKey, which is the commit point.
 //  2. The term ends.
-//  3. A term that finds stagedKey installs the records before it reads any, and then drops the stage.
+//  3. The next leader finds stagedKey, installs the new records before it reads any, and deletes the staged keys.
 //
-// After a crash the drivers therefore have the former records or the new ones, and never serve a
-// part, such as routes without users.
+// After a crash the drivers therefore have either all former records or all new records. They never serve a part,
+// such as routes without users.
 
 // Stage writes a full set of records, which the next term installs in place of the current ones. The caller must end
 // this term, even after an error.
@@ -30,8 +30,8 @@ func (t *Term) Stage(ctx context.Context, image Image) error {
 	return t.commitInChunks(ctx, append(writes, clientv3.OpPut(stagedKey, "1")))
 }
 
-// Prepare completes a staged rebuild, and reads the offset for Number. It must be called before any other use of
-// the term.
+// Prepare installs the records that Stage has left, if any, and reads the offset that is added to term numbers. It
+// must be called before any other use of the term.
 func (t *Term) Prepare(ctx context.Context) error {
 	staged, err := t.readNumber(ctx, stagedKey)
 	if err != nil {
@@ -74,7 +74,8 @@ func (t *Term) deletePrefix(ctx context.Context, prefix string) error {
 	return err
 }
 
-// commitInChunks writes in order. Only the access policy is large, and it fits into a chunk with others.
+// commitInChunks commits the writes in order, in several transactions. It need not count bytes: only the access
+// policy is large, and even that fits into one transaction together with other records.
 func (t *Term) commitInChunks(ctx context.Context, writes []clientv3.Op) error {
 	for part := range slices.Chunk(writes, chunk) {
 		if _, err := t.commit(ctx, nil, part); err != nil {
@@ -90,7 +91,7 @@ func (t *Term) Rebuilt() bool { return t.base != 0 }
 // MarkOutdated records that a store has newer records than etcd. Only a rebuild removes the mark.
 func (t *Term) MarkOutdated(ctx context.Context) error { return t.writeJSON(ctx, outdatedKey, true) }
 
-// Outdated reports whether a term has called MarkOutdated.
+// Outdated reports whether MarkOutdated was called, in this term or an earlier term.
 func (t *Term) Outdated(ctx context.Context) (outdated bool, err error) {
 	err = t.readJSON(ctx, outdatedKey, &outdated)
 	return outdated, err

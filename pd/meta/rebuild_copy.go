@@ -14,11 +14,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Snapshot is all records as of one moment of a term, for the copies that stores keep (R51). It is
-// immutable. A record is never deleted, so an update lists only the changed ones.
+// Snapshot holds all of etcd's records at one moment, and is the source of the copies that stores keep (R51). It is
+// immutable. Records are never deleted, so an update of a copy only needs to list the changed records.
 type Snapshot struct {
 	term, nonce, base uint64
-	// revision is that of the last change of a record.
+	// revision is the etcd revision at which any record last changed.
 	revision int64
 	records  map[string]*mvccpb.KeyValue
 }
@@ -38,19 +38,21 @@ func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 	return update
 }
 
-// snapshotCache spares etcd a read for each heartbeat.
+// snapshotCache keeps the latest Snapshot, so that etcd need not be read for each heartbeat.
 type snapshotCache struct {
 	// changes counts the events that can make the cached snapshot stale. These are writes, and the reads that follow
 	// a write with an unknown outcome.
 	changes atomic.Uint64
 
-	// mu is held during the read, which all callers need anyway.
+	// mu is held during the read from etcd. That does no harm, because the blocked callers need the result of that
+	// read.
 	mu     sync.Mutex
 	latest *Snapshot
-	covers uint64 // the value of changes that the cached snapshot includes
+	covers uint64 // covers is the value that the field changes had just before the cached snapshot was read.
 }
 
-// Snapshot returns records that are at least as new as any that the term has returned before the call.
+// Snapshot returns all records. They are at least as new as any record that a method of this Term has returned
+// before.
 func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
@@ -95,10 +97,11 @@ func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error
 	return next, nil
 }
 
-// isRecord reports whether a key describes the cluster, and so belongs in the copies that stores keep. A key
-// that may be deleted must not be copied: the deletion would lower the version of the records below that of the
-// copies, and the next term would count as outdated. The state of verifications is also left out because it
-// changes with every round, and holds users' keys.
+// isRecord reports whether a key describes the cluster, and so belongs in the copies that stores keep.
+//
+// A key that may be deleted must not be copied. The version of the records derives from their highest revision, so a
+// deletion could lower it below the version of the copies. The next leader would then take etcd for outdated. The
+// state of verifications is also left out because it changes often, and holds users' keys.
 func isRecord(key string) bool {
 	under := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 	return under(root) && !under(electionPrefix) && !under(rebuildPrefix) && !under(verifyPrefix)

@@ -31,7 +31,7 @@ type Contents struct {
 	Shards     []*metapb.Shard
 }
 
-// Decode fails if this release could not lead with the records.
+// Decode parses the records. It fails if a driver of this release could not use them.
 func (m Image) Decode() (c Contents, err error) {
 	format, err := parseNumber(m[formatKey])
 	if err != nil {
@@ -100,8 +100,9 @@ func (m Image) put(key string, record proto.Message) error {
 	return err
 }
 
-// Rebuilt returns the image with the given records, and with terms above termBase. Its counters skip
-// the IDs that the lost drivers may have given out after the copy.
+// Rebuilt returns a copy of the image that has the given store and shard records. Future terms get numbers above the
+// argument termBase. The ID counters are advanced, to skip the IDs that the lost drivers may have given out after the
+// image was taken.
 func (m Image) Rebuilt(stores []*metapb.Store, shards []*metapb.Shard, termBase uint64) (Image, error) {
 	next := maps.Clone(m)
 	next[termBaseKey] = []byte(encodeNumber(termBase))

@@ -36,7 +36,7 @@ type Shard struct {
 type Records struct {
 	Stores    []Store
 	Shards    []Shard
-	Bootstrap *BootstrapPlan // nil until the first formation has been planned
+	Bootstrap *BootstrapPlan // nil until the initial shards have been planned
 }
 
 // StoresByRevision lists the stores in the order in which they last changed.
@@ -65,8 +65,8 @@ func (t *Term) Read(ctx context.Context) (Records, error) {
 	if err != nil {
 		return Records{}, err
 	}
-	// The other reads are as of the same revision. If an external etcd compacts it
-	// away meanwhile, they fail and the next term reads again.
+	// Read the other records at the same revision. If an external etcd compacts that revision away meanwhile, these
+	// reads fail, and are repeated in the next term.
 	revision := stores.Header.Revision
 	shards, err := t.readPrefix(ctx, shardPrefix, revision)
 	if err != nil {

@@ -20,7 +20,8 @@ import (
 type Relocation struct {
 	// Boots has each store's boot number at the time of the relocation.
 	Boots map[uint64]uint64 `json:"boots,omitempty"`
-	// BackupID, if not zero, identifies the cluster in backups. FormerBackupID is its value before this relocation.
+	// BackupID, if not zero, identifies the cluster in backups. The field FormerBackupID is the ID that was used
+	// before this relocation.
 	BackupID       ident.ClusterID `json:"backup_id,omitempty"`
 	FormerBackupID ident.ClusterID `json:"former_backup_id,omitempty"`
 }
@@ -32,7 +33,8 @@ func (r Relocation) Doubts(s *metapb.Store) bool {
 	return listed && boot == s.GetBoot()
 }
 
-// Confirmed returns the stores whose addresses may be given out. It modifies its argument.
+// Confirmed drops the stores that have not registered since the relocation, because their recorded addresses must not
+// be given out. It modifies its argument.
 func (r Relocation) Confirmed(stores []*metapb.Store) []*metapb.Store {
 	return slices.DeleteFunc(stores, r.Doubts)
 }
@@ -48,7 +50,7 @@ func (t *Term) CancelRelocation(ctx context.Context, r Relocation) error {
 	return t.writeJSON(ctx, relocationKey, Relocation{BackupID: r.FormerBackupID})
 }
 
-// Relocate records a relocation of an etcd that has kept its data.
+// Relocate records that the drivers run at new addresses. It is for an etcd that has kept its data through the move.
 func (t *Term) Relocate(ctx context.Context) error {
 	snapshot, err := t.Snapshot(ctx)
 	if err != nil {
@@ -72,8 +74,8 @@ func (t *Term) Relocate(ctx context.Context) error {
 // Processes that still run report again.
 func keysOfProcesses() []string { return []string{routersKey, backupsKey, driversKey, stopGrantKey} }
 
-// Import gives a new etcd the keys of the former one, and records a relocation. It follows Prepare, and does
-// nothing if etcd has a cluster.
+// Import writes the records of the former etcd to a new etcd, and records that the drivers have moved. It must be
+// called after Prepare. It does nothing if the new etcd already has a cluster.
 func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	if _, exists, err := ReadCluster(ctx, t.etcd); exists || err != nil {
 		return err
@@ -106,7 +108,7 @@ func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	return t.Prepare(ctx)
 }
 
-// Relocate records a relocation in the image.
+// Relocate records in the image that the drivers run at new addresses.
 func (m Image) Relocate() error {
 	var last Relocation
 	if value := m[relocationKey]; value != nil {
@@ -136,7 +138,7 @@ func (m Image) RestoreAs(c Cluster) error {
 
 func (m Image) putRelocation(r Relocation) error {
 	for _, key := range keysOfProcesses() {
-		m[key] = []byte("null") // a record is never deleted
+		m[key] = []byte("null") // overwrite instead of deleting, because records must never be deleted
 	}
 	return m.putJSON(relocationKey, r)
 }
@@ -147,8 +149,8 @@ func (m Image) putJSON(key string, v any) error {
 	return err
 }
 
-// DropCandidates ends all candidacies. In a copy of an etcd they name the drivers of the original, to which
-// callers would be sent until the leases expire.
+// DropCandidates deletes all keys of the leader election. In a clone of an etcd, these keys name the drivers of the
+// original cluster. Callers would be sent to those drivers until the leases expire.
 func DropCandidates(ctx context.Context, etcd *clientv3.Client) error {
 	if _, err := etcd.Delete(ctx, electionPrefix+"/", clientv3.WithPrefix()); err != nil {
 		return fmt.Errorf("remove the former candidates from etcd: %w", err)

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Resolved is a shard and its next record. Shard, seal and formation share one key, so a
-// decision based on a stale record changes nothing (R23).
+// Resolved pairs a shard's current record with its next record. One etcd key holds the whole record, including the
+// state of a recovery. A write that is based on any stale part of the record therefore fails (R23).
 type Resolved struct {
 	Shard Shard
 	Next  *metapb.Shard

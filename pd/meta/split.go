@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// ReserveShards takes n shard IDs above all that were ever given, and above floor (S5). It returns
-// the first. IDs that the caller then does not use are lost, which does no harm.
+// ReserveShards reserves n consecutive shard IDs, and returns the first. They are higher than all IDs given out so
+// far, and higher than the argument floor (S5). IDs that the caller does not use are lost, which does no harm.
 func (t *Term) ReserveShards(ctx context.Context, n int, floor ident.ShardID) (ident.ShardID, error) {
 	last, err := t.readNumber(ctx, lastShardKey)
 	if err != nil {
@@ -22,9 +22,9 @@ func (t *Term) ReserveShards(ctx context.Context, n int, floor ident.ShardID) (i
 	return ident.ShardID(highest + 1), err
 }
 
-// Split writes one step of a split: the parent's next record and those of its children, or none of
-// them (S4). A child without a present record must not exist yet. Split returns the new records,
-// the parent's first.
+// Split writes one step of a split: the next records of the parent and of its children, in one transaction (S4). If
+// no current record is given for a child, etcd must not have that child yet. Split returns the new records, the
+// parent's first.
 func (t *Term) Split(ctx context.Context, parent Resolved, children []Resolved) ([]Shard, error) {
 	conditions, writes, err := replace([]Resolved{parent})
 	if err != nil {
@@ -51,8 +51,8 @@ func checkChild(parent, child *metapb.Shard) {
 	}
 }
 
-// overrulesSplit reports whether the next record recovers a parent whose split was ready. It then
-// skips the children's generation and range version (S18).
+// overrulesSplit reports whether the next record recovers a shard whose split was in the state READY. Such a record
+// skips the generation and the range version that were meant for the children (S18).
 func (r *Resolved) overrulesSplit() bool {
 	return r.Shard.GetSplit().GetState() == metapb.SplitState_SPLIT_STATE_READY && r.Next.Generation != r.Shard.Generation
 }

@@ -25,8 +25,8 @@ func (r Refusal) Error() string { return string(r) }
 
 func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(format, args...)) }
 
-// Admit registers a store, or checks a registered one, and returns its record.
-// The same directory gets the same store id however often it asks.
+// Admit registers a new store, or checks the identity of a registered store, and returns the store's record. Repeated
+// requests for the same data directory get the same store ID.
 func (t *Term) Admit(ctx context.Context, cluster ident.ClusterID, req *pdpb.RegisterRequest) (Store, error) {
 	if err := checkRequest(cluster, req); err != nil {
 		return Store{}, err
@@ -60,7 +60,7 @@ func checkRequest(cluster ident.ClusterID, req *pdpb.RegisterRequest) error {
 	return nil
 }
 
-// known is what etcd holds on a store that registers. Either is nil if absent.
+// known holds the records that match a store's request to register. Each field is nil if etcd has no such record.
 type known struct {
 	byDirectory *Store // the store that is registered with the request's directory
 	claimed     *Store // the store with the ID that the request claims
@@ -135,8 +135,8 @@ func (k known) check(req *pdpb.RegisterRequest) error {
 	return nil
 }
 
-// addStore takes the next id and writes the store in one transaction, so that
-// no id is given twice and none is lost with a response.
+// addStore reserves the next store ID and writes the store's record in one transaction. Thus no ID is given out
+// twice, and a lost response wastes no ID.
 func (t *Term) addStore(ctx context.Context, req *pdpb.RegisterRequest) (Store, error) {
 	last, err := t.readNumber(ctx, lastStoreKey)
 	if err != nil {
@@ -181,7 +181,8 @@ func (t *Term) writeStore(ctx context.Context, s *metapb.Store, conditions []cli
 	return Store{s, revision}, err
 }
 
-// described fills in what a store says of itself at each start.
+// described copies the addresses, boot and labels from a store's request to register into its record, and returns the
+// record.
 func described(s *metapb.Store, req *pdpb.RegisterRequest) *metapb.Store {
 	s.Addr, s.MetricsAddr = req.Addr, req.MetricsAddr
 	s.Boot, s.Nonce = req.Boot, req.Nonce

@@ -21,18 +21,20 @@ var (
 	ErrConflict = errors.New("the record changed since it was read")
 )
 
-// Term is one leadership. All its writes fail once it is over.
+// Term is one period in which this driver leads. All writes through a Term fail once that period is over.
 type Term struct {
 	etcd    *clientv3.Client
 	session *concurrency.Session
 
-	// key is the term's election key, and revision the etcd revision that created it. The key exists exactly as long
-	// as the term lasts.
+	// key is the term's election key, which exists exactly as long as the term lasts. The field revision is the etcd
+	// revision that created the key.
 	key      string
 	revision int64
-	// base is added to the revision, so that the term's number exceeds those of an etcd that was lost. Prepare reads it.
+	// base is added to the field revision to give the term's number. After a rebuild, this offset keeps term numbers
+	// above all that the lost etcd has used. Prepare reads it.
 	base uint64
-	// nonce distinguishes this term from one with the same number on a copy of this etcd. ExtendHistory draws it at random.
+	// nonce distinguishes this term from a term with the same number in a copy of this etcd. ExtendHistory sets it to
+	// a random value.
 	nonce     uint64
 	snapshots snapshotCache
 }
@@ -52,7 +54,7 @@ func (t *Term) Resign() {
 	revoke(t.etcd, t.session.Lease())
 }
 
-// Confirm returns nil if the term lasted until the call, by a linearizable read.
+// Confirm checks with a linearizable read that this driver still leads, and returns nil if so.
 func (t *Term) Confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
@@ -66,9 +68,8 @@ func (t *Term) Confirm(ctx context.Context) error {
 	return nil
 }
 
-// commit writes if the term still lasts and all conditions hold. It returns
-// the revision of the write. Errors other than ErrDeposed and ErrConflict leave
-// open whether it happened.
+// commit applies the writes if the term still lasts and all conditions hold, and returns their revision. After an
+// error other than ErrDeposed or ErrConflict, it is unknown whether the writes took effect.
 func (t *Term) commit(ctx context.Context, conditions []clientv3.Cmp, writes []clientv3.Op) (int64, error) {
 	invariant.True(len(conditions) < maxOps && len(writes) <= maxOps,
 		"a transaction of %d conditions and %d writes exceeds etcd's %d", len(conditions), len(writes), maxOps)
@@ -97,8 +98,8 @@ func (t *Term) commit(ctx context.Context, conditions []clientv3.Cmp, writes []c
 	return 0, ErrConflict
 }
 
-// unchanged is the condition that a key still is at the revision at which it
-// was read; zero means that it does not exist.
+// unchanged returns the condition that a key was last modified at the given revision. Revision zero means that the
+// key must not exist.
 func unchanged(key string, revision int64) clientv3.Cmp {
 	return clientv3.Compare(clientv3.ModRevision(key), "=", revision)
 }

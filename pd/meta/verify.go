@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// verifyPrefix is followed by a shard's ID.
+	// verifyPrefix begins the keys that hold the state of each shard's verification. The shard's ID follows it.
 	verifyPrefix = root + "verify/"
-	// MaxVerifyWrites bounds the records of one WriteVerifications, which may each hold a key of a user.
+	// MaxVerifyWrites bounds the records in one call of WriteVerifications. Each record may contain a user's key.
 	MaxVerifyWrites = 32
 )
 
@@ -35,7 +35,7 @@ func (t *Term) ReadVerifications(ctx context.Context) (map[ident.ShardID]*pdpb.V
 	return records, nil
 }
 
-// WriteVerifications replaces records, and deletes those that are nil.
+// WriteVerifications stores the verification state of the given shards. A nil record deletes that shard's state.
 func (t *Term) WriteVerifications(ctx context.Context, records map[ident.ShardID]*pdpb.VerifyRecord) error {
 	var writes []clientv3.Op
 	for id, record := range records {

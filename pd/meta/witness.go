@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Synced is what a boot of a store has reported as synced (R1). It is stored apart from the store's record, because
-// each change of that record is sent to all stores and routers.
+// Synced is the sequence number up to which a store has reported its data as synced during one boot (R1). It is
+// stored apart from the store's record, because each change of that record is sent to all stores and routers.
 type Synced struct {
 	Store    ident.StoreID `json:"store"`
 	Boot     uint64        `json:"boot"`
@@ -20,7 +20,7 @@ func (t *Term) ReadSynced(ctx context.Context) (all []Synced, err error) {
 	return all, err
 }
 
-// WriteSynced replaces the reports of all stores.
+// WriteSynced replaces the list of how far each store has synced.
 func (t *Term) WriteSynced(ctx context.Context, all []Synced) error {
 	return t.writeJSON(ctx, syncedKey, all)
 }

@@ -13,9 +13,9 @@ import (
 
 // Controller keeps the operations of one term, at most one per shard.
 type Controller struct {
-	last    uint64 // the highest number given
+	last    uint64 // the highest operation number assigned so far
 	running map[ident.ShardID]*Operation
-	history []Record // the oldest first
+	history []Record // the operations that have ended, the oldest first
 	misses  map[ident.StoreID]misses
 }
 
@@ -24,7 +24,7 @@ func NewController() *Controller {
 	return &Controller{running: make(map[ident.ShardID]*Operation), misses: make(map[ident.StoreID]misses)}
 }
 
-// Take starts an operation. It fails if the shard already has one.
+// Take starts an operation. It fails if another operation is running on the same shard.
 func (c *Controller) Take(op *Operation, now time.Time) error {
 	if other := c.running[op.Shard]; other != nil {
 		return fmt.Errorf("operation %d of %s is running for shard %v: %s; wait for it or cancel it",
@@ -44,17 +44,17 @@ func (c *Controller) NextNumber() uint64 {
 	return c.last
 }
 
-// Last is the highest number given.
+// Last returns the highest operation number assigned so far.
 func (c *Controller) Last() uint64 { return c.last }
 
-// CountFrom continues the numbering of an earlier term.
+// CountFrom makes the numbering of operations continue after the given number.
 func (c *Controller) CountFrom(last uint64) { c.last = last }
 
-// On is the operation of a shard, nil if it has none.
+// On returns the operation that is running on a shard, or nil.
 func (c *Controller) On(shard ident.ShardID) *Operation { return c.running[shard] }
 
-// ByNonce is the operation that a request has begun, even if it has ended since;
-// nil if there is none.
+// ByNonce returns the operation that was started by the admin request with this nonce, even if the operation has
+// ended. It returns nil if there is none.
 func (c *Controller) ByNonce(nonce uint64) *Operation {
 	for _, op := range c.running {
 		if op.Nonce == nonce {
@@ -69,7 +69,7 @@ func (c *Controller) ByNonce(nonce uint64) *Operation {
 	return nil
 }
 
-// Running lists what is in progress, the oldest first.
+// Running lists the operations in progress, the oldest first.
 func (c *Controller) Running() []*Operation {
 	all := make([]*Operation, 0, len(c.running))
 	for _, op := range c.running {
@@ -79,7 +79,7 @@ func (c *Controller) Running() []*Operation {
 	return all
 }
 
-// History lists what ended, the latest first.
+// History lists the operations that have ended, the latest first.
 func (c *Controller) History() []Record {
 	all := slices.Clone(c.history)
 	slices.Reverse(all)
@@ -102,7 +102,8 @@ func (c *Controller) Cancelled(number uint64, why string) bool {
 	return slices.ContainsFunc(c.history, func(r Record) bool { return r.Number == number && r.Outcome == Cancelled && r.Reason == why })
 }
 
-// Book adds the effects of running operations to the ledger, and marks the stores to which earlier transfers timed out.
+// Book adds the effects of running operations to the load that the plan context counts for each store. It also marks
+// the stores to which earlier transfers timed out.
 func (c *Controller) Book(pc *placement.PlanContext) {
 	c.bookMisses(pc)
 	for _, op := range c.running {
@@ -112,8 +113,8 @@ func (c *Controller) Book(pc *placement.PlanContext) {
 	}
 }
 
-// Advance ends operations that are done, impossible or timed out. It returns the next actions
-// of the others, and the ended ones.
+// Advance ends the operations that are done, impossible or timed out. It returns the next actions of the operations
+// that still run, and the records of the operations that it has ended.
 func (c *Controller) Advance(snap *cluster.Snapshot) (acts []*Act, ended []Record) {
 	for _, op := range c.Running() {
 		sh := snap.Shard(op.Shard)
@@ -186,7 +187,8 @@ func (op *Operation) overdue(sh *cluster.ShardInfo, now time.Time) string {
 	return ""
 }
 
-// totalTimeout bounds an operation whose steps keep being undone.
+// totalTimeout returns the time limit of the whole operation. This limit ends an operation whose steps keep being
+// undone, so that no single step times out.
 func (op *Operation) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 	for _, s := range op.Steps {
 		sum += s.Timeout(sh)
@@ -208,7 +210,8 @@ func (op *Operation) lostMember(snap *cluster.Snapshot) string {
 	return ""
 }
 
-// lostTarget says which target store is gone or draining.
+// lostTarget returns a reason to give up if a store that is to receive a replica is gone or draining. Otherwise it
+// returns "".
 func (op *Operation) lostTarget(snap *cluster.Snapshot, sh *cluster.ShardInfo) string {
 	for _, step := range op.Steps {
 		add, ok := step.(AddLearner)
@@ -225,7 +228,8 @@ func (op *Operation) lostTarget(snap *cluster.Snapshot, sh *cluster.ShardInfo) s
 	return ""
 }
 
-// act returns the action of the current step, none while no leader reports.
+// act returns the next action of the current step. It returns nil if the step must wait, for example because the
+// shard has no known leader.
 func (op *Operation) act(snap *cluster.Snapshot, sh *cluster.ShardInfo) *Act {
 	step := op.Steps[op.at]
 	if sh.Leader == 0 {

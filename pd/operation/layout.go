@@ -12,11 +12,11 @@ import (
 // Layout lists the stores of a shard's replicas. Each list is sorted.
 type Layout struct {
 	Voters, Learners []ident.StoreID
-	// Leader is one of the voters. In a target layout zero means any.
+	// Leader is the store of the leading voter. In a target layout, zero means that any voter may lead.
 	Leader ident.StoreID
 }
 
-// Of is the layout that a shard has.
+// Of returns the current layout of a shard.
 func Of(sh *cluster.ShardInfo) Layout {
 	l := Layout{Leader: sh.Leader.Store()}
 	for i := range sh.Peers {
@@ -41,7 +41,7 @@ func (l Layout) With(voter ident.StoreID) Layout {
 	return next
 }
 
-// Without is the layout without a store. It has no leader if the store led.
+// Without returns the layout without the given store. If that store was the leader, the result has no leader.
 func (l Layout) Without(store ident.StoreID) Layout {
 	next := Layout{Voters: without(l.Voters, store), Learners: without(l.Learners, store), Leader: l.Leader}
 	if l.Leader == store {
@@ -50,7 +50,7 @@ func (l Layout) Without(store ident.StoreID) Layout {
 	return next
 }
 
-// LedBy is the layout under another leader.
+// LedBy returns the layout with the given store as its leader.
 func (l Layout) LedBy(leader ident.StoreID) Layout {
 	l.Leader = leader
 	return l
@@ -61,8 +61,7 @@ func (l Layout) Has(store ident.StoreID) bool {
 	return slices.Contains(l.Voters, store) || slices.Contains(l.Learners, store)
 }
 
-// String writes the form users see: "1 2 3*", the leader starred, learners in
-// brackets.
+// String formats the layout for users, as in "1 2 3* (4)". A star marks the leader, and parentheses mark a learner.
 func (l Layout) String() string {
 	var words []string
 	for _, v := range l.Voters {
@@ -88,7 +87,7 @@ func without(stores []ident.StoreID, store ident.StoreID) []ident.StoreID {
 	return rest
 }
 
-// minus lists what is in a and not in b.
+// minus returns the stores of the first list that are not in the second list.
 func minus(a, b []ident.StoreID) []ident.StoreID {
 	var rest []ident.StoreID
 	for _, s := range a {

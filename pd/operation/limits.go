@@ -4,7 +4,7 @@ import "time"
 
 // For controller.go.
 const (
-	// historySize bounds what is remembered of operations that ended.
+	// historySize is how many ended operations the controller remembers.
 	historySize = 1000
 )
 
@@ -18,7 +18,7 @@ const (
 
 // For step.go.
 const (
-	// slowestBytes is the lowest expected snapshot rate, per second.
+	// slowestBytes is the lowest expected rate of a snapshot transfer, in bytes per second.
 	slowestBytes    = 1 << 20
 	addTimeout      = 2 * time.Minute
 	changeTimeout   = time.Minute

@@ -18,15 +18,16 @@ type misses struct {
 	last time.Time
 }
 
-// pause is how long the store is left alone after the last miss.
+// pause returns how long the store is avoided after the last transfer that timed out.
 func (m misses) pause() time.Duration { return min(firstPause<<min(m.row-1, 10), longestPause) }
 
-// updateMisses records the outcome of an operation.
+// updateMisses counts a timeout against the store that was to receive a replica or the leadership. After a successful
+// operation, it resets the counts of the receiving stores.
 func (c *Controller) updateMisses(op *Operation, timedOut bool, now time.Time) {
 	if timedOut {
 		if to := target(op.Steps[op.at]); to != 0 {
 			m := c.misses[to]
-			if !op.Began.Before(m.last) { // concurrent transfers count as one miss
+			if !op.Began.Before(m.last) { // timeouts of concurrent transfers count only once
 				m.row++
 			}
 			c.misses[to] = misses{m.row, now}
@@ -38,7 +39,7 @@ func (c *Controller) updateMisses(op *Operation, timedOut bool, now time.Time) {
 	}
 }
 
-// target returns the receiving store of a step, or zero.
+// target returns the store to which a step gives a replica or the leadership, or zero.
 func target(s Step) ident.StoreID {
 	switch s := s.(type) {
 	case AddLearner:

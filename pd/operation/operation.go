@@ -12,13 +12,13 @@ import (
 
 // Operation changes one shard from one layout to another.
 type Operation struct {
-	// Number is assigned at the start. Numbers grow within a term.
+	// Number identifies the operation, and is assigned when the operation starts. Numbers grow within a term.
 	Number     uint64
 	Shard      ident.ShardID
 	Generation uint32
-	// By is the scheduler, or "admin", and Why its reason in words.
+	// By names the scheduler that planned the operation, or is "admin". The field Why gives the reason in words.
 	By, Why string
-	// Nonce identifies the admin request, zero if there is none.
+	// Nonce identifies the admin request that started the operation. It is zero if there was no such request.
 	Nonce    uint64
 	From, To Layout
 	Steps    []Step
@@ -27,12 +27,12 @@ type Operation struct {
 	Urgent bool
 
 	Began time.Time
-	// at is the index of the current step. since is when that step last made progress, and received is how many
-	// bytes had arrived by then.
+	// at is the index of the current step. The field since is when that step last made progress. The field received
+	// is how many bytes had arrived at that time.
 	at       int
 	since    time.Time
 	received uint64
-	// waits is why the step is blocked.
+	// waits is the reason why the current step is blocked, or empty.
 	waits string
 }
 
@@ -58,20 +58,21 @@ func New(snap *cluster.Snapshot, sh *cluster.ShardInfo, to Layout, by, why strin
 	}, nil
 }
 
-// Moves reports whether data have to be copied.
+// Moves reports whether the operation copies the shard's data to a new replica.
 func (op *Operation) Moves() bool {
 	return slices.ContainsFunc(op.Steps, func(s Step) bool { _, ok := s.(AddLearner); return ok })
 }
 
-// Wants reports whether a store is to be a member in the end.
+// Wants reports whether a store has a replica in the operation's target layout.
 func (op *Operation) Wants(store ident.StoreID) bool { return op.To.Has(store) }
 
-// Step is the step that is in progress, its number from 1, and why it waits.
+// Step returns the number of the current step (counted from 1), the step itself, and the reason why it is blocked, if
+// any.
 func (op *Operation) Step() (at int, step Step, waits string) {
 	return op.at + 1, op.Steps[min(op.at, len(op.Steps)-1)], op.waits
 }
 
-// Received returns the progress of the operation's snapshots.
+// Received returns how many bytes of the shard the operation's new replicas have received so far.
 func (op *Operation) Received(sh *cluster.ShardInfo) (bytes uint64) {
 	for _, s := range op.Steps {
 		add, ok := s.(AddLearner)
@@ -113,7 +114,7 @@ func (op *Operation) Book(pc *placement.PlanContext, sh *cluster.ShardInfo) {
 	}
 }
 
-// Transferee returns the final leader, zero if the leader does not change.
+// Transferee returns the target store of the operation's last pending leader transfer, or zero if none is pending.
 func (op *Operation) Transferee(sh *cluster.ShardInfo) (transferee ident.StoreID) {
 	for _, step := range op.Steps {
 		if t, ok := step.(TransferLeader); ok && !t.Done(sh) {
@@ -123,13 +124,13 @@ func (op *Operation) Transferee(sh *cluster.ShardInfo) (transferee ident.StoreID
 	return transferee
 }
 
-// Fits reports whether the limits leave room for the operation.
+// Fits reports whether the operation can start within the limits on concurrent operations and transfers.
 func (op *Operation) Fits(pc *placement.PlanContext, sh *cluster.ShardInfo) bool {
 	limit := func(n int) int {
 		if op.Urgent {
 			return n
 		}
-		return max(1, n/2) // half of every limit is kept for what is urgent
+		return max(1, n/2) // half of every limit is reserved for urgent operations
 	}
 	if pc.Operations >= limit(pc.Rules.Operations) {
 		return false

@@ -66,11 +66,11 @@ func check(from, to Layout, live func(ident.StoreID) bool) error {
 	return nil
 }
 
-// planner builds the steps.
+// planner builds the steps that lead from one layout to another.
 type planner struct {
 	from, to Layout
 	live     func(ident.StoreID) bool
-	leader   ident.StoreID // after the steps so far
+	leader   ident.StoreID // the store that leads after the steps planned so far
 	steps    []Step
 }
 
@@ -91,7 +91,7 @@ func (p *planner) exchange() error {
 		p.change(promote, remove)
 		return nil
 	}
-	// No current voter that stays can lead.
+	// None of the current voters can take over the leadership, so a new voter must be promoted first.
 	if len(promote) == 0 {
 		return fmt.Errorf("store %v leads, and no other live voter stays", p.leader)
 	}
@@ -108,7 +108,8 @@ func (p *planner) exchange() error {
 	return nil
 }
 
-// transferee picks a live voter that stays, preferably the target leader.
+// transferee picks the store that takes over from a leaving leader: a live voter that stays, preferably the leader of
+// the target layout. It returns zero if there is none.
 func (p *planner) transferee(remove []ident.StoreID) ident.StoreID {
 	stay := slices.DeleteFunc(minus(p.from.Voters, remove), func(s ident.StoreID) bool { return !p.live(s) })
 	switch {

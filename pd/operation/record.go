@@ -7,7 +7,7 @@ type Record struct {
 	*Operation
 	Ended   time.Time
 	Outcome Outcome
-	// Reason says why the operation is not done; empty if it is.
+	// Reason says why the operation ended without success. It is empty if the outcome is Done.
 	Reason string
 }
 
@@ -28,10 +28,10 @@ type Outcome int
 
 // The outcomes.
 const (
-	running   Outcome = iota // it has not ended
+	running   Outcome = iota // the operation has not ended
 	Done                     // the shard has the target layout
 	TimedOut                 // a step or the whole operation took too long
-	Cancelled                // Controller.Cancel ended it
+	Cancelled                // Controller.Cancel ended the operation
 	GivenUp                  // the cluster changed, and the plan no longer fits
 )
 

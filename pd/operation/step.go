@@ -16,31 +16,32 @@ type Step interface {
 	fmt.Stringer
 	// Done reports whether there is nothing left to do.
 	Done(sh *cluster.ShardInfo) bool
-	// Blocker says why the step must wait; empty if it need not.
+	// Blocker returns the reason why the step must wait, or "" if the step can proceed.
 	Blocker(snap *cluster.Snapshot, sh *cluster.ShardInfo) string
-	// Act is what to do now. Nil means wait.
+	// Act returns the step's next action, or nil if there is nothing to do but wait.
 	Act(sh *cluster.ShardInfo) *Act
 	// Timeout is how long the step may last without progress.
 	Timeout(sh *cluster.ShardInfo) time.Duration
 }
 
-// Act is a step's next action: a change of the record or an instruction to a store.
+// Act is a step's next action: either a change of the shard's record in etcd, or an instruction to a store.
 type Act struct {
 	Shard ident.ShardID
-	// Host is a store to record as allowed, before any instruction names it (R23). Zero if Instruction
-	// is set.
+	// Host is a store to add to the shard's record, which must happen before any instruction names that store (R23).
+	// It is zero if the field Instruction is set.
 	Host ident.StoreID
-	// To receives Instruction. The caller fills in the shard, and the fence of a change.
+	// To is the store that receives the instruction. The caller must add the shard's record to the instruction, and a
+	// fence if the instruction changes the membership.
 	To          ident.StoreID
 	Instruction *pdpb.Order
 }
 
-// AddLearner has a store make an empty replica, takes it into the group, and
-// waits until it has caught up.
+// AddLearner is the step in which a store creates an empty replica, and that replica joins the Raft group as a
+// learner and catches up.
 type AddLearner struct{ Store ident.StoreID }
 
-// Change promotes learners and removes members at once, through a joint
-// configuration if it is more than one of them.
+// Change is the step that promotes learners and removes members, all at once. If it affects more than one replica, it
+// uses a joint configuration.
 type Change struct{ Promote, Remove []ident.StoreID }
 
 // TransferLeader transfers the leadership to the store in the field To. If Away lists stores, the aim is only to take
@@ -56,7 +57,7 @@ func (s AddLearner) Done(sh *cluster.ShardInfo) bool {
 	return p != nil && (p.Votes() || p.Learns() && p.Live && p.CaughtUp)
 }
 
-// Blocker waits for the store to connect.
+// Blocker makes the step wait while the store is not connected.
 func (s AddLearner) Blocker(snap *cluster.Snapshot, _ *cluster.ShardInfo) string {
 	if store := snap.Store(s.Store); store == nil || !store.Connected() {
 		return fmt.Sprintf("store %v is not connected", s.Store)
@@ -77,7 +78,7 @@ func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 			return change(sh, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_LEARNER, Peer: uint64(name)})
 		}
 	}
-	return nil // the record makes the store create a replica
+	return nil // wait for the store, which creates a replica because the shard's record lists it
 }
 
 // Timeout implements Step.
@@ -103,8 +104,8 @@ func (s Change) Done(sh *cluster.ShardInfo) bool {
 	return !sh.Joint
 }
 
-// Blocker counts the live voters of both configurations again, because the plan may have
-// become unsafe.
+// Blocker returns the reason why the change must wait, or "". It counts the live voters of the old and the new
+// configuration again, because the change may have become unsafe since it was planned.
 func (s Change) Blocker(_ *cluster.Snapshot, sh *cluster.ShardInfo) string {
 	for _, id := range s.Promote {
 		switch p := sh.Peer(id); {
@@ -219,7 +220,8 @@ func (s TransferLeader) String() string {
 	return fmt.Sprintf("transfer the leadership to store %v", s.To)
 }
 
-// change builds an instruction to the leader, based on the known configuration.
+// change builds the instruction for the leader to change the membership. The instruction names the configuration on
+// which the change is based.
 func change(sh *cluster.ShardInfo, changes ...*pdpb.PeerChange) *Act {
 	return instruct(sh, &pdpb.Order{Step: &pdpb.Order_Change{Change: &pdpb.Change{ConfIndex: sh.Conf, Changes: changes}}})
 }

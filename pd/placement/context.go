@@ -17,11 +17,12 @@ type PlanContext struct {
 	// AnyDiskLow says that a connected store is low on disk.
 	AnyDiskLow bool
 	topology   topology
-	// wanted is how many voters a shard should have on these stores.
+	// wanted is how many voters each shard should have, given the stores that are available.
 	wanted int
 }
 
-// NewPlanContext opens a context. Its ledger knows nothing yet of operations in progress.
+// NewPlanContext returns the context for one scheduling pass. Its store loads do not yet include the operations in
+// progress.
 func NewPlanContext(snap *cluster.Snapshot, r Rules) *PlanContext {
 	pc := &PlanContext{Snapshot: snap, Rules: r, Ledger: newLedger(snap), topology: newTopology(snap, r)}
 	pc.wanted = r.Wanted(pc.topology.places(func(at int) bool { return snap.Stores[at].MayHost() }, len(snap.Stores)))
@@ -29,10 +30,10 @@ func NewPlanContext(snap *cluster.Snapshot, r Rules) *PlanContext {
 	return pc
 }
 
-// Wanted is how many voters each shard should have on the stores that there are.
+// Wanted returns how many voters each shard should have, given the stores that are available.
 func (pc *PlanContext) Wanted() int { return pc.wanted }
 
-// Question asks which store should take a replica, or lead.
+// Question describes a shard for which a store must be chosen, either for a new replica or as the leader.
 type Question struct {
 	Shard *cluster.ShardInfo
 	// Staying are the stores whose replicas stay. The new replica should share as few failure domains with them as
@@ -48,8 +49,8 @@ func (pc *PlanContext) Admits(q *Question, at int) bool {
 	return pc.passes(hosting, q, at)
 }
 
-// AdmitsLeader reports whether a store passes all filters for leading. It must have a replica
-// of the shard.
+// AdmitsLeader reports whether the store at the given index passes all filters for leading a shard. The store must
+// have a replica of that shard.
 func (pc *PlanContext) AdmitsLeader(q *Question, at int) bool {
 	return pc.passes(leading, q, at)
 }
@@ -89,8 +90,8 @@ func (pc *PlanContext) Host(q *Question) (ident.StoreID, bool) {
 	return pc.Stores[best].ID, true
 }
 
-// Proximity is how near a store stands to others: zero if it shares no label with
-// any of them.
+// Proximity scores how many failure domains the store at the given index shares with the other given stores. It is
+// zero if they share none.
 func (pc *PlanContext) Proximity(at int, others []ident.StoreID) float64 {
 	return pc.topology.proximity(at, others, pc.Snapshot)
 }
@@ -98,8 +99,8 @@ func (pc *PlanContext) Proximity(at int, others []ident.StoreID) float64 {
 // Labelled reports whether any store has a placement label.
 func (pc *PlanContext) Labelled() bool { return pc.topology.labelled }
 
-// Leader chooses the candidate that passes the filters and leads the fewest shards. False if
-// there is none.
+// Leader chooses, among the candidates that pass the filters, the store that leads the fewest shards for its weight.
+// It returns false if no candidate passes.
 func (pc *PlanContext) Leader(q *Question, candidates []ident.StoreID) (ident.StoreID, bool) {
 	best, bestShare := -1, 0.0
 	for _, id := range candidates {
@@ -123,14 +124,15 @@ func (pc *PlanContext) LeaderShare(at, more int) float64 {
 	return share(float64(pc.Accounts[at].Leaders+more), pc.Stores[at].Weight)
 }
 
-// Verdict is the result of the filters for one candidate.
+// Verdict says whether the filters accept one candidate store.
 type Verdict struct {
 	Store ident.StoreID
-	// Filter names the filter that refused the store, and Why gives its reason. Both are empty if none did.
+	// Filter names the filter that refused the store, and the field Why gives the reason. Both are empty if the store
+	// was accepted.
 	Filter, Why string
 }
 
-// HostVerdicts returns every store's verdict for a new replica, admitted stores first.
+// HostVerdicts says for every store whether the filters let it take a new replica. The accepted stores come first.
 func (pc *PlanContext) HostVerdicts(q *Question) []Verdict {
 	all := make([]Verdict, 0, len(pc.Stores))
 	for at := range pc.Stores {
@@ -178,7 +180,7 @@ func (pc *PlanContext) Clashes(at int, others []ident.StoreID) bool {
 	return pc.topology.clash(at, others, pc.Snapshot) != 0
 }
 
-// HostVerdict returns one store's verdict for a new replica.
+// HostVerdict says whether the filters let the store at the given index take a new replica.
 func (pc *PlanContext) HostVerdict(q *Question, at int) Verdict { return pc.verdict(hosting, q, at) }
 
 // HostRefusal names the filter that rejects a store, if any, without formatting a reason.

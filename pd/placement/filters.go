@@ -13,14 +13,15 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// check rejects candidates. The reason is formatted only for explanations, not in a normal pass.
+// check is a test that can reject a candidate store. The reason has a separate method, because a normal scheduling
+// pass need not format it.
 type check interface {
-	// refusal returns the name under which it rejects a store, or "".
+	// refusal returns the name of the filter that rejects the store at the given index, or "" if the store passes.
 	refusal(pc *PlanContext, q *Question, at int) string
 	explain(pc *PlanContext, q *Question, at int) string
 }
 
-// filter is a check with one name.
+// filter is a check that reports all its refusals under the same name.
 type filter struct {
 	name    string
 	refuses func(pc *PlanContext, q *Question, at int) bool
@@ -145,9 +146,9 @@ var lowDiskFilter = filter{
 	},
 }
 
-// OutOfSpace reports whether a shard needs stores that are low on disk for its majority. Such a shard should be led
-// by one of these stores, which refuses new data. Under any other leader these stores would fill up and stop, and
-// reads would fail too.
+// OutOfSpace reports whether a shard has no majority without the stores that are low on disk. One of these stores
+// should then lead the shard, because a leader that is low on disk refuses new data. Under any other leader these
+// stores would fill up and stop, and reads would fail too.
 func (pc *PlanContext) OutOfSpace(sh *cluster.ShardInfo) bool {
 	if !pc.AnyDiskLow {
 		return false

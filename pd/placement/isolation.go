@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// topology measures the isolation between stores. Label values are interned as numbers,
-// because a pass compares them often.
+// topology measures how far apart stores are in their failure domains. Label values are interned as numbers, because
+// a scheduling pass compares them often.
 type topology struct {
 	depth int
 	// codes has one number for each label of each store, at index store*depth + label. Equal label values get equal
@@ -63,7 +63,7 @@ func (t *topology) nearness(a, b int) float64 {
 	return t.steps[t.apart(a, b)]
 }
 
-// proximity sums a store's nearness to others.
+// proximity sums the nearness scores between the store at the given index and each of the other given stores.
 func (t *topology) proximity(at int, others []ident.StoreID, snap *cluster.Snapshot) float64 {
 	if !t.labelled {
 		return 0
@@ -90,8 +90,9 @@ func (t *topology) clash(at int, others []ident.StoreID, snap *cluster.Snapshot)
 	return 0
 }
 
-// places returns how many replicas of one shard the admitted stores can hold. That is their number or, if
-// replicas must not share a label, the number of different failure domains among them.
+// places returns how many replicas of one shard fit on the stores that the callback accepts. Normally that is the
+// number of these stores. If replicas must not share a label, it is the number of different failure domains among
+// them.
 func (t *topology) places(admitted func(at int) bool, stores int) int {
 	count, seen := 0, map[string]bool{}
 	for at := range stores {

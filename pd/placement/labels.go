@@ -66,9 +66,8 @@ func LabelIssues(snap *cluster.Snapshot, r Rules) []health.Issue {
 	return issues
 }
 
-// isTypo reports whether a and b, ignoring case, differ by at most one added,
-// missing or wrong letter, or by one swap of neighbours. The first letters must
-// match: "cost" is not a typo of "host".
+// isTypo reports whether two names, ignoring case, differ by at most one added, missing or wrong letter, or by one
+// swap of adjacent letters. The first letters must match: "cost" is not a typo of "host".
 func isTypo(a, b string) bool {
 	a, b = strings.ToLower(a), strings.ToLower(b)
 	start := 0

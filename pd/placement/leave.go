@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// CanDrain says why the other stores could not hold what a store has; nil if
-// they could.
+// CanDrain returns nil if the other stores could take over the replicas of the given store. Otherwise the error says
+// why not.
 func CanDrain(snap *cluster.Snapshot, r Rules, id ident.StoreID) error {
 	without := *snap
 	without.Stores = slices.Clone(snap.Stores)

@@ -13,24 +13,25 @@ type Account struct {
 	Bytes             float64
 	// Narrow counts the store's replicas of shards whose hash range is too narrow to split.
 	Narrow int
-	// Heat is the traffic of the shards that it leads, in requests per second.
+	// Heat is the traffic of the shards that the store leads, in requests per second.
 	Heat float64
-	// Incoming and Outgoing count the snapshots to and from the store. IncomingBytes is what it has yet to receive.
-	// Transfers counts its leader transfers.
+	// Incoming and Outgoing count the snapshots to and from the store. The field IncomingBytes is the data that the
+	// store has yet to receive. The field Transfers counts the leader transfers to or from the store.
 	Incoming, Outgoing int
 	IncomingBytes      float64
 	Transfers          int
-	// Splits counts the shards that it is splitting.
+	// Splits counts the shards that the store is splitting.
 	Splits int
-	// Misses counts consecutive transfers to the store that timed out. Shunned is set while the store is avoided for that.
+	// Misses counts consecutive transfers to the store that timed out. The field Shunned is set while the store is
+	// avoided because of these timeouts.
 	Misses  int
 	Shunned bool
 }
 
-// Ledger keeps the accounts of all stores, in the order of Snapshot.Stores.
+// Ledger holds the expected load of each store, in the order of Snapshot.Stores.
 type Ledger struct {
 	Accounts []Account
-	// Operations counts what is in progress.
+	// Operations counts the operations that are running or planned.
 	Operations int
 	// unit is a fixed cost in bytes that is added to each replica's size: the mean size, but at least emptyBytes. A
 	// single score thus balances by count while shards are empty or alike, and also by size when they differ.
@@ -64,7 +65,8 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 	return l
 }
 
-// Burden is the load of one replica of a shard.
+// Burden returns the load that one replica of a shard adds to a store: the shard's size plus a fixed cost per
+// replica.
 func (l *Ledger) Burden(sh *cluster.ShardInfo) float64 { return float64(sh.Bytes) + l.unit }
 
 // Load is the sum of Burden over a store's replicas, relative to the store's weight. A store of weight zero counts as
@@ -85,7 +87,7 @@ func (l *Ledger) burden(at int) float64 {
 	return a.Bytes + float64(a.Replicas)*l.unit
 }
 
-// PutReplica adds a replica to a store's account, or removes it with n = -1.
+// PutReplica adds a replica to a store's load if n is 1, and subtracts it if n is -1.
 func (l *Ledger) PutReplica(snap *cluster.Snapshot, on ident.StoreID, sh *cluster.ShardInfo, n int) {
 	if at := snap.Place(on); at >= 0 {
 		l.Accounts[at].Replicas += n
@@ -96,7 +98,8 @@ func (l *Ledger) PutReplica(snap *cluster.Snapshot, on ident.StoreID, sh *cluste
 	}
 }
 
-// PutLeader adds a leader to a store's account, or removes it with n = -1.
+// PutLeader adds a leader to a store's load if n is 1, and subtracts it if n is -1. Either way it counts one leader
+// transfer.
 func (l *Ledger) PutLeader(snap *cluster.Snapshot, on ident.StoreID, sh *cluster.ShardInfo, n int) {
 	if at := snap.Place(on); at >= 0 {
 		l.Accounts[at].Leaders += n
@@ -116,5 +119,5 @@ func (l *Ledger) PutState(snap *cluster.Snapshot, from, to ident.StoreID, sh *cl
 	}
 }
 
-// LeastBurden is what the lightest replica weighs.
+// LeastBurden returns the smallest load that a replica can add to a store, which is that of an empty replica.
 func (l *Ledger) LeastBurden() float64 { return l.unit }

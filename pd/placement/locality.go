@@ -20,8 +20,8 @@ const (
 	SameProcess
 )
 
-// Describe names the routers that are this near to a store, as in "routers on the machine of store 3". n must
-// not be zero.
+// Describe names the routers that are this near to a store, as in "routers on the machine of store 3". The Nearness
+// must not be zero.
 func (n Nearness) Describe(store *cluster.StoreInfo, labels []string) string {
 	switch n {
 	case SameProcess:

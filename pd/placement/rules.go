@@ -15,8 +15,8 @@ const maxLabels = 8
 
 // Rules are the placement settings.
 type Rules struct {
-	// Replicas is the target number of voters per shard. Default 3. With fewer stores it is a
-	// lower odd number: two tolerate no more failures than one.
+	// Replicas is the target number of voters per shard. Default 3. If there are too few stores, the target is the
+	// largest odd number that fits, because two voters tolerate no more failures than one.
 	Replicas int
 	// Labels name a store's failure domains, the widest first. Default zone, rack, host. Replicas
 	// of a shard are spread as widely as possible.
@@ -25,8 +25,8 @@ type Rules struct {
 	// isolated replica is better than a missing one.
 	Isolation string
 
-	// DiskStop is the part of a store's disk beyond which it takes no replica.
-	// Default 0.85: RocksDB needs room to compact.
+	// DiskStop is the used fraction of its disk above which a store takes no new replica. The default of 0.85 leaves
+	// RocksDB room to compact.
 	DiskStop float64
 	// StoreReplicas is how many replicas a store takes at most. Default 256. Each replica is a column family.
 	// Creating a column family blocks all writes, and takes longer the more of them exist.
@@ -40,17 +40,17 @@ type Rules struct {
 	// Operations bounds the cluster's concurrent operations. Default 256.
 	Operations int
 
-	// DisconnectedAfter is how long a store may be silent before it counts as
-	// disconnected and is given nothing more. Default 5 s. DownAfter is how long
-	// before it counts as down and its replicas are rebuilt elsewhere. Default
-	// 5 min: longer than a restart of a machine, for rebuilding is expensive.
+	// DisconnectedAfter is how long a store may be silent before it counts as disconnected, and gets no more replicas
+	// or leaders. Default 5 s. The field DownAfter is the silence after which the store counts as down, and its
+	// replicas are rebuilt elsewhere. Its default of 5 min outlasts the restart of a machine, because rebuilding is
+	// expensive.
 	DisconnectedAfter, DownAfter time.Duration
-	// DeadAfter is how long a replica may be missing on a connected store before it is replaced.
-	// Default 30 s: one that lost its log rejoins far sooner.
+	// DeadAfter is how long a replica may be missing on a connected store before the replica is replaced. Default 30
+	// s. A replica that has only lost its log rejoins far sooner.
 	DeadAfter time.Duration
-	// HotShare decides when a store is hot, and leaders are moved away from it: the traffic that it leads must exceed
-	// HotShare times the mean of all stores. Default 1.5. HotFloor is the traffic, in requests per second, below
-	// which nothing is hot. Default 1000.
+	// HotShare decides when a store is hot, so that leaders are moved away from it. A store is hot if the traffic of
+	// its leaders exceeds HotShare times the mean of all stores. Default 1.5. The field HotFloor is the traffic, in
+	// requests per second, below which no store is hot. Default 1000.
 	HotShare, HotFloor float64
 
 	// RaiseAfter is how long after the last start of any process the feature level is raised. Default 1 h. An upgrade
@@ -59,21 +59,21 @@ type Rules struct {
 	// VerifyInterval is the time between two verifications of a shard.
 	VerifyInterval time.Duration
 
-	// TxnSyncOff lets stores answer the steps of transactions over several shards without a sync.
+	// TxnSyncOff lets stores acknowledge the steps of a cross-shard transaction without syncing them to disk.
 	TxnSyncOff bool
 
-	// SplitAuto lets the scheduler split shards. SplitAutoSet says that an administrator has chosen that value.
-	// Otherwise Rules.For derives it from the state of the cluster.
+	// SplitAuto lets the scheduler split shards. The field SplitAutoSet is true if an administrator has chosen that
+	// value. Otherwise Rules.For derives the value from the state of the cluster.
 	SplitAuto, SplitAutoSet bool
-	// SplitBytes is the size above which a shard splits. Default 8 GiB: about two minutes of a
-	// snapshot at its default rate.
+	// SplitBytes is the size above which a shard splits. Default 8 GiB. Sending a snapshot of that size takes about
+	// two minutes at the default rate.
 	SplitBytes uint64
 	// If the cluster has too few shards for its stores, a shard splits once it reaches SplitSpreadBytes, default 1
 	// GiB, or SplitSpreadRate requests per second, default 5000.
 	SplitSpreadBytes uint64
 	SplitSpreadRate  float64
-	// SplitMaxReplicas is how many replicas automatic splits may bring a store to. Default 32:
-	// with more, writes share fewer log entries and cost more CPU.
+	// SplitMaxReplicas is the number of replicas per store at which automatic splits stop. Default 32. With more
+	// replicas, fewer writes are batched into each log entry, and a write costs more CPU.
 	SplitMaxReplicas int
 	// SplitWindow is how long a shard's load must last, and its stores must run steadily, before a split. It is also
 	// the first pause after a failed split. Default 10 min.
@@ -149,7 +149,8 @@ func (r Rules) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Wanted is the target number of voters, given that many stores or failure domains.
+// Wanted returns the target number of voters per shard. The argument places is the number of available stores or
+// failure domains.
 func (r Rules) Wanted(places int) int {
 	n := min(r.Replicas, places)
 	if n < r.Replicas && n%2 == 0 {

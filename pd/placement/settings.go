@@ -31,13 +31,14 @@ var (
 	errNotOnOrOff = errors.New("give on or off")
 )
 
-// Setting is one rule by its name, as users read and set it.
+// Setting gives a field of Rules the name under which users read and set it.
 type Setting struct {
 	Name, About string
 	field       func(*Rules) any
 }
 
-// inverted is a rule that is true while its setting is off, so that the default is the zero value.
+// inverted wraps a field of Rules that is true while its setting is off. That way the default, "on", is the field's
+// zero value.
 type inverted struct{ off *bool }
 
 // Settings lists the rules that can be set.
@@ -117,10 +118,9 @@ func exactSize(bytes uint64) string {
 	return strconv.FormatUint(bytes, 10) + units[0]
 }
 
-// RulesOf builds rules from stored settings; what is not set has its default.
-// A setting that is unknown, malformed or contradicts the others is left out and
-// returned with the cause. It never affects the others: it may come from a newer
-// release, and falling back to all defaults could remove replicas.
+// RulesOf builds rules from the stored settings, with defaults for the rest. A setting that is unknown, malformed or
+// contradicts other settings is ignored, and returned with the cause. Such a setting may come from a newer release.
+// All other settings still apply, because falling back to their defaults could remove replicas.
 func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 	r, ignored = Rules{}.WithDefaults(), map[string]error{}
 	for name := range values {
@@ -171,7 +171,7 @@ func Change(stored map[string]string, name, value string) (map[string]string, er
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be %q: %w", name, value, err)
 	}
-	// Not part of Validate: an even number that is stored already stays in effect.
+	// This check is not in Validate, so that an even number of replicas that is already stored stays in effect.
 	if n := rules.Replicas; name == ReplicasSetting && n%2 == 0 {
 		return nil, fmt.Errorf("%s cannot be %q: %s; give %d or %d", name, value, EvenReplicas(n), n-1, n+1)
 	}
@@ -193,7 +193,8 @@ func Lookup(name string) (Setting, bool) {
 	return Setting{}, false
 }
 
-// apply parses a value as Value writes it and validates the resulting rules.
+// apply returns the rules with this setting changed, and validates them. The value has the syntax that the method
+// Value produces.
 func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 	var hint string
 	switch v := s.field(&r).(type) {

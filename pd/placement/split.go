@@ -11,24 +11,27 @@ import (
 )
 
 // splitRoom lists the filters for disk space and replica slots, which each store of a shard must pass for an
-// automatic split. Unlike the other filters' refusals, theirs do not end by waiting (S26).
+// automatic split. Waiting does not end a refusal by these filters, unlike a refusal by the other split filters
+// (S26).
 var splitRoom = []check{splitReplicasFilter, splitDiskFilter}
 
 // splitting lists all filters that each store of a shard must pass for an automatic split.
 var splitting = []check{splitReplicasFilter, splitDiskFilter, stateFilter, restartFilter, fitToSplit, copyFilter}
 
-// SplitVerdict returns the verdict of the first store of a shard that stands against an automatic
-// split, and whether there is one.
+// SplitVerdict checks whether all stores of a shard allow an automatic split. If a store fails a filter, it returns
+// the first such refusal and true.
 func (pc *PlanContext) SplitVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal(splitting, sh)
 }
 
-// SplitRoomVerdict is SplitVerdict for the lack of disk space or replica slots alone.
+// SplitRoomVerdict returns a refusal and true if a store of the shard lacks the disk space or the replica slots for
+// an automatic split.
 func (pc *PlanContext) SplitRoomVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal(splitRoom, sh)
 }
 
-// SplitReplicasVerdict is SplitVerdict for the lack of replica slots alone.
+// SplitReplicasVerdict returns a refusal and true if a store of the shard has too many replicas for an automatic
+// split.
 func (pc *PlanContext) SplitReplicasVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal([]check{splitReplicasFilter}, sh)
 }
@@ -39,7 +42,7 @@ func (pc *PlanContext) SeparationVerdict(sh *cluster.ShardInfo) (Verdict, bool) 
 	return pc.firstRefusal([]check{separationFilter}, sh)
 }
 
-// StoreSplitVerdict returns one store's verdict for an automatic split of a shard.
+// StoreSplitVerdict says whether the store at the given index passes the filters for an automatic split of a shard.
 func (pc *PlanContext) StoreSplitVerdict(sh *cluster.ShardInfo, at int) Verdict {
 	return pc.verdict(splitting, &Question{Shard: sh}, at)
 }
@@ -69,7 +72,8 @@ var splitReplicasFilter = filter{
 	},
 }
 
-// separationFilter keeps a quarter of split.max-replicas for the shards that grow too large later.
+// separationFilter limits the splits that only separate namespaces. It keeps a quarter of split.max-replicas free for
+// shards that grow too large later.
 var separationFilter = filter{
 	"replicas",
 	func(pc *PlanContext, _ *Question, at int) bool {
@@ -134,7 +138,8 @@ var restartFilter = filter{
 	},
 }
 
-// copyFilter lets repairs, drains and balancing go first: they need the same disks.
+// copyFilter delays a split while the store splits another shard, or sends or receives a replica. Repairs, drains and
+// balancing need the same disks, and have priority.
 var copyFilter = filter{
 	"limit",
 	func(pc *PlanContext, _ *Question, at int) bool {

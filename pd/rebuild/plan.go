@@ -1,13 +1,13 @@
-// Package rebuild plans how the placement driver's records are rebuilt from the stores (R51). It is
-// pure: it has no clock, I/O or state.
+// Package rebuild plans how the placement driver's records are rebuilt from the stores (R51). It is pure: it has no
+// clock, I/O or state.
 //
-// Each store syncs a copy of all records before it follows an instruction that derives from them. The
-// newest copy among all stores is therefore a state of etcd after which no store has acted. A driver
-// that resumes from it is in the position of a new leader, and completes splits, moves and recoveries
-// by the usual rules. The plan adds what happens without an instruction: boots and terms.
+// Each store syncs a copy of all records before it follows an instruction that derives from them. No store has
+// therefore acted on records that are newer than the newest copy among all stores. A driver that resumes from that
+// copy is in the position of a new leader, and completes splits, moves and recoveries by the usual rules. The plan
+// only adds what changes without an instruction: the boots of stores and the numbers of terms.
 //
-// A missing store may have had a newer copy, so it must be banned. What it did as a leader can still
-// have reached the others through Raft, and shards.go takes that from their reports.
+// A missing store may have had a newer copy, so it must be banned. Changes that this store made as a shard's leader
+// may still have reached other stores through Raft. shards.go finds such changes in the other stores' reports.
 package rebuild
 
 import (
@@ -25,7 +25,7 @@ import (
 // Offer is what one store reports for a rebuild: its identity, its copy of the records and its replicas.
 type Offer = pdpb.OfferRecordsRequest
 
-// Newest returns the offer with the newest copy, or nil if no store has one.
+// Newest returns the offer with the newest copy of the records, or nil if no store has a copy.
 func Newest(offers []*Offer) (newest *Offer) {
 	for _, o := range offers {
 		if o.Copy.GetVersion() > newest.GetCopy().GetVersion() {
@@ -40,15 +40,16 @@ type Input struct {
 	Offers []*Offer
 	Stores []*metapb.Store
 	Shards []*metapb.Shard
-	// Dead are the stores that an administrator gives up.
+	// Dead lists the stores that an administrator has declared permanently lost.
 	Dead []uint64
 }
 
-// Plan is the records to write. It must not be carried out if it has obstacles.
+// Plan holds the records that a rebuild writes. It must not be carried out unless the field Obstacles is empty.
 type Plan struct {
 	Stores []*metapb.Store
 	Shards []*metapb.Shard
-	// TermBase lies above all earlier terms, and so above all fences and versions of copies.
+	// TermBase is the offset for future term numbers. It exceeds all earlier term numbers, so that new fences and
+	// record versions exceed all earlier ones too.
 	TermBase uint64
 	// Notes and Obstacles are sentences for the administrator.
 	Notes, Obstacles []string

@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reports are those of all stores, by shard.
+// reports holds the replica reports of all stores, by shard ID.
 type reports map[uint64][]*pdpb.ReplicaReport
 
-// reconcileShards compares the records with the replicas. If every store has offered a copy, it
-// changes and refuses nothing.
+// reconcileShards compares the shard records with the replicas that the stores report. The replicas can be ahead of
+// the records only if some store has not offered its copy. In that case it updates the plan, or adds an obstacle.
 func (p *Plan) reconcileShards(offers []*Offer) {
 	records, all := map[uint64]*metapb.Shard{}, reports{}
 	for _, s := range p.Shards {
@@ -61,9 +61,9 @@ func admitMembers(s *metapb.Shard, all []*pdpb.ReplicaReport) {
 	}
 }
 
-// admitEnd handles a split that has ended although the surviving records still show it as building. Only the
-// store of the dead leader had the later record. admitEnd marks the split as ready, so that the driver accepts
-// the stores' proof of the end and completes it (S16).
+// admitEnd handles a shard that has split, although the surviving records still show the split as building. Only the
+// dead store that led the shard had the later record. admitEnd marks the split as ready. The driver then accepts the
+// stores' proof that the parent has ended, and completes the split (S16).
 func (p *Plan) admitEnd(s *metapb.Shard, all reports) {
 	proves := func(r *pdpb.ReplicaReport) bool { return s.Split.HasChild(r.GetEnd().GetChild()) }
 	if s.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING || !slices.ContainsFunc(all[s.Id], proves) {

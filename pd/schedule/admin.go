@@ -14,10 +14,10 @@ import (
 // AdminRequest is a shard change that an administrator requested (pdpb.AdminRequest).
 type AdminRequest struct {
 	Shard ident.ShardID
-	// Action of zero is a move.
+	// Action is the requested change. The zero value means that a replica is moved.
 	Action pdpb.ShardAction
-	// From is the store that gives up its replica. To is the store that gets a replica or the leadership. Each is
-	// zero if the action does not use it.
+	// From is the store that gives up its replica. The field To is the store that gets a replica or the leadership. A
+	// field that the action does not use is zero.
 	From, To ident.StoreID
 }
 
@@ -41,12 +41,12 @@ func (r AdminRequest) Granted(sh *cluster.ShardInfo) bool {
 	}
 }
 
-// adds reports whether a store is to take a replica.
+// adds reports whether the request adds a replica to a store.
 func (r AdminRequest) adds() bool {
 	return r.Action != pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER && r.Action != pdpb.ShardAction_SHARD_ACTION_REMOVE_REPLICA
 }
 
-// layout returns the target layout.
+// layout returns the voters, learners and leader that the shard has once the request is fulfilled.
 func (r AdminRequest) layout(ps *pass, sh *cluster.ShardInfo) operation.Layout {
 	layout := operation.Of(sh)
 	if r.Action == pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER {
@@ -75,7 +75,8 @@ func (r AdminRequest) String() string {
 	}
 }
 
-// planRequests plans the requested changes. The placement filters apply to them too.
+// planRequests plans the changes that administrators have requested. These changes must pass the placement filters
+// too.
 func planRequests(ps *pass) {
 	for _, r := range ps.requests {
 		if sh := ps.Shard(r.Shard); sh != nil && !r.Granted(sh) {

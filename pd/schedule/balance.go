@@ -39,8 +39,8 @@ func planBalance(ps *pass) {
 	}
 }
 
-// mostLoaded returns the index of the most loaded connected store, or -1. It skips the stores marked in spent,
-// from which nothing more can move.
+// mostLoaded returns the index of the most loaded connected store, or -1. The argument spent marks the stores to
+// skip, because no more replicas can move off them.
 func (ps *pass) mostLoaded(spent []bool) int {
 	most := -1
 	for at := range ps.Stores {
@@ -51,7 +51,7 @@ func (ps *pass) mostLoaded(spent []bool) int {
 	return most
 }
 
-// byLoad lists the stores that may receive anything, the least loaded first.
+// byLoad returns the indexes of the stores that may receive replicas, the least loaded first.
 func (ps *pass) byLoad() []int {
 	var all []int
 	for at := range ps.Stores {
@@ -106,8 +106,9 @@ func (ps *pass) mostToMove(from, to int) float64 {
 	return ps.gap(from, to) / (gapShare * (1/ps.Stores[from].Weight + 1/ps.Stores[to].Weight))
 }
 
-// mostOver returns an upper bound of the burden that could move between any two stores whose loads differ as
-// much as these two. It assumes the highest weight of any store, because a replica adds the least load there.
+// mostOver returns an upper bound of the load of a replica that may move between two stores. The bound holds for any
+// pair of stores whose loads differ as much as those of the given pair. It uses the argument heaviest, the highest
+// weight of any store, because a replica changes the relative load of such a store least.
 func (ps *pass) mostOver(from, to int, heaviest float64) float64 {
 	return ps.gap(from, to) * heaviest / (2 * gapShare)
 }
@@ -116,9 +117,10 @@ func (ps *pass) gap(from, to int) float64 {
 	return ps.Load(ps.Snapshot, from) - ps.Load(ps.Snapshot, to)
 }
 
-// pick chooses the shard to move between two stores, or returns -1. It takes the shard whose size is nearest to
-// targetBytes, so that counts and bytes even out together. In a tie it prefers a shard that the source does not lead.
-// A shard that the source leads near its routers is the last choice.
+// pick chooses the shard to move between two stores, or returns -1. It takes the shard whose size is nearest to the
+// result of targetBytes, so that counts and bytes even out together. In a tie it prefers a shard that the source
+// store does not lead. The last choice is a shard whose leader is kept on the source store to be near the routers
+// that use the shard.
 func (ps *pass) pick(from, to int, limit float64) int {
 	held, _ := ps.shardsOf()
 	leaver, want := ps.Stores[from].ID, ps.targetBytes(from, to)

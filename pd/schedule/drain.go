@@ -27,8 +27,7 @@ func planDrain(ps *pass) {
 	}
 }
 
-// drained is a store that has a replica of the shard and is being drained,
-// zero if there is none.
+// drained returns a draining store that has a replica of the shard, or zero if there is none.
 func (ps *pass) drained(sh *cluster.ShardInfo) ident.StoreID {
 	for i := range sh.Peers {
 		if store := ps.Store(sh.Peers[i].Store()); store != nil && store.Draining {

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Forecast simulates the schedulers as if each operation, running ones first, finished at
-// once. It returns the operations, the resulting loads, and whether it was cut off. It needs
-// no controller.
+// Forecast simulates the schedulers as if every operation finished instantly, beginning with the running operations.
+// It returns the new operations, the resulting store loads, and whether it stopped at the limit maxForecast. The
+// input's field Controller is ignored.
 func Forecast(in Input, running []*operation.Operation) (ops []*operation.Operation, after []placement.Account, cut bool) {
 	snap := *in.Snapshot
 	snap.Stores, snap.Shards = slices.Clone(snap.Stores), slices.Clone(snap.Shards)

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planHot relieves the busiest store if it is far above the mean. It transfers a leader or, if
-// no follower is suitable, moves the replica with its leadership. It moves one shard per pass,
-// because the rates lag.
+// planHot relieves the busiest store if its traffic is far above the mean. It transfers a leader or, if no follower
+// is suitable, moves the replica together with the leadership. It moves only one shard per pass, because the measured
+// rates show the effect of a move late.
 func planHot(ps *pass) {
 	from, limit := ps.hottest()
 	if from < 0 || ps.Accounts[from].Transfers > 0 {
@@ -38,7 +38,7 @@ func (ps *pass) hottest() (hottest int, limit float64) {
 	return hottest, limit
 }
 
-// heatLimit is the traffic from which a store is hot.
+// heatLimit returns the traffic, in requests per second, above which a store counts as hot.
 func (ps *pass) heatLimit() float64 { return max(ps.Rules.HotFloor, ps.Rules.HotShare*ps.meanHeat()) }
 
 // fillLimit is the traffic up to which other schedulers may give a store leaders. It lies above the mean. It also
@@ -59,9 +59,8 @@ func (ps *pass) meanHeat() float64 {
 	return sum / float64(max(1, stores))
 }
 
-// wouldBeHot reports whether a store would have too much traffic if it led the
-// shard as well. Evening out the number of leaders must not undo what was done
-// for traffic.
+// wouldBeHot reports whether a store would have too much traffic if it also led the given shard. This check keeps the
+// balancing of leader counts from undoing the balancing of traffic.
 func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
 	return !ps.cold(sh) && ps.Accounts[at].Heat+sh.Heat() > limit
 }
@@ -97,8 +96,8 @@ func (ps *pass) coolByLeader(from int, limit float64) (shard, to int) {
 	return shard, to
 }
 
-// coolByReplica moves the hot store's replica of its hottest movable shard to
-// the store with the least traffic, and the leadership with it.
+// coolByReplica relieves a hot store of its busiest movable shard. It moves both the replica and the leadership to
+// the suitable store with the least traffic.
 func (ps *pass) coolByReplica(from int, limit float64) {
 	_, led := ps.shardsOf()
 	leaver := ps.Stores[from].ID

@@ -20,14 +20,13 @@ func Issues(in Input) []health.Issue {
 		ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
 }
 
-// findUnplaceable finds shards for which a replica is missing and no store can
-// take it.
+// findUnplaceable reports the shards that lack a replica which no store can take.
 func (ps *pass) findUnplaceable() []health.Issue {
 	short := 0
 	var first ident.ShardID
 	least := ""
 	for i := range ps.Shards {
-		if ps.probes < 0 { // bound the coordinator's time
+		if ps.probes < 0 { // Stop when the pass has used up its work budget, which bounds the coordinator's time.
 			least = "at least "
 			break
 		}
@@ -48,8 +47,8 @@ func (ps *pass) findUnplaceable() []health.Issue {
 	}}
 }
 
-// short reports whether a shard lacks a voter that no store can take. Temporary limits do not
-// count.
+// short reports whether a shard lacks a voter that no store can take. A store that is refused only for a temporary
+// reason counts as able to take the voter.
 func (ps *pass) short(i int) bool {
 	sh := &ps.Shards[i]
 	lost := ps.worstLost(sh)

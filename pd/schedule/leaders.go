@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planLeaders moves leaders off unfit stores, then from stores with the most to those with the
-// fewest. The target never ends above the source, so moves do not oscillate.
+// planLeaders first moves leaders off stores that are unfit to lead. It then moves leaders from the stores with the
+// most leaders to the stores with the fewest. The target never ends up with more leaders for its weight than the
+// source, so moves do not oscillate.
 func planLeaders(ps *pass) {
 	ps.freeUnfit()
 	if ps.Origins.Awaited {
@@ -28,8 +29,8 @@ func planLeaders(ps *pass) {
 	}
 }
 
-// leadsMost returns the index of the store with the most leaders for its weight, skipping those marked in spent.
-// It returns -1 if no store has few enough to receive one.
+// leadsMost returns the index of the store with the most leaders for its weight. The argument spent marks stores to
+// skip. The result is -1 if no other store has so few leaders that a transfer would improve the balance.
 func (ps *pass) leadsMost(spent []bool) int {
 	most, least := -1, -1.0
 	for at := range ps.Stores {
@@ -47,7 +48,7 @@ func (ps *pass) leadsMost(spent []bool) int {
 	return most
 }
 
-// receives reports whether a store may be given anything for balance.
+// receives reports whether balancing may give a store replicas or leaders.
 func receives(s *cluster.StoreInfo) bool {
 	return s.Connected() && s.Weight > 0 && !s.Absent && !s.Draining && !s.Conditions.Blocks(fitness.Host)
 }
@@ -71,7 +72,7 @@ func (ps *pass) freeUnfit() {
 	}
 }
 
-// whyUnfit says why a store should not lead a shard, "" if it may.
+// whyUnfit returns the reason why a store should not lead a shard, or "" if the store may lead.
 func (ps *pass) whyUnfit(store *cluster.StoreInfo, sh *cluster.ShardInfo) string {
 	switch {
 	case store.Conditions.Blocks(fitness.KeepLeading):
@@ -104,8 +105,8 @@ type handover struct {
 	from, to int
 }
 
-// evenOut moves one leader off a store, directly or along a chain of transfers. A chain
-// reaches a target that shares no shard with the source.
+// evenOut lowers a store's number of leaders by one, with a single transfer or a chain of transfers through other
+// stores. A chain can reach a target store that shares no shard with the source.
 func (ps *pass) evenOut(source int) bool {
 	chain := ps.chain(source)
 	for _, h := range chain {
@@ -118,8 +119,9 @@ func (ps *pass) evenOut(source int) bool {
 	return len(chain) > 0
 }
 
-// chain returns the shortest chain of leader transfers from the source to a store that has few enough leaders to take
-// one more. That store must not end up above the source. The result is empty if there is no such chain.
+// chain returns the shortest chain of leader transfers from the source to a store that can take another leader. That
+// store must not end up with more leaders for its weight than the source. The result is empty if there is no such
+// chain.
 func (ps *pass) chain(source int) []handover {
 	_, led := ps.shardsOf()
 	ceiling, fillLimit := ps.LeaderShare(source, -1), ps.fillLimit()
@@ -148,8 +150,8 @@ func (ps *pass) chain(source int) []handover {
 	return nil
 }
 
-// transferees are the stores that could lead a shard instead, without becoming hot or taking the
-// leader away from its traffic.
+// transferees returns the indexes of the stores that could take over the leadership of a shard. It omits stores that
+// would get too much traffic, and stores that would put the leader farther from the routers that use the shard.
 func (ps *pass) transferees(i int, fillLimit float64) []int {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh}

@@ -5,8 +5,9 @@ import "time"
 // For balance.go.
 const (
 	// A replica moves only if the gap between the two stores' loads is at least gapShare times the amount by which
-	// the move narrows it. At 1, the target would never end above the source, but a few bytes could keep two stores
-	// at 25 and 23 replicas. At 0.5, moves could be undone.
+	// the move narrows that gap. With a value of 1, the target would never end up more loaded than the source, but a
+	// difference of a few bytes could leave two stores with 25 and 23 replicas. With 0.5, a replica could move back
+	// and forth.
 	gapShare = 0.75
 )
 
@@ -30,15 +31,16 @@ const (
 	// fraction of the shard's. It is half the margin by which the hot scheduler requires a move to help (see
 	// pass.cools).
 	negligibleShare = 0.05
-	// outweighFactor is how many times a shard's traffic must exceed a store's to displace leaders that are near
-	// their own routers. It keeps shards of similar traffic from displacing each other in turn.
+	// outweighFactor decides when an arriving leader may displace leaders that are near their own routers. The
+	// arriving shard's traffic must exceed this factor times the traffic that the store leads. The factor keeps
+	// shards of similar traffic from displacing each other in turn.
 	outweighFactor = 2
 )
 
 // For locality_history.go.
 const (
-	// localityShare is the part of a shard's requests that must come through one process, machine or failure domain
-	// to attract the leader. Two of three equally busy routers reach it, and one of two does not.
+	// localityShare is the fraction of a shard's requests that must come through one process, machine or failure
+	// domain to attract the leader. Two of three equally busy routers exceed this fraction, but one of two does not.
 	localityShare = 0.6
 	// localityDeviations guards against noise in the routers' samples. To attract a leader, a location must be ahead
 	// in requests by this many standard deviations of the sampling error.
@@ -49,9 +51,11 @@ const (
 	// the 20 s for which a router keeps reporting a burst. Including that lag, a leader follows a shift of traffic
 	// within 45 s.
 	localityWait = 25 * time.Second
-	// localityHold keeps a leader in place through the pauses and restarts of an application.
+	// localityHold is how long a leader is kept in place after the traffic near it has stopped. It bridges the pauses
+	// and restarts of an application.
 	localityHold = 5 * time.Minute
-	// The pause after a move doubles with each move.
+	// After a leader has moved toward its traffic, the next such move must wait. The pause doubles with each move,
+	// within these bounds.
 	firstLocalityPause   = 30 * time.Second
 	longestLocalityPause = 16 * time.Minute
 )
@@ -72,9 +76,11 @@ const (
 
 // For split.go.
 const (
-	// shardsPerStore is enough to balance stores within a few percent. More only cost CPU.
+	// shardsPerStore is the number of shards per store that is enough to balance stores within a few percent. More
+	// shards only cost CPU.
 	shardsPerStore = 4
-	// If one child holds lopsidedShare of the data in its parent's range, the cause is a single large key or hash tag.
+	// If one child of a split holds at least the fraction lopsidedShare of the data in its parent's range, the cause
+	// is taken to be a single large key or hash tag.
 	lopsidedShare = 0.9
 	// Automatic splits stop if the first pages of scans over all shards make up more than maxScanShare of all
 	// requests. Fewer than minScanRate such pages per second cost too little to matter, and are ignored. Otherwise
@@ -87,13 +93,13 @@ const (
 
 // For split_explain.go.
 const (
-	// failuresShown is the number of abandoned splits of a shard from which cluster health mentions it.
+	// failuresShown is how many splits of a shard must have been abandoned before cluster health mentions the shard.
 	failuresShown = 3
 )
 
 // For split_history.go.
 const (
-	// scanWindows is for how many windows (split.window) scans are remembered: a day by default, so
-	// that a nightly job counts.
+	// scanWindows is how long scans are remembered, in multiples of the setting split.window. That is a day by
+	// default, so that nightly scans count.
 	scanWindows = 144
 )

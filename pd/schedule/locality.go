@@ -47,7 +47,8 @@ func (p localityPlanner) misplaced() (shards []int) {
 	return shards
 }
 
-// follow plans the best leader transfer of a shard among those whose target can take the shard's traffic.
+// follow plans a transfer of the shard's leader toward its routers. It takes the best target that can handle the
+// shard's traffic.
 func (p localityPlanner) follow(i int) {
 	for _, h := range p.options(i) {
 		if p.try(h) {
@@ -56,7 +57,8 @@ func (p localityPlanner) follow(i int) {
 	}
 }
 
-// options lists the transfers of a shard that are due: to the nearest store first, then to the least busy.
+// options lists the possible leader transfers of a shard whose waiting time is over. The targets nearest to the
+// shard's routers come first and, among equally near targets, the least busy.
 func (p localityPlanner) options(i int) (options []handover) {
 	sh := &p.Shards[i]
 	a := p.locality.shards[sh.ID]
@@ -87,9 +89,9 @@ func (p localityPlanner) options(i int) (options []handover) {
 	return options
 }
 
-// try plans a leader transfer. If the target is too busy, it first plans transfers that move other leaders off the
-// target, and returns false if these cannot free enough. If the limit on concurrent transfers stops it halfway, the
-// next pass plans the rest.
+// try plans a leader transfer. If the target store is too busy, it first plans transfers that move other leaders off
+// that store. It returns false if the store would still be too busy. If the limit on concurrent transfers is reached
+// halfway, the next pass plans the rest.
 func (p localityPlanner) try(h handover) bool {
 	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
 	displaced, ok := p.displace(h)

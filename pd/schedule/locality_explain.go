@@ -8,7 +8,7 @@ import (
 )
 
 func explainLocality(ps *pass, sh *cluster.ShardInfo) {
-	if sh.Leader == 0 || ps.locality.shards == nil { // it is nil while the scheduler is paused
+	if sh.Leader == 0 || ps.locality.shards == nil { // the map is nil while the scheduler is paused
 		return
 	}
 	p, i := localityPlanner{ps, ps.fillLimit()}, ps.Index(sh.ID)
@@ -27,7 +27,8 @@ func explainLocality(ps *pass, sh *cluster.ShardInfo) {
 	}
 }
 
-// explainOrigin names the store that is nearest to a shard's traffic. Ties prefer the leader, then a member.
+// explainOrigin names the store that is nearest to the routers that use a shard. Among equally near stores it prefers
+// the leader's store, and then a store with a replica of the shard.
 func (p localityPlanner) explainOrigin(sh *cluster.ShardInfo) {
 	traffic := p.locality.trafficOf(sh.ID)
 	nearest := p.Store(sh.Leader.Store())

@@ -15,7 +15,8 @@ type projection struct {
 
 func (p projection) heat(at int) float64 { return p.Accounts[at].Heat + p.gain[at] }
 
-// book adds a transfer, or removes it with a sign of -1.
+// book adds the effect of a leader transfer to the projected traffic. If the argument sign is -1, it takes that
+// effect back.
 func (p projection) book(h handover, sign float64) {
 	p.gain[h.from] -= sign * p.Shards[h.shard].Heat()
 	p.gain[h.to] += sign * p.Shards[h.shard].Heat()
@@ -25,13 +26,14 @@ func (p projection) book(h handover, sign float64) {
 // not move the leader again. The transfer must already be part of the projection.
 func (p projection) hasHeadroom(h handover) bool {
 	shard, all := p.Shards[h.shard].Heat(), p.heat(h.to)
-	// A shard that has its store almost to itself may stay however busy it is, because it would make any other store as hot.
+	// A shard that has its store almost to itself may stay, however busy the shard is. On any other store it would
+	// cause at least as much load.
 	return all <= p.fillTo || all-shard <= negligibleShare*shard
 }
 
-// displace returns the transfers that move enough leaders off the target of h to make room for the shard's traffic,
-// or false if that is impossible. It moves the target's busiest leaders first. A leader that is near its own routers
-// stays, unless the arriving shard has far more traffic than all that the target leads.
+// displace makes room for the traffic that the given transfer brings to its target store. It returns transfers that
+// move enough other leaders off that store, the busiest first, or false if that is impossible. A leader that is near
+// its own routers stays, unless the arriving shard has far more traffic than all of the store's leaders together.
 func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 	after := projection{p, map[int]float64{}}
 	after.book(h, 1)
@@ -56,7 +58,8 @@ func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 	return nil, false
 }
 
-// coolestTarget returns the least busy store that has the headroom for a leader, or -1.
+// coolestTarget returns the index of the least busy store that can take over the leadership and traffic of shard i,
+// or -1.
 func (p projection) coolestTarget(i int, arriving handover) int {
 	sh, best := &p.Shards[i], -1
 	if !p.movable(i) || p.cold(sh) {

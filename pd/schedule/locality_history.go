@@ -33,7 +33,7 @@ type Locality struct {
 	shards  map[ident.ShardID]affinity
 }
 
-// locatedRouter has a router's nearness to each store, by index.
+// locatedRouter is a router together with its nearness to each store, in the order of Snapshot.Stores.
 type locatedRouter struct {
 	cluster.RouterInfo
 	nearness []placement.Nearness
@@ -41,20 +41,21 @@ type locatedRouter struct {
 
 // affinity records how near each voter of one shard is to the shard's traffic.
 type affinity struct {
-	// leader is the store with which the voters were compared.
+	// leader is the store that led the shard when the voters' nearness was compared with the leader's.
 	leader ident.StoreID
 	voters []voterAffinity
-	// moves counts the recent moves toward the traffic. The last one was at movedAt.
+	// moves counts the recent moves of the leader toward the shard's traffic. The field movedAt is the time of the
+	// last move.
 	moves   int
 	movedAt time.Time
 }
 
-// voterAffinity describes a voter on a connected store.
+// voterAffinity says how near one voter is to its shard's traffic. It exists only for voters on connected stores.
 type voterAffinity struct {
 	store ident.StoreID
 	origin
-	// nearerSince is since when the store has been nearer to the traffic than the leader, or zero if it is not
-	// nearer. fartherAt is when it was last farther away than the leader.
+	// nearerSince is when the store became nearer to the traffic than the leader, or zero if the store is not nearer.
+	// The field fartherAt is when the store was last farther away than the leader.
 	nearerSince, fartherAt time.Time
 }
 
@@ -67,7 +68,8 @@ type origin struct {
 	unreachable bool
 }
 
-// Observe returns the state after a cluster snapshot. It should be called about once a second.
+// Observe returns a new Locality that takes the given cluster snapshot into account. It should be called about once a
+// second.
 func (l Locality) Observe(snap *cluster.Snapshot, rules placement.Rules) Locality {
 	next := Locality{labels: rules.Labels, shards: make(map[ident.ShardID]affinity, len(l.shards))}
 	for _, r := range snap.Origins.Routers {
@@ -90,8 +92,8 @@ func (l Locality) Observe(snap *cluster.Snapshot, rules placement.Rules) Localit
 	return next
 }
 
-// ledBy returns the state under the given leader. If the leader has changed, for whatever reason, it forgets how
-// the voters compared with the former one.
+// ledBy returns the affinity updated for the shard's current leader. If the leader has changed, for whatever reason,
+// the result drops the comparisons of the voters with the former leader.
 func (a affinity) ledBy(leader ident.StoreID, now time.Time) affinity {
 	if now.Sub(a.movedAt) > 2*longestLocalityPause {
 		a.moves = 0
@@ -129,7 +131,8 @@ func (a affinity) observe(snap *cluster.Snapshot, sh *cluster.ShardInfo, traffic
 	return a
 }
 
-// voter returns the zero value for a store that was not observed.
+// voter returns how near the voter on the given store is to the traffic, or the zero value if that store was not
+// observed.
 func (a affinity) voter(store ident.StoreID) voterAffinity {
 	for _, v := range a.voters {
 		if v.store == store {
@@ -154,14 +157,16 @@ func (a affinity) dueAt(v voterAffinity) time.Time {
 	return due
 }
 
-// Holds reports whether a transfer would take a leader away from its present or recent traffic.
+// Holds reports whether a shard's leader should stay in place, because a transfer to the given store would take the
+// leader farther from its present or recent traffic.
 func (l Locality) Holds(sh *cluster.ShardInfo, to ident.StoreID, now time.Time) bool {
 	a, leader := l.shards[sh.ID], sh.Leader.Store()
 	v := a.voter(to)
 	return v.store != 0 && (v.nearness < a.voter(leader).nearness || a.leader == leader && now.Sub(v.fartherAt) < localityHold)
 }
 
-// holdsLeader reports whether Holds is true for a transfer to any of the shard's voters.
+// holdsLeader reports whether the leader is nearer to the shard's present or recent traffic than at least one other
+// voter.
 func (l Locality) holdsLeader(sh *cluster.ShardInfo, now time.Time) bool {
 	return slices.ContainsFunc(l.shards[sh.ID].voters, func(v voterAffinity) bool { return l.Holds(sh, v.store, now) })
 }
@@ -169,7 +174,7 @@ func (l Locality) holdsLeader(sh *cluster.ShardInfo, now time.Time) bool {
 // shardTraffic is what the routers report for one shard. Rates are in requests per second.
 type shardTraffic struct {
 	parts []routerRate
-	// variance is the sampling variance of the rate, which is an estimate.
+	// rate is estimated from the routers' samples. The field variance is the sampling variance of that estimate.
 	rate, variance float64
 }
 

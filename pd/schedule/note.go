@@ -13,14 +13,14 @@ type Note struct {
 	Remarks []Remark
 }
 
-// Remark is what one scheduler has to say.
+// Remark is one line of a scheduler's explanation.
 type Remark struct {
 	Scheduler, Text string
-	// Candidates are the stores considered, with their verdicts.
+	// Candidates lists the stores that the scheduler considered, and whether the filters accepted each store.
 	Candidates []placement.Verdict
 }
 
-// WhyShard tells what each scheduler thinks of a shard. False if there is none.
+// WhyShard explains each scheduler's decision about a shard. It returns false if the shard does not exist.
 func WhyShard(in Input, shard ident.ShardID) (Note, bool) {
 	sh := in.Snapshot.Shard(shard)
 	if sh == nil {
@@ -33,7 +33,7 @@ func WhyShard(in Input, shard ident.ShardID) (Note, bool) {
 	}), true
 }
 
-// WhyStore tells what each scheduler thinks of a store. False if there is none.
+// WhyStore explains each scheduler's decision about a store. It returns false if the store does not exist.
 func WhyStore(in Input, store ident.StoreID) (Note, bool) {
 	at := in.Snapshot.Place(store)
 	if at < 0 {
@@ -63,7 +63,8 @@ func why(in Input, explain func(*pass, *Scheduler)) Note {
 	return *ps.note
 }
 
-// say records a decision and returns false, because most are refusals.
+// say adds a remark to the explanation, if one was requested. It always returns false, so that a function can explain
+// a refusal in its return statement.
 func (ps *pass) say(format string, args ...any) bool {
 	if ps.note != nil {
 		ps.note.Remarks = append(ps.note.Remarks, Remark{Scheduler: ps.by, Text: fmt.Sprintf(format, args...)})
@@ -71,7 +72,7 @@ func (ps *pass) say(format string, args ...any) bool {
 	return false
 }
 
-// show adds the candidates to the last remark.
+// show attaches the candidate stores to the last remark of the explanation, if an explanation was requested.
 func (ps *pass) show(candidates func() []placement.Verdict) {
 	if ps.note != nil && len(ps.note.Remarks) > 0 {
 		ps.note.Remarks[len(ps.note.Remarks)-1].Candidates = candidates()

@@ -11,13 +11,13 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// Scheduler is one purpose for which shards change.
+// Scheduler plans changes of shards for one purpose, such as repair or balance.
 type Scheduler struct {
 	Name, About string
-	// plan adds operations to the pass. It is nil for splits, which Splits plans.
+	// plan adds operations to the pass. It is nil for the split scheduler, whose work the function Splits does.
 	plan func(*pass)
-	// explain notes what the scheduler has to say about one shard, or about one
-	// store. Either may be nil.
+	// explainShard and explainStore add the scheduler's remarks about one shard or one store to an explanation.
+	// Either function may be nil.
 	explainShard func(*pass, *cluster.ShardInfo)
 	explainStore func(*pass, int)
 }
@@ -49,17 +49,17 @@ type Input struct {
 	Snapshot   *cluster.Snapshot
 	Rules      placement.Rules
 	Controller *operation.Controller
-	// Paused schedulers plan nothing.
+	// Paused reports whether the named scheduler is paused, and so must plan nothing.
 	Paused func(name string) bool
 	// Requests are the pending changes that administrators requested.
 	Requests []AdminRequest
-	// History is the load that was observed before this cluster snapshot. Nil is an empty one.
+	// History is the load that was observed before this cluster snapshot. Nil counts as an empty history.
 	History *History
 	// Locality must be empty while the locality scheduler is paused, so that it does not keep other schedulers from
 	// moving leaders.
 	Locality Locality
-	// MaySplit says why a split of a shard would be refused even to an administrator. It is
-	// needed only with a History.
+	// MaySplit returns an error if a shard cannot be split now, not even at an administrator's request. It is needed
+	// only if the field History is set.
 	MaySplit func(ident.ShardID) error
 }
 
@@ -79,10 +79,10 @@ func Pass(in Input) []*operation.Operation {
 	return ps.planned
 }
 
-// pass is one look over all shards.
+// pass holds the state of one run of the schedulers over all shards.
 type pass struct {
 	*placement.PlanContext
-	by         string // the scheduler at work
+	by         string // the name of the scheduler that is planning now
 	controller *operation.Controller
 	requests   []AdminRequest
 	history    *History
@@ -99,8 +99,8 @@ type pass struct {
 	// coldRate is the traffic up to which a shard adds nothing notable to its store's traffic.
 	coldRate float64
 
-	// held and led list, for each store, the shards of which it has a replica and the shards that it leads. Stores
-	// and shards are given by index. shardsOf builds both lists on first use.
+	// The fields held and led list, for each store, the shards of which the store has a replica and the shards that
+	// it leads. Stores and shards are given by index. The method shardsOf builds both lists on first use.
 	held, led [][]int32
 }
 
@@ -139,7 +139,8 @@ func (ps *pass) idle(i int) bool {
 	return true
 }
 
-// add plans an operation if it can be planned and fits the limits.
+// add plans an operation that takes shard i to the given layout, and reports whether it did. The change must be
+// possible, and must fit the limits on concurrent operations.
 func (ps *pass) add(i int, to operation.Layout, urgent bool, why string, args ...any) bool {
 	sh := &ps.Shards[i]
 	op, err := operation.New(ps.Snapshot, sh, to, ps.by, "")
@@ -161,7 +162,8 @@ func (ps *pass) add(i int, to operation.Layout, urgent bool, why string, args ..
 	return true
 }
 
-// full reports whether no operation fits any more.
+// full reports whether the limit on concurrent operations is reached. Work that is not urgent may use only half of
+// that limit.
 func (ps *pass) full(urgent bool) bool {
 	limit := ps.Rules.Operations
 	if !urgent {
@@ -170,7 +172,7 @@ func (ps *pass) full(urgent bool) bool {
 	return ps.Operations >= limit
 }
 
-// probe spends one unit of the budget and reports whether there was one.
+// probe spends one unit of the current scheduler's search budget. It returns false if that budget is used up.
 func (ps *pass) probe() bool {
 	ps.probes--
 	return ps.probes >= 0
@@ -199,8 +201,8 @@ func (ps *pass) shardsOf() (held, led [][]int32) {
 	return ps.held, ps.led
 }
 
-// movable reports whether a shard is sound, so that it may be moved for the
-// sake of balance alone.
+// movable reports whether a shard may be moved merely for balance. It must have a leader and no operation, and all
+// its replicas must be live voters that have caught up.
 func (ps *pass) movable(i int) bool {
 	sh := &ps.Shards[i]
 	if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] {
@@ -214,7 +216,7 @@ func (ps *pass) movable(i int) bool {
 	return true
 }
 
-// otherVoters lists the voters of a shard but for one store.
+// otherVoters lists the stores of a shard's voters, except the given store.
 func otherVoters(sh *cluster.ShardInfo, leaver ident.StoreID, buffer []ident.StoreID) []ident.StoreID {
 	kept := buffer[:0]
 	for i := range sh.Peers {

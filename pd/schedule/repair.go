@@ -46,8 +46,8 @@ func explainRepair(ps *pass, sh *cluster.ShardInfo) {
 	}
 }
 
-// healthy reports whether a shard has its target number of voters, none lost, and no learner.
-// It ignores isolation.
+// healthy reports whether a shard has its target number of voters, no lost voter, and no learner. It does not check
+// whether replicas share a failure domain.
 func (ps *pass) healthy(sh *cluster.ShardInfo) bool {
 	if len(sh.Peers) < ps.Wanted() || len(sh.Peers) > ps.Rules.Replicas {
 		return false
@@ -60,7 +60,8 @@ func (ps *pass) healthy(sh *cluster.ShardInfo) bool {
 	return true
 }
 
-// lost reports whether a peer's store is gone, or has been connected without it for too long.
+// lost reports whether a replica must be replaced: its store is gone, or the replica has been missing from a
+// connected store for too long.
 func (ps *pass) lost(p *cluster.PeerInfo) bool {
 	if p.Live {
 		return false
@@ -93,7 +94,7 @@ func (ps *pass) repair(i int) {
 	}
 }
 
-// worstLost is a lost peer, a voter if there is one.
+// worstLost returns a lost replica of the shard, preferably a voter, or nil if no replica is lost.
 func (ps *pass) worstLost(sh *cluster.ShardInfo) (worst *cluster.PeerInfo) {
 	for i := range sh.Peers {
 		if p := &sh.Peers[i]; ps.lost(p) && (worst == nil || p.Votes()) {
@@ -103,7 +104,7 @@ func (ps *pass) worstLost(sh *cluster.ShardInfo) (worst *cluster.PeerInfo) {
 	return worst
 }
 
-// replaceLost has another store take the lost one's place.
+// replaceLost plans a replica on another store in place of a lost replica.
 func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerInfo) {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, lost.Store(), nil), Urgent: true}
@@ -120,8 +121,9 @@ func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerIn
 }
 
 // waitsFor returns a store that could take a new replica, except that it is still leaving the shard. It returns zero
-// if there is none. Such a store must keep its old replica until every voter knows that it left (R23), which a lost
-// voter never learns. So the caller removes the lost voter first, which does not weaken the majority.
+// if there is none. Such a store must keep its old replica until every voter knows that the store has left (R23). A
+// lost voter never learns that, so the caller removes the lost voter first. This removal does not weaken the
+// majority.
 func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.StoreID {
 	for _, host := range sh.Hosts {
 		at := ps.Place(host)
@@ -137,8 +139,8 @@ func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.Sto
 	return 0
 }
 
-// newcomer picks the next voter: an existing learner, possibly left by a timed-out operation,
-// else the best host.
+// newcomer picks the store for a new voter. It prefers a store that already has a learner, for example from an
+// operation that timed out. Otherwise it picks the best store for a new replica.
 func (ps *pass) newcomer(q *placement.Question) (ident.StoreID, bool) {
 	if learner := ps.learner(q); learner != 0 {
 		return learner, true
@@ -172,14 +174,14 @@ func (ps *pass) learner(q *placement.Question) (found ident.StoreID) {
 	return found
 }
 
-// mayStay reports whether a learner's store is fit for a voter.
+// mayStay reports whether the store at the given index, which has a learner, is suitable for a voter.
 func (ps *pass) mayStay(at int, q *placement.Question) bool {
 	store := &ps.Stores[at]
 	return store.Connected() && !store.Draining && store.Weight > 0 && !ps.Accounts[at].Shunned && !ps.Clashes(at, q.Staying)
 }
 
-// grow adds missing voters. It stops at an even number only if that is the target: two voters
-// tolerate no more failures than one.
+// grow adds the voters that a shard lacks. It grows the shard to an even number of voters only if that number is the
+// target, because two voters tolerate no more failures than one.
 func (ps *pass) grow(i int, layout operation.Layout) {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh, Staying: slices.Clone(layout.Voters), Urgent: true}
@@ -213,8 +215,8 @@ func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
 	return ps.host(beside)
 }
 
-// extra picks the voter to remove: a dead one, else the least isolated, else the one on the
-// most loaded store.
+// extra picks the store whose voter to remove from a shard with too many voters. It prefers a dead voter, then the
+// voter that shares the most failure domains with the others, and then the voter on the most loaded store.
 func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	var worst *cluster.PeerInfo
 	var worstProximity, worstLoad float64
@@ -235,8 +237,8 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	return worst.Store()
 }
 
-// leaderAway returns the target layout with a suitable new leader if the leaving store leads, and otherwise with
-// any leader.
+// leaderAway sets the leader of a target layout. If the leaving store leads the shard, it chooses a suitable new
+// leader. Otherwise the layout allows any leader.
 func (ps *pass) leaderAway(sh *cluster.ShardInfo, to operation.Layout, leaver ident.StoreID) operation.Layout {
 	if sh.Leader.Store() != leaver {
 		return to.LedBy(0)
@@ -246,8 +248,8 @@ func (ps *pass) leaderAway(sh *cluster.ShardInfo, to operation.Layout, leaver id
 	return to.LedBy(transferee)
 }
 
-// resolveLearner promotes or removes a leftover learner. One that has caught up needs no more
-// copying, so it replaces a voter if that improves the placement.
+// resolveLearner promotes or removes a learner that an earlier operation has left behind. A learner that has caught
+// up needs no more copying, so it replaces a voter if that improves the placement.
 func (ps *pass) resolveLearner(i int, layout operation.Layout) {
 	sh := &ps.Shards[i]
 	learner := layout.Learners[0]
@@ -269,7 +271,8 @@ func (ps *pass) resolveLearner(i int, layout operation.Layout) {
 	ps.add(i, layout.Without(learner), true, "a learner on store %v was left behind", learner)
 }
 
-// questionFor asks for a store to replace a lost peer, or for an additional one.
+// questionFor describes the search for a store that can replace a lost replica. If the argument lost is nil, the
+// search is for an additional replica.
 func questionFor(sh *cluster.ShardInfo, lost *cluster.PeerInfo) *placement.Question {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	if lost != nil {

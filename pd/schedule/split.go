@@ -23,12 +23,12 @@ const SplitScheduler = "split"
 type Split struct {
 	Shard ident.ShardID
 	Why   string
-	// Cut is the last hash of the first child. Zero means the middle.
+	// Cut is the last hash of the first child. Zero means that the shard's range is split in the middle.
 	Cut partition.Hash
 }
 
-// Splits returns the automatic splits to begin now. It must be called after the operations of Pass
-// have been started: a split yields to every other scheduler.
+// Splits returns the automatic splits to begin now. Call it only after starting the operations that Pass has planned,
+// because all other schedulers have priority over splits.
 func Splits(in Input) []Split {
 	if !in.Snapshot.Settled || !in.Rules.SplitAuto || in.Paused != nil && in.Paused(SplitScheduler) {
 		return nil
@@ -39,7 +39,8 @@ func Splits(in Input) []Split {
 	}
 	var splits []Split
 	for _, sh := range sp.candidates() {
-		reason, due := sp.reason(sh) // an earlier split of this pass may have been the last one needed
+		// Check again, because after an earlier split of this pass the cluster may have enough shards.
+		reason, due := sp.reason(sh)
 		if !due || sp.obstacle(sh, reason) != "" {
 			continue
 		}
@@ -81,18 +82,18 @@ func DueSplits(in Input) []Split {
 
 // splitter decides on automatic splits (S25, S26).
 //
-// More shards on the same stores cost more CPU per request, and shards never merge. So a shard
-// needs a reason to split: to separate heavy namespaces, to give stores enough shards to balance,
-// or to stay small enough to move. Then nothing may stand against it, in the cluster
-// (clusterObstacle) or in the shard and its stores (obstacle).
+// More shards on the same stores cost more CPU per request, and shards never merge. A shard therefore needs a reason
+// to split: to separate large or busy namespaces, to give stores enough shards to balance, or to stay small enough to
+// move. In addition there must be no obstacle, neither in the cluster (method clusterObstacle) nor in the shard and
+// its stores (method obstacle).
 //
-// Splitting ends by itself, because each split separates two namespaces or halves a range. It cannot
-// undo the work of another scheduler either: the children stay on the stores of their parent.
+// Splitting ends by itself, because each split separates two namespaces or halves a range. A split cannot undo the
+// work of another scheduler, because the children stay on the stores of their parent.
 type splitter struct {
 	*pass
-	// shards counts the shards once all running splits have ended, and target is how many the cluster should have for
-	// its stores. Shards that are too narrow to split do not count, because they get almost none of the keys that are
-	// spread by hash.
+	// shards is the number of shards once all running splits have ended. The field target is how many shards the
+	// cluster should have for its stores. Shards that are too narrow to split do not count, because they get almost
+	// none of the keys that are spread by hash.
 	shards, target int
 	// widest is the number of hashes of the widest shard.
 	widest uint64
@@ -135,7 +136,7 @@ func (sp *splitter) candidates() []*cluster.ShardInfo {
 type splitReason struct {
 	text   string
 	bySize bool
-	cut    partition.Hash // zero for the middle
+	cut    partition.Hash // the last hash of the first child, or zero to split in the middle
 	// onlySeparates is set if the only reason for the split is to separate namespaces.
 	onlySeparates bool
 }
@@ -159,7 +160,8 @@ func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 	return splitReason{}, false
 }
 
-// roomVerdict returns the verdict of the first store that lacks the room for a split, and whether there is one.
+// roomVerdict returns a refusal and true if a store of the shard lacks the disk space or the replica slots for a
+// split.
 func (sp *splitter) roomVerdict(sh *cluster.ShardInfo, reason splitReason) (placement.Verdict, bool) {
 	if v, full := sp.SplitRoomVerdict(sh); full || !reason.onlySeparates {
 		return v, full
@@ -167,20 +169,20 @@ func (sp *splitter) roomVerdict(sh *cluster.ShardInfo, reason splitReason) (plac
 	return sp.SeparationVerdict(sh)
 }
 
-// counts compares the number of shards with that of stores.
+// counts returns a phrase such as "3 stores have 16 shards".
 func (sp *splitter) counts() string {
 	return fmt.Sprintf("%s %s", plural.Choose(sp.target/shardsPerStore, "store has", "stores have"), plural.Of(sp.shards, "shard"))
 }
 
-// spreads reports whether a shard should split so that more stores can share its load. Only the
-// widest shards do, so one hot or large key is not chased through ever smaller ranges.
+// spreads reports whether a shard should split so that more stores can share its load. Only the shards with the
+// widest hash ranges qualify. Otherwise a shard with one hot or large key would be split again and again.
 func (sp *splitter) spreads(sh *cluster.ShardInfo) bool {
 	return sp.shards < sp.target && sp.amongWidest(sh) &&
 		(sh.Bytes >= sp.Rules.SplitSpreadBytes || sp.history.busyFor(sh.ID) >= sp.Rules.SplitWindow)
 }
 
 // amongWidest reports whether the shard can split, and has more than three quarters as many hashes as the widest
-// one. The margin allows for uneven cuts.
+// shard. The margin allows for splits that were not in the middle.
 func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool {
 	return !cluster.TooNarrow(sh.Split.Range) && 4*cluster.Width(sh.Split.Range) > 3*sp.widest
 }
@@ -196,7 +198,7 @@ func lopsided(sh *cluster.ShardInfo) bool {
 	return sh.Bytes < 2*sh.Split.ParentBytes && float64(sh.Split.SiblingBytes) < 2*(1-lopsidedShare)*expected
 }
 
-// clusterObstacle says why no shard may split now; empty if one may.
+// clusterObstacle returns the reason why no shard may split automatically now, or "" if splits are allowed.
 func (sp *splitter) clusterObstacle() string {
 	if left := sp.Rules.SplitWindow - sp.history.observedFor(); left > 0 {
 		return fmt.Sprintf("this placement driver observes the load for another %v (split.window)", left.Round(time.Second))
@@ -213,7 +215,7 @@ func (sp *splitter) scanObstacle() string {
 		100*share, over.Round(time.Second), 100*maxScanShare)
 }
 
-// obstacle says why a shard that has a reason to split must wait; empty if it need not.
+// obstacle returns why the split of a shard must wait although it is due, or "" if the split can begin.
 func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	if sh.Split.Diverged {
 		return "the copies of its last attempt differed, so only `miructl shard split` tries again"

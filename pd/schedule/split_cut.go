@@ -7,10 +7,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A cut is the last hash of a split's first child. Each child needs cluster.MinShardHashes. The functions of
-// this file choose cuts (S29), and are pure.
+// A cut is the last hash of a split's first child. Each child needs at least cluster.MinShardHashes hashes. The
+// functions of this file choose cuts (S29), and are pure.
 
-// cutSeparating returns the cut nearest to the middle that puts two hashes into different children.
+// cutSeparating returns the split point that puts two hashes into different children, as near to the middle of the
+// range as possible.
 func cutSeparating(r partition.Range, a, b partition.Hash) (cut partition.Hash, found bool) {
 	lowest := max(int64(min(a, b)), int64(r.First)+cluster.MinShardHashes-1)
 	highest := min(int64(max(a, b))-1, int64(r.Last)-cluster.MinShardHashes)
@@ -23,9 +24,9 @@ type hashWeight struct {
 	Value float64
 }
 
-// balancedCut returns the cut that divides the namespaces' weights most evenly, and leaves each child at least one
-// namespace. The weights must ascend by hash. Between two namespaces, the cut lies as near to the middle of the range
-// as possible, which best divides the keys that are spread by hash.
+// balancedCut returns the split point that divides the namespaces' weights most evenly, and leaves each child at
+// least one namespace. The weights must be sorted by hash. Within the gap between two namespaces, the point lies as
+// near to the middle of the range as possible, which best divides the keys that are spread by hash.
 func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, found bool) {
 	var total, below float64
 	for _, w := range weights {
@@ -42,19 +43,20 @@ func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, f
 	return cut, found
 }
 
-// IsolationPlan describes the splits that give one hash a shard without the hashes of other namespaces.
+// IsolationPlan describes the splits that put one namespace's hash into a shard that has no other namespace.
 type IsolationPlan struct {
 	// Range is the range of the isolated shard after all splits.
 	Range partition.Range
-	// Cuts has the cut of each of up to two splits, in order. The second splits a child of the first.
+	// Cuts has the split points of up to two splits, in order. The second split divides a child of the first split.
 	Cuts []partition.Hash
 }
 
-// interval is inclusive, and empty if low exceeds high. Its bounds may lie outside the hash space.
+// interval is a range that includes both bounds. It is empty if the lower bound exceeds the upper bound. The bounds
+// may lie outside the hash space.
 type interval struct{ low, high int64 }
 
-// planIsolation finds the narrowest range within r that has the given hash and none of the others, and that
-// splits can turn into a shard. Of equally narrow ranges it takes one that needs the fewest splits.
+// planIsolation finds the narrowest part of a shard's range that contains the given hash but none of the other
+// hashes, and that splits can turn into a shard. Among equally narrow parts it prefers the fewest splits.
 func planIsolation(r partition.Range, hash partition.Hash, others []partition.Hash, minHashes int64) (best IsolationPlan, found bool) {
 	first, last, h := int64(r.First), int64(r.Last), int64(hash)
 	free := interval{first, last} // the gap between the nearest other namespaces on both sides
@@ -66,8 +68,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 			free.high = min(free.high, int64(other)-1)
 		}
 	}
-	// Each end of the new shard either coincides with that end of r, or leaves enough hashes beyond it for another
-	// shard.
+	// Each end of the new shard either coincides with that end of the parent's range, or leaves enough hashes outside
+	// for another shard.
 	starts := []interval{{free.low, first}, {max(free.low, first+minHashes), h}}
 	ends := []interval{{last, free.high}, {h, min(free.high, last-minHashes)}}
 	for _, start := range starts {
@@ -85,8 +87,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 	return best, found
 }
 
-// narrowestRange returns the narrowest range of at least minHashes whose first hash lies in the first interval, and
-// whose last hash lies in the second. It places the hash h as near to the middle as possible.
+// narrowestRange returns the narrowest range that begins in the first interval and ends in the second interval. The
+// argument minHashes is its minimum width. The hash h lies as near to the middle of the result as possible.
 func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range, found bool) {
 	if start.low > start.high || end.low > end.high || end.high-start.low+1 < minHashes {
 		return partition.Range{}, false
@@ -97,8 +99,8 @@ func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range,
 	return partition.Range{First: partition.Hash(first), Last: partition.Hash(first + width - 1)}, true
 }
 
-// cutsAround returns the cuts that carve the inner range out of the outer range. The wider side is cut off first, so
-// that the second split has less to copy.
+// cutsAround returns the split points that carve the inner range out of the outer range. The wider side is split off
+// first, so that the second split has less to copy.
 func cutsAround(outer, inner partition.Range) (cuts []partition.Hash) {
 	before, after := inner.First-outer.First, outer.Last-inner.Last
 	if before > 0 {

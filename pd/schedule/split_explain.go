@@ -81,7 +81,8 @@ func (sp *splitter) whyNotBySize(sh *cluster.ShardInfo) string {
 		humanize.IBytes(sh.Bytes), humanize.IBytes(sh.Split.SiblingBytes), humanize.IBytes(2*sh.Split.ParentBytes))
 }
 
-// anyObstacle returns the first thing that stops a due split, in the order of Splits.
+// anyObstacle returns the first reason why a due split cannot begin, or "". It checks in the same order as the
+// function Splits.
 func (sp *splitter) anyObstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	if obstacle := sp.clusterObstacle(); obstacle != "" {
 		return obstacle
@@ -105,8 +106,8 @@ func explainSplitOf(ps *pass, at int) {
 	ps.say("its shards may split: it has %s, and split.max-replicas is %d", ps.Accounts[at].DescribeSplittable(), ps.Rules.SplitMaxReplicas)
 }
 
-// findUnsplit reports shards that should split and will not by themselves. They serve all the
-// same, so these are notices.
+// findUnsplit reports shards that should split, but will not split without an administrator. Such shards still serve,
+// so these issues are only notices.
 func (ps *pass) findUnsplit() []health.Issue {
 	sp := newSplitter(ps)
 	first, count := map[string]health.Issue{}, map[string]int{}
@@ -135,7 +136,7 @@ func (ps *pass) findUnsplit() []health.Issue {
 	return all
 }
 
-// unsplit returns the lasting cause for which a shard does not split, if it should.
+// unsplit returns an issue if a shard should split, but a lasting cause prevents the split.
 func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ health.Issue, found bool) {
 	reason, due := sp.reason(sh)
 	if sh.Split.Running || !sp.oversized(sh) && (!sp.Rules.SplitAuto || !due) {

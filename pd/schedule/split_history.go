@@ -10,25 +10,25 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// History is what the split scheduler remembers of earlier cluster snapshots. A split cannot be undone, so the load
-// of a single moment does not justify one. A History lasts for a term. A new leading driver therefore observes the
-// load for split.window before it splits anything.
+// History is what the split scheduler remembers of earlier cluster snapshots. A split cannot be undone, so only
+// lasting load justifies it. A History lasts for a term. A new leading driver therefore observes the load for
+// split.window before it splits anything.
 //
 // The zero value is empty. A History is owned by the caller of Observe.
 type History struct {
 	began, last time.Time
-	// windows holds the cluster's requests, the latest last.
+	// windows holds the cluster's request counts for consecutive periods, the oldest period first.
 	windows []window
 	stores  map[ident.StoreID]storeHistory
-	// busySince is since when each shard has served split.spread-rate without a break.
+	// busySince holds, for each busy shard, since when its request rate has stayed at or above split.spread-rate.
 	busySince map[ident.ShardID]time.Time
-	// namespaceBusySince is since when each namespace that lies in one shard has been busy. Its threshold is lower
-	// than a shard's (busyPart).
+	// namespaceBusySince holds, for each busy namespace that lies in one shard, since when it has been busy. The
+	// threshold for a namespace is 1/busyPart of the threshold for a shard.
 	namespaceBusySince map[string]time.Time
 }
 
-// window counts the requests that stores served from a moment on, and how many of them were the
-// first pages of scans over all shards.
+// window counts the requests that stores served during one period, and how many of them were the first pages of scans
+// over all shards.
 type window struct {
 	began                time.Time
 	requests, firstPages float64
@@ -81,7 +81,8 @@ func (h *History) observeStores(snap *cluster.Snapshot) (firstPages uint64) {
 	return firstPages
 }
 
-// increase is the growth of a counter that starts again at zero with its process.
+// increase returns the growth of a counter between two readings. A lower second reading means that the counter's
+// process has restarted and counts from zero again.
 func increase(before, now uint64) uint64 {
 	if now < before {
 		return now
@@ -89,7 +90,7 @@ func increase(before, now uint64) uint64 {
 	return now - before
 }
 
-// observeShards returns the cluster's requests per second.
+// observeShards records which shards are busy, and returns the cluster's requests per second.
 func (h *History) observeShards(snap *cluster.Snapshot, rules placement.Rules) (rate float64) {
 	busy := map[ident.ShardID]time.Time{}
 	for i := range snap.Shards {
@@ -131,7 +132,7 @@ func (h *History) namespaceBusyFor(name string) time.Duration {
 // observedFor is how far back the history reaches.
 func (h *History) observedFor() time.Duration { return h.last.Sub(h.began) }
 
-// busyFor is how long a shard has served split.spread-rate.
+// busyFor returns how long a shard's request rate has stayed at or above split.spread-rate.
 func (h *History) busyFor(shard ident.ShardID) time.Duration {
 	if since, busy := h.busySince[shard]; busy {
 		return h.last.Sub(since)
@@ -157,6 +158,6 @@ func (h *History) scans() (share, rate float64, over time.Duration) {
 		return 0, 0, 0
 	}
 	over = max(time.Second, h.last.Sub(h.windows[0].began))
-	// firstPages can exceed requests: followers serve stale scans too, but only leaders count requests.
+	// There can be more first pages than requests: followers serve stale scans too, but only leaders count requests.
 	return firstPages / max(requests, firstPages), firstPages / over.Seconds(), over
 }

@@ -18,15 +18,17 @@ import (
 // Isolation is what remains to be done until a namespace has a shard of its own (S30).
 type Isolation struct {
 	IsolationPlan
-	// Shard has the namespace's hash now, and Neighbours are its other namespaces.
+	// Shard is the shard that holds the namespace's hash now. The field Neighbours names the other namespaces in that
+	// shard.
 	Shard      *cluster.ShardInfo
 	Neighbours []string
 	// Warning is set if the isolation leaves a store no room for automatic splits.
 	Warning string
 }
 
-// Isolate plans the isolation of a namespace, which need not exist. Its error is an obstacle that waiting
-// does not remove. An isolation is requested by an administrator, so the settings split.* do not bound it.
+// Isolate plans the splits that give a namespace its own shard. The namespace need not exist yet. An error names an
+// obstacle that waiting does not remove. The settings split.* do not apply, because an administrator has requested
+// these splits.
 func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	ps := open(in)
 	at := slices.IndexFunc(ps.Shards, func(sh cluster.ShardInfo) bool { return sh.Split.Range.Contains(n.Hash) })
@@ -58,8 +60,8 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	return isolation, nil
 }
 
-// putIsolation adds to the ledger the replicas that an isolation creates. Each store gets one for the
-// namespace's shard, and another if there are two splits.
+// putIsolation adds to the stores' loads the replicas that result from giving a namespace its own shard. Each store
+// gets a replica of the namespace's shard, and a further replica if there are two splits.
 func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan IsolationPlan) {
 	var own, remainder cluster.ShardInfo
 	own.Split.Range, remainder.Split.Range = plan.Range, sh.Split.Range
@@ -81,8 +83,9 @@ func isolationOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) (_ IsolationPla
 	return planIsolation(sh.Split.Range, n.Hash, others, cluster.MinShardHashes)
 }
 
-// tooClose returns an error that names the namespaces whose hashes are too close to n's to give n its own shard. A
-// namespace that is more than twice MinShardHashes away cannot be the cause.
+// tooClose returns the error for a namespace that cannot get its own shard, because the hashes of other namespaces
+// are too close. The error names the namespaces within twice MinShardHashes, since those farther away cannot be the
+// cause.
 func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
 	var names []string
 	for _, other := range neighboursOf(sh, n) {
@@ -95,8 +98,8 @@ func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
 		plural.List(names), sh.ID, humanize.Comma(cluster.MinShardHashes), n.Name)
 }
 
-// checkIsolationRoom checks that the shard's stores have the replica slots and disk space for all splits of an
-// isolation. It does so before the first split, which cannot be undone.
+// checkIsolationRoom checks that the shard's stores have the replica slots and disk space for all splits that are
+// needed to give a namespace its own shard. The check comes before the first split, which cannot be undone.
 func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 	needed := splits - 1 + cluster.SplitReplicas
 	for i := range sh.Peers {

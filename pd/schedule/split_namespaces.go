@@ -20,16 +20,16 @@ import (
 // the two cases apart by the routers' counts for each namespace.
 
 const (
-	// The other namespaces of a shard are worth separating from its largest once they hold 1/crowdPart of split.bytes
-	// together.
+	// A shard's largest namespace is worth separating from the shard's other namespaces once these together hold more
+	// than 1/crowdPart of split.bytes.
 	crowdPart = 8
-	// A namespace may take up to countPart times its counted size in a shard, because stores add bytes to each key
-	// and element.
+	// A namespace may occupy up to countPart times the size that routers have counted for it, because stores add
+	// bytes to each key and element.
 	countPart = 4
 	// hotShare is the fraction of a shard's requests from which a namespace counts as the cause of the shard's load.
 	hotShare = 0.8
-	// A namespace counts as busy from 1/busyPart of split.spread-rate. The threshold is this low because other
-	// namespaces in the shard wait for its commits long before the shard is at its limit.
+	// A namespace counts as busy once its request rate reaches 1/busyPart of split.spread-rate. The threshold is low,
+	// because a busy namespace's commits delay the shard's other namespaces long before the shard is at its limit.
 	busyPart = 10
 )
 
@@ -68,8 +68,8 @@ func (sp *splitter) whyNotSeparate(sh *cluster.ShardInfo) string {
 		humanize.IBytes(sp.Rules.SplitSpreadBytes), busyNamespaceRate(sp.Rules), sp.Rules.SplitWindow)
 }
 
-// cutBySize returns the cut that divides the bytes of a shard's namespaces most evenly. It returns zero unless
-// splitter.crowded is true for the shard.
+// cutBySize returns the split point that divides the bytes of a shard's namespaces most evenly. It returns zero,
+// which means the middle, if little data can be separated from the shard's largest namespace.
 func (sp *splitter) cutBySize(sh *cluster.ShardInfo) partition.Hash {
 	if !sp.crowded(sh) {
 		return 0
@@ -82,7 +82,8 @@ func (sp *splitter) cutBySize(sh *cluster.ShardInfo) partition.Hash {
 	return cut
 }
 
-// largestNamespace is the zero value if the shard has none.
+// largestNamespace returns the shard's namespace with the most bytes, or the zero value if the shard has no
+// namespace.
 func largestNamespace(sh *cluster.ShardInfo) cluster.NamespaceInfo {
 	if len(sh.Split.Namespaces) == 0 {
 		return cluster.NamespaceInfo{}
@@ -98,8 +99,8 @@ func (sp *splitter) splitHelps(sh *cluster.ShardInfo) bool {
 	return sp.crowded(sh) || !lopsided(sh) && !sp.heldByNamespace(sh)
 }
 
-// crowded reports whether, besides its largest namespace, a shard holds much data of other namespaces that splits
-// could separate from it.
+// crowded reports whether a shard holds much data of other namespaces that splits could separate from the shard's
+// largest namespace.
 func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	var others uint64
 	largest := largestNamespace(sh)
@@ -111,8 +112,9 @@ func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	return others > sp.Rules.SplitBytes/crowdPart
 }
 
-// heldByNamespace reports whether a shard holds little besides its largest namespace. It estimates the size of the
-// keys that are spread by hash from the sparsest shard, because these keys are about equally dense in all shards.
+// heldByNamespace reports whether a shard holds little besides its largest namespace. Keys that are spread by hash
+// are about equally dense in all shards, so their size in this shard is estimated from the density of the sparsest
+// shard.
 func (sp *splitter) heldByNamespace(sh *cluster.ShardInfo) bool {
 	spread := sp.leastDensity * float64(cluster.Width(sh.Split.Range))
 	return len(sh.Split.Namespaces) > 0 && largestNamespace(sh).Bytes >= sh.Bytes/countPart && !sp.crowded(sh) &&

@@ -13,7 +13,8 @@ func (ps *pass) sharesDomain(sh *cluster.ShardInfo) bool {
 	return proximity > 0
 }
 
-// leastIsolated returns the least isolated voter.
+// leastIsolated returns the store of the voter that shares the most failure domains with the other voters, and its
+// proximity score.
 func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most float64) {
 	if !ps.Labelled() {
 		return 0, 0
@@ -26,7 +27,7 @@ func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most fl
 			continue
 		}
 		proximity := ps.Proximity(at, otherVoters(sh, p.Store(), buffer[:0]))
-		// Ties prefer a follower.
+		// In a tie, choose a follower instead of the leader.
 		if proximity > most || proximity == most && proximity > 0 && who == sh.Leader.Store() {
 			who, most = p.Store(), proximity
 		}
@@ -34,7 +35,8 @@ func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most fl
 	return who, most
 }
 
-// spread moves a replica to a strictly better isolated store, so moves do not oscillate.
+// spread moves a replica to a store that shares fewer failure domains with the shard's other replicas. It requires a
+// strict improvement, so that moves do not oscillate.
 func (ps *pass) spread(i int, layout operation.Layout) {
 	sh := &ps.Shards[i]
 	who, proximity := ps.leastIsolated(sh)

@@ -3,13 +3,15 @@ package diagpb
 import "fmt"
 
 const (
-	// MaxPageBytes bounds a page, so that it fits into a gRPC message of the default size.
+	// MaxPageBytes bounds a diagnostic page, such as the metrics or a profile, so that it fits into a gRPC message of
+	// the default size.
 	MaxPageBytes = 4<<20 - 1<<10
 	// MaxProfileSeconds bounds the length of a CPU profile.
 	MaxProfileSeconds = 30
 )
 
-// IsProfile reports whether the page is only for authenticated callers. It is true for an unknown page.
+// IsProfile reports whether the page is a runtime profile, which only authenticated callers may read. Pages that this
+// release does not know count as profiles.
 func (p Page) IsProfile() bool { return p >= Page_PAGE_GOROUTINE_PROFILE }
 
 // Path returns where the metrics port serves the page, or "" if the request is invalid.
@@ -24,7 +26,7 @@ func (r *GetPageRequest) Path() string {
 	case Page_PAGE_METRICS:
 		return "/metrics"
 	case Page_PAGE_GOROUTINE_PROFILE:
-		return "/debug/pprof/goroutine" // debug=2 would show arguments, which can be parts of keys
+		return "/debug/pprof/goroutine" // Do not add debug=2, which would show function arguments. These can be parts of keys.
 	case Page_PAGE_HEAP_PROFILE:
 		return "/debug/pprof/heap"
 	case Page_PAGE_CPU_PROFILE:

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Detail makes an error detail of the reason's kind with a message for people:
-// what happened, where, and what to do. The caller adds shard, store and term.
+// Detail returns an ErrorDetail with the given reason, the kind of that reason, and a formatted message. The message
+// should tell a user what happened, where, and what to do. The caller fills in the shard, the store and the term.
 func Detail(r Reason, format string, args ...any) *ErrorDetail {
 	return &ErrorDetail{Kind: RowOf(r).Kind, Reason: r, Message: fmt.Sprintf(format, args...)}
 }
@@ -38,10 +38,11 @@ func (r Reason) IsOutcome() bool {
 	return false
 }
 
-// IsOutcome is Reason.IsOutcome for a whole detail, which may be nil. A wrong type is an outcome too.
+// IsOutcome reports whether a refusal is the result of applying a command, such as an overflow or a wrong type. The
+// detail may be nil.
 func (d *ErrorDetail) IsOutcome() bool { return d.GetReason().IsOutcome() || d.GetWrongType() }
 
-// ShedRetryMs is the least RetryAfterMs of a refusal for which IsShed holds.
+// ShedRetryMs is the value of RetryAfterMs from which a BUSY refusal means that the store is shedding load.
 const ShedRetryMs = 1000
 
 // IsShed reports whether a store has refused a request to shed load: it has more such requests than it can serve
@@ -51,8 +52,8 @@ func (d *ErrorDetail) IsShed() bool {
 	return d.GetReason() == Reason_REASON_BUSY && d.GetRetryAfterMs() >= ShedRetryMs
 }
 
-// DetailOf finds the detail in an error or in its gRPC status. If it returns nil, the caller
-// must decide whether the call may have taken effect.
+// DetailOf returns the ErrorDetail in an error or in its gRPC status. If there is none, it returns nil, and the
+// caller must decide whether the call may have taken effect.
 func DetailOf(err error) *ErrorDetail {
 	if own := (*failure)(nil); errors.As(err, &own) {
 		return own.detail
@@ -69,7 +70,7 @@ func DetailOf(err error) *ErrorDetail {
 	return nil
 }
 
-// failure holds the detail unencoded until gRPC sends the error.
+// failure is an error that carries an ErrorDetail. The detail is encoded only when gRPC sends the error.
 type failure struct{ detail *ErrorDetail }
 
 // Error writes the kind, the reason and the message, such as

@@ -17,20 +17,20 @@ const (
 	// RouterRetries means that the router retries until the deadline. A client sees the reason only after the
 	// deadline, or when the router itself is busy or stopping.
 	RouterRetries Retrier = "the router, within the deadline"
-	// ClientRetries: the request had no effect and may succeed later.
+	// ClientRetries means that the request had no effect, and may succeed if the client sends it again later.
 	ClientRetries Retrier = "the client, after a pause"
-	// NoRetry: the same request would fail the same way.
+	// NoRetry means that the same request would fail in the same way.
 	NoRetry Retrier = "nobody: change the request"
 	// NobodyRetries is another name for NoRetry.
 	NobodyRetries = NoRetry
-	// ReadsOnly: a read may be retried; a write only if applying it twice is harmless.
+	// ReadsOnly means that a read may be retried. A write may be retried only if applying it twice is harmless.
 	ReadsOnly Retrier = "reads: the router; writes: nobody blindly"
-	// InSession: a write may be retried with its session. It takes effect once and returns its
-	// first outcome.
+	// InSession means that a write may be retried in the same session. The write then takes effect only once, and the
+	// retry returns the first outcome.
 	InSession Retrier = "the router, in a session"
 )
 
-// Row describes a reason in every protocol.
+// Row describes one error reason: its meaning, and its form in gRPC, HTTP and the Redis protocol.
 type Row struct {
 	Reason Reason
 	Kind   Kind
@@ -49,8 +49,8 @@ type Row struct {
 // Name is the reason as people see it, without the prefix of the enum.
 func (r Row) Name() string { return strings.TrimPrefix(r.Reason.String(), "REASON_") }
 
-// RowOf looks up a reason. One that this build does not know yields the row of
-// REASON_UNSPECIFIED, because only an unknown outcome is safe to assume.
+// RowOf returns the description of an error reason. A reason that this build does not know is treated as
+// REASON_UNSPECIFIED, because the only safe assumption is that the outcome is unknown.
 func RowOf(r Reason) Row {
 	i := slices.IndexFunc(table, func(row Row) bool { return row.Reason == r })
 	if i < 0 {
@@ -59,10 +59,10 @@ func RowOf(r Reason) Row {
 	return table[i]
 }
 
-// Rows lists the table in the order of the enum.
+// Rows returns the descriptions of all error reasons, in the order of the enum.
 func Rows() []Row { return slices.Clone(table) }
 
-// table is read only.
+// table describes every error reason. It must not be modified.
 var table = []Row{
 	{
 		Reason_REASON_UNSPECIFIED, Kind_KIND_UNKNOWN, codes.Unknown, http.StatusGatewayTimeout, "UNKNOWN", ReadsOnly,

@@ -1,5 +1,6 @@
 package kvpb
 
-// WatchWindowBytes is how much of one watch KV.Watches sends before it waits for
-// WatchControl.read_bytes. The message that reaches the limit is sent whole.
+// WatchWindowBytes is the flow control window of one watch in a KV.Watches stream. After sending this many bytes, the
+// router waits until the client acknowledges some with WatchControl.read_bytes. The message that reaches the limit is
+// sent whole.
 const WatchWindowBytes = 256 << 10

@@ -14,7 +14,7 @@ func (f *Formation) Bases() []*Base {
 	return all[max(0, len(all)-maxEarlierBases):]
 }
 
-// BaseOf returns where a generation began, or nil if the formation does not say.
+// BaseOf returns the log position at which a generation began, or nil if this record does not list that generation.
 func (f *Formation) BaseOf(generation uint32) *Base {
 	if f != nil && f.Generation == generation {
 		return &Base{Generation: generation, Index: f.BaseIndex, Term: f.BaseTerm, AtMs: f.AtMs, Lossy: f.Loss != ""}

@@ -7,10 +7,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Settled returns a copy in which unspecified fields have the values of the first release.
+// Settled returns a copy in which each unspecified field has the value that the first release used.
 func (d *Durability) Settled() *Durability {
 	s := &Durability{RaftLog: RaftLog_RAFT_LOG_MEMORY, WalSync: WalSync_WAL_SYNC_INTERVAL, WalSyncIntervalMs: 200}
-	proto.Merge(s, d) // specified fields win
+	proto.Merge(s, d) // the fields that are set override these defaults
 	return s
 }
 
@@ -26,7 +26,8 @@ func (d *Durability) SurvivesPowerFailure() bool {
 func (d *Durability) Weaker(other *Durability) *Durability {
 	weaker, other := d.Settled(), other.Settled()
 	weaker.RaftLog = min(weaker.RaftLog, other.RaftLog)
-	weaker.WalSync = max(weaker.WalSync, other.WalSync) // numbered from always to never
+	// The enum is numbered from "always" to "never", so the higher value is the weaker.
+	weaker.WalSync = max(weaker.WalSync, other.WalSync)
 	weaker.WalSyncIntervalMs = max(weaker.WalSyncIntervalMs, other.WalSyncIntervalMs)
 	return weaker
 }
@@ -53,7 +54,7 @@ func FirstPlan(created *Durability) *DurabilityPlan {
 	return &DurabilityPlan{Target: d, Assigned: d, Certain: d}
 }
 
-// IsChanging reports whether some stores may not run with the target yet.
+// IsChanging reports whether a change is under way, so that some stores may not use the target durability yet.
 func (p *DurabilityPlan) IsChanging() bool {
 	return p.GetChange() != DurabilityChange_DURABILITY_CHANGE_UNSPECIFIED
 }

@@ -1,7 +1,7 @@
 package metapb
 
-// NewestLoss is the newest generation, up to this one, whose base may lack acknowledged writes.
-// It is zero if there is none.
+// NewestLoss returns the newest generation that began with a possible loss of acknowledged writes. That may be the
+// current generation. It returns zero if there is none.
 func (f *Formation) NewestLoss() uint32 {
 	if f.GetLoss() != "" {
 		return f.Generation

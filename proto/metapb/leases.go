@@ -12,7 +12,7 @@ func (p *DurabilityPlan) LeaseStage(createdWithLeases bool) LeaseStage {
 	return LeaseStage_LEASE_STAGE_OFF
 }
 
-// Next returns the stage that follows once all stores have confirmed this one.
+// Next returns the stage that follows once all stores have confirmed the current stage.
 func (s LeaseStage) Next() LeaseStage {
 	switch s {
 	case LeaseStage_LEASE_STAGE_STARTING:
@@ -24,7 +24,7 @@ func (s LeaseStage) Next() LeaseStage {
 	}
 }
 
-// IsChanging reports whether another stage follows.
+// IsChanging reports whether read leases are being turned on or off.
 func (s LeaseStage) IsChanging() bool { return s.Next() != s }
 
 // Used reports whether leaders serve reads under leases.

@@ -12,7 +12,8 @@ func (s *Split) Ended() bool {
 	return s.GetState() == SplitState_SPLIT_STATE_ENDED || s.GetState() == SplitState_SPLIT_STATE_DONE
 }
 
-// HasChild reports whether a shard is a child of this attempt. No two attempts share a child.
+// HasChild reports whether a shard is a child of this attempt to split. Each attempt uses new shard IDs for its
+// children.
 func (s *Split) HasChild(shard uint64) bool {
 	return slices.ContainsFunc(s.GetChildren(), func(c *SplitChild) bool { return c.Shard == shard })
 }
@@ -32,7 +33,7 @@ func (s *Shard) Serves() bool {
 	return !s.GetSplit().Ended() && (s.GetParent() == 0 || s.GetGeneration() > 0)
 }
 
-// PlannedChild returns the record of a child whose parent has not ended.
+// PlannedChild returns the record that a child has before the split takes effect.
 func (s *Shard) PlannedChild(c *SplitChild) *Shard {
 	return &Shard{Id: c.Shard, Range: c.Range, Version: s.Version + 1, Parent: s.Id}
 }
@@ -53,7 +54,7 @@ func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
 }
 
 // FormedBySplit reports whether the shard is a split's child in its first generation. Later generations come from
-// recoveries, and are recognized by their Formation.Source.
+// recoveries, which set the field Formation.Source.
 func (s *Shard) FormedBySplit() bool {
 	return s.GetParent() != 0 && s.GetGeneration() > 0 && s.GetFormation().GetSource() == 0
 }

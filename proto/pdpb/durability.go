@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// DurabilityConsequence is what an administrator confirms before a cluster stops surviving power failures.
+// DurabilityConsequence is the warning that an administrator must confirm before choosing settings with which a power
+// failure can lose writes.
 const DurabilityConsequence = "A power failure of most machines can then lose the writes that were acknowledged since the last sync."
 
 // The bounds of wal.sync-interval.
@@ -17,21 +18,22 @@ const (
 	MaxSyncInterval = 10 * time.Second
 )
 
-// DurabilitySetting is a part of the durability, as miructl config and the flags of a placement driver name it.
+// DurabilitySetting describes one field of metapb.Durability, with its name in miructl config and its flag for the
+// placement driver.
 type DurabilitySetting struct {
 	Name, Flag, About string
-	// Value returns the setting's part of a durability.
+	// Value returns this setting's value in the given durability, as text.
 	Value func(*metapb.Durability) string
-	// Set changes the setting's part of a durability. Its error lists the valid values.
+	// Set parses a value, and stores it in the given durability. Its error lists the valid values.
 	Set func(d *metapb.Durability, value string) error
 }
 
-// DefaultDurability is that of a new cluster.
+// DefaultDurability returns the durability that a new cluster has by default.
 func DefaultDurability() *metapb.Durability {
 	return (&metapb.Durability{WalSync: metapb.WalSync_WAL_SYNC_ALWAYS}).Settled()
 }
 
-// DurabilitySettings lists the parts of the durability.
+// DurabilitySettings lists the settings that determine a cluster's durability.
 func DurabilitySettings() []DurabilitySetting {
 	return []DurabilitySetting{
 		{
@@ -61,7 +63,8 @@ func LookupDurabilitySetting(name string) (DurabilitySetting, bool) {
 	return DurabilitySetting{}, false
 }
 
-// With returns a copy of d in which the setting has the given value. An empty value selects the default.
+// With returns a copy of the durability in which this setting has the given value. An empty value selects the
+// default.
 func (s DurabilitySetting) With(d *metapb.Durability, value string) (*metapb.Durability, error) {
 	if value == "" {
 		value = s.Value(DefaultDurability())

@@ -17,13 +17,15 @@ const (
 
 	FindingDurabilityChanging = "durability_changing"
 	FindingLeasesChanging     = "leases_changing"
-	FindingFlagIgnored        = "flag_ignored" // a notice unless the flag promises that a power failure loses nothing
+	// FindingFlagIgnored is only a notice, unless the ignored flag promises that a power failure loses no writes.
+	FindingFlagIgnored = "flag_ignored"
 
 	NoticeStoreAvoided = "store_avoided"
 	NoticeStopGranted  = "stop_granted"
 
-	FindingBackupLate      = "backup_late"
-	FindingBackupLacksBase = "backup_lacks_base" // a notice while the base is being written
+	FindingBackupLate = "backup_late"
+	// FindingBackupLacksBase is only a notice while the full backup that serves as the base is being written.
+	FindingBackupLacksBase = "backup_lacks_base"
 	NoticeBackupFailed     = "backup_failed"
 	NoticeBackupBroken     = "backup_chain_ended"
 

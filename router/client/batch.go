@@ -103,8 +103,8 @@ func (c *Client) Atomically(ctx context.Context, ops ...Op) (outcomes []Outcome,
 	return c.batch(ctx, ops, true)
 }
 
-// batch retries temporarily refused writes until the deadline. It does not resend the others,
-// which their shards may have applied.
+// batch sends a batch of writes. Unless the batch is atomic, it then retries the temporarily refused writes until the
+// deadline. It does not resend the other writes, because their shards may have applied them.
 func (c *Client) batch(ctx context.Context, ops []Op, atomic bool) ([]Outcome, bool, error) {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -186,8 +186,8 @@ func outcomesOf(got *kvpb.BatchWriteResponse) []Outcome {
 	return outcomes
 }
 
-// overrideRefusals replaces the refusals in a retried batch with e, the unknown outcome of an
-// earlier attempt.
+// overrideRefusals turns the refusals in the answer to a retried batch into unknown outcomes, because an earlier
+// attempt may have applied these writes. The receiver is the error of that attempt.
 func (e *Error) overrideRefusals(answer *kvpb.Response) {
 	for _, a := range answer.GetBatchWrite().GetAnswers() {
 		if d := a.GetError(); d.GetKind() == kvpb.Kind_KIND_REFUSED && !d.IsOutcome() {

@@ -37,20 +37,23 @@ type Options struct {
 	NoSession bool
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
-	// User and Password, or Token, authenticate the client; without them its certificate does.
-	// They travel in plain text unless Credentials encrypt the connections.
+	// User and Password, or else Token, authenticate the client. If none is set, the client's certificate is used.
+	// These secrets travel in plain text unless the field Credentials encrypts the connections.
 	User, Password, Token string
-	// TokenSource, such as a [TokenFile], takes the place of a Token that expires or is rotated. A new
-	// token reopens the streams, so with NoSession the writes in flight then return ErrUnknown.
+	// TokenSource, such as a [TokenFile], replaces the field Token for a token that expires or is rotated. The client
+	// reopens its streams for each new token. If NoSession is set, the writes in flight at that moment return
+	// ErrUnknown.
 	TokenSource TokenSource
-	// Namespace and Database select the keys that a Redis client of that namespace and database sees. All
-	// calls and results then have these plain keys, and no range reaches beyond them. An empty Namespace
-	// is that of the user or token, or else the root.
+	// Namespace and Database select the keys that a Redis client of that namespace and database sees. Calls and
+	// results then have keys without the namespace's prefix, and no range reaches beyond the selected keys. An empty
+	// Namespace means the namespace of the user or token, or else the root namespace.
 	//
-	// If both are zero, the client uses full keys, and an open range covers all namespaces.
+	// If both fields are zero, the client uses full keys, which include the prefix, and an open range covers all
+	// namespaces.
 	Namespace string
 	Database  int
-	// PlainKeys selects database 0 also if Namespace is empty.
+	// PlainKeys makes the client select database 0 even if the fields Namespace and Database are both zero, which
+	// otherwise means full keys.
 	PlainKeys bool
 	// Log receives the cause of each outage once, and one warning for each kind of call that is
 	// probably a mistake, such as TTL(0). Nil disables logging.
@@ -95,25 +98,26 @@ type Client struct {
 	routers []*endpoint
 	tokens  *tokens
 	window  *budget.Window   // limits the bytes of large writes in flight
-	session *session.Session // nil with NoSession
+	session *session.Session // nil if Options.NoSession is set
 	next    atomic.Uint64    // spreads calls over the routers
 	warned  sync.Map         // the warnings that were logged
 	hotKeys hotKeys          // queues the calls of Transact that conflict
 	closed  atomic.Bool
-	// selection is nil if the client uses full keys.
+	// selection is the namespace and database that the options have selected. It is nil if the client uses full keys.
 	selection *selection
-	// metCollection is set once a scan has met a collection. Only then do scans ask for types by default, because a
-	// router that is too old for collections refuses that option. A cluster that has a collection has no such router.
+	// metCollection is set once a scan has found a collection. Only then do scans ask for the keys' types by default.
+	// A router that is too old for collections refuses that option, but a cluster that has a collection has no such
+	// router.
 	metCollection atomic.Bool
 }
 
 // maxRouters bounds the connections of one client.
 const maxRouters = 32
 
-// Open connects to a comma-separated list of routers and returns once one responds. If ctx has
-// no deadline, it fails after Options.Timeout. A wrong password or token fails with UNAUTHENTICATED.
-// It fails at once if each address has other TLS settings or is not a router. A namespace that does not
-// exist fails with PERMISSION_DENIED.
+// Open connects to a comma-separated list of routers, and returns once a router responds. If ctx has no deadline,
+// Open gives up after Options.Timeout. It fails at once if every address has different TLS settings than the client,
+// or is not a router. A wrong password or token gives UNAUTHENTICATED, and a namespace that does not exist gives
+// PERMISSION_DENIED.
 func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
@@ -168,8 +172,8 @@ func split(routers string) ([]string, error) {
 	return addrs, nil
 }
 
-// connect reaches a router and tries the credentials, if there are any. Other failures are
-// left to the first call, which retries them.
+// connect waits until a router answers, and checks the client's credentials, if any. Failures that concern neither
+// are left to the first call, which retries.
 func (c *Client) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
@@ -197,8 +201,8 @@ func (c *Client) connect(ctx context.Context) error {
 	}
 }
 
-// leavesUnchecked reports whether a test of the credentials has failed before they were checked:
-// the router has too many passwords to hash, is stopping, or has not answered.
+// leavesUnchecked reports whether an error leaves it open if the credentials are valid. That is the case if the
+// router has too many passwords to hash, is stopping, or has not answered.
 func leavesUnchecked(err error) bool {
 	d := kvpb.DetailOf(err)
 	if d == nil {
@@ -248,7 +252,7 @@ func (c *Client) Close() error {
 }
 
 // pick chooses a reachable router round robin, or any router if none is reachable. The argument, which may be nil, is
-// the router on which the call has just failed. It is the last choice among the reachable routers.
+// the router on which the call has just failed. That router is the last choice among the reachable routers.
 func (c *Client) pick(failed *endpoint) *endpoint {
 	turn := int(c.next.Add(1) % uint64(len(c.routers)))
 	choice := c.routers[turn]

@@ -15,7 +15,7 @@ import (
 // the Redis protocol, and through [Client.GetCollection], [Client.Dump] and [Client.Load].
 type Type uint8
 
-// The types.
+// The types of values that a key can hold.
 const (
 	TypeString Type = iota
 	TypeHash
@@ -25,34 +25,33 @@ const (
 	TypeStream
 )
 
-// String returns the name that the Redis command TYPE has for it.
+// String returns the type's name, as the Redis command TYPE reports it.
 func (t Type) String() string {
 	return strings.ToLower(strings.TrimPrefix(kvpb.ValueType(t).String(), "VALUE_TYPE_"))
 }
 
 var (
-	// ErrWrongType matches the refusal of a call that needs a string and has met a collection, or the
-	// reverse.
+	// ErrWrongType matches the error of a call that needs a string but finds a collection, or the reverse.
 	ErrWrongType = errors.New("wrong type")
-	// ErrChanged matches the error of a Dump whose collection was written between two pieces. Dump it
-	// again from the start, or from a [Cut].
+	// ErrChanged matches the error of a Dump whose collection was modified between the reads of two pieces. Dump the
+	// collection again from the start, or from a [Cut].
 	ErrChanged = errors.New("the collection has changed")
 )
 
-// WithTypes lets a get find a collection. Its record has a Type and no value. Without this option or
-// [OmitValue] the read fails with [ErrWrongType].
+// WithTypes lets a get succeed on a key that holds a collection. The returned record then has a Type and no value.
+// Without this option or [OmitValue], such a get fails with [ErrWrongType].
 func WithTypes() ReadOption { return func(o *readOptions) { o.withTypes = true } }
 
-// Piece is a run of at most 2,048 elements of a collection, and of about 1 MiB.
+// Piece holds consecutive elements of a collection. It is limited to 2,048 elements and about 1 MiB.
 type Piece struct {
 	Type Type
-	// Offset is the number of elements in the pieces before it.
+	// Offset is the number of elements in all earlier pieces.
 	Offset   uint64
 	Elements []Element
 	// Last says that no piece follows.
 	Last bool
 
-	// Version and Expiry are those of the key. Dump sets them, and Load ignores them.
+	// Version and Expiry are the key's version and expiry time. Dump sets them, and Load ignores them.
 	Version uint64
 	Expiry  time.Time
 }
@@ -62,20 +61,21 @@ type Piece struct {
 // stream begins with a tag. A hash field that expires has its expiry time as a third string, in ms since 1970.
 type Element [][]byte
 
-// Source says which state [Client.Dump] reads. The zero value is the present one.
+// Source says which state [Client.Dump] reads. The zero value selects the current state.
 type Source struct {
 	// Cut, if set, is the token of a [Cut] to read from. The dump fails with [ErrCutLost] if that cut no longer
 	// exists.
 	Cut []byte
-	// StaleBy, if not zero, lets any replica answer. It cannot be combined with Cut.
+	// StaleBy, if not zero, lets any replica answer whose data is at most this old. It cannot be combined with the
+	// field Cut.
 	StaleBy time.Duration
 	// NoTouch keeps the dump from counting as a use of the key in a namespace that evicts keys.
 	NoTouch bool
 }
 
-// Dump yields the pieces of a collection, all of one version. It yields none if the key is absent or
-// is still being loaded. An error ends the iteration. Without a cut, a write between two pieces ends
-// it with [ErrChanged]. The cluster must be at feature level 7 or higher.
+// Dump yields the pieces of a collection, all from the same version of the key. It yields nothing if the key is
+// absent or is still being loaded. An error ends the iteration. Unless the source is a [Cut], a write to the key
+// between two pieces causes [ErrChanged]. The cluster must be at feature level 7 or higher.
 func (c *Client) Dump(ctx context.Context, key []byte, from Source) iter.Seq2[Piece, error] {
 	return func(yield func(Piece, error) bool) {
 		request := &kvpb.DumpRequest{Key: key, CutToken: from.Cut, NoTouch: from.NoTouch}
@@ -186,9 +186,9 @@ type LoadOp struct {
 	Options []WriteOption
 }
 
-// BatchLoad is [Client.Load] for up to 1,024 keys and 8 MiB, and returns one outcome for each. It is not atomic,
-// applies the loads in any order, and does not repeat one that has failed. A router that is too old for the call
-// refuses it as UNIMPLEMENTED.
+// BatchLoad is [Client.Load] for up to 1,024 keys and 8 MiB, and returns one outcome for each key. It is not atomic,
+// applies the loads in any order, and does not retry a load that has failed. A router that is too old for this call
+// answers UNIMPLEMENTED.
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
 	request, err := c.batchLoadRequest(loads)
 	if err != nil {
@@ -246,7 +246,8 @@ func (c *Client) loadRequest(load LoadOp) (*kvpb.LoadRequest, error) {
 	return &kvpb.LoadRequest{Key: bytes.Clone(load.Key), Piece: piece, Expiry: o.expiry, Condition: o.condition}, nil
 }
 
-// callLoad repeats a call only if it had no effect, because loads have no session.
+// callLoad makes a Load or BatchLoad call, and retries only if the call had no effect. Loads have no session, so
+// shards would not recognize a duplicate.
 func (c *Client) callLoad(ctx context.Context, operation string, call func(context.Context, kvpb.KVClient) error) error {
 	hadNoEffect := func(e *Error) bool { return e.Kind == kvpb.Kind_KIND_REFUSED && resumable(e) }
 	return c.callUnary(ctx, operation, hadNoEffect, func(ctx context.Context, router kvpb.KVClient) error {

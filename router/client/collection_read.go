@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// GetCollection reads all elements of a collection into one piece, which [Piece.Hash] and its siblings
-// convert. If the key is written between two of its pieces, the call starts over until the deadline, and
-// then fails with [ErrChanged]. A string fails with [ErrWrongType].
+// GetCollection reads all elements of a collection into one piece. Methods such as [Piece.Hash] convert that piece to
+// Go values. If the key is written during the read, the call starts over until the deadline, and then fails with
+// [ErrChanged]. If the key holds a string, the call fails with [ErrWrongType].
 //
 // [Client.Dump] reads a large collection piece by piece instead.
 func (c *Client) GetCollection(ctx context.Context, key []byte) (whole Piece, found bool, err error) {
@@ -53,8 +53,8 @@ type StreamEntry struct {
 	Fields map[string]string
 }
 
-// Hash returns the fields of a hash. Like its siblings it fails with [ErrWrongType] for another type,
-// and takes the zero Piece of an absent key for an empty collection.
+// Hash returns the fields of a hash. Like the other conversions of a Piece, it fails with [ErrWrongType] for another
+// type. They all treat the zero Piece, which an absent key gives, as an empty collection.
 func (p Piece) Hash() (map[string]string, error) {
 	if err := p.expect(TypeHash); err != nil {
 		return nil, err
@@ -99,7 +99,8 @@ func (p Piece) SortedSet() ([]ScoredMember, error) {
 	return members, nil
 }
 
-// Stream returns the entries of a stream, oldest first. Its consumer groups are only in Elements.
+// Stream returns the entries of a stream, oldest first. The stream's consumer groups are available only in the field
+// Elements.
 func (p Piece) Stream() ([]StreamEntry, error) {
 	if err := p.expect(TypeStream); err != nil {
 		return nil, err

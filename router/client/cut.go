@@ -11,29 +11,29 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// ErrCutLost matches the error of a scan whose cut is gone: it was released or has expired, or one of
+// ErrCutLost matches the error of a scan whose [Cut] no longer exists. The cut was released or has expired, or one of
 // its stores has restarted or is short of disk space. Create another cut and read it from the start.
 var ErrCutLost = errors.New("the cut is lost")
 
 // Cut is the state of all keys at one moment. It has every write that was acknowledged before
 // CreateCut was called, and each transaction whole or not at all.
 type Cut struct {
-	// Token is for [Range.Cut], [Source.Cut] and [Client.ReleaseCut]. It is valid on every router, and
+	// Token identifies the cut in [Range.Cut], [Source.Cut] and [Client.ReleaseCut]. It is valid on every router, and
 	// grants no rights.
 	Token []byte
 	// Time is the moment that the cut captures, by the router's clock.
 	Time time.Time
-	// Pause is the longest for which a shard held writes back.
+	// Pause is the longest time for which any shard held back writes while the cut was created.
 	Pause time.Duration
 	// Positions says where the change history of each shard stood at the cut. Only [Client.CreateHeldCut] sets
 	// it.
 	Positions []*kvpb.CutPosition
 }
 
-// CreateCut fixes the present state for scans. It pauses all writes briefly, and so needs admin on all
-// keys. The router tries for 30 s, or until the deadline of ctx.
+// CreateCut takes a consistent snapshot of all keys, from which scans can read. It pauses all writes briefly, and
+// therefore needs the admin permission on all keys. The router tries for 30 s, or until the deadline of ctx.
 //
-// The cut takes disk space until [Client.ReleaseCut], or until it was not scanned for 2 minutes.
+// The cut takes disk space until [Client.ReleaseCut] is called, or until it has not been scanned for 2 minutes.
 func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
 	return c.createCut(ctx, &kvpb.CreateCutRequest{})
 }
@@ -51,7 +51,7 @@ func (c *Client) createCut(ctx context.Context, request *kvpb.CreateCutRequest) 
 	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: pause, Positions: made.Positions}, nil
 }
 
-// ReleaseCut ends a cut. It needs admin on all keys, and succeeds also if the cut has ended already.
+// ReleaseCut frees a [Cut]. It needs the admin permission on all keys, and succeeds even if the cut no longer exists.
 func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 	return c.callUnary(ctx, "release_cut", resumable, func(ctx context.Context, router kvpb.KVClient) error {
 		_, err := router.ReleaseCut(ctx, &kvpb.ReleaseCutRequest{Token: token})
@@ -59,8 +59,8 @@ func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 	})
 }
 
-// callUnary makes a unary gRPC call. After an error that mayRepeat accepts, it retries on other routers, in the same
-// way as a scan.
+// callUnary makes a unary gRPC call. If the callback mayRepeat accepts an error, the call is retried on other
+// routers, in the same way as a scan.
 func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
 	span := startSpan(ctx, operation)
 	defer span.end()
@@ -83,7 +83,8 @@ func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func
 	}
 }
 
-// isOldRouter reports whether a router did not know the call. During an upgrade another one may.
+// isOldRouter reports whether an error means that the router does not know the call. During an upgrade, another
+// router may already know it.
 func isOldRouter(err error) bool {
 	return status.Code(err) == codes.Unimplemented && kvpb.DetailOf(err) == nil
 }

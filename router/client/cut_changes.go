@@ -28,9 +28,9 @@ func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPo
 	return page, err
 }
 
-// DumpAtCut reads a collection as it was at a cut, and returns the piece that begins at offset. The optional numbers
-// in stretches select elements: they say alternately how many to take and how many to skip. Such a selection needs a
-// cut from [Client.CreateHeldCut].
+// DumpAtCut reads a collection as it was at a [Cut], and returns the piece that begins at the given offset. The
+// optional argument stretches selects elements: its numbers say alternately how many elements to take and how many to
+// skip. Such a selection needs a cut from [Client.CreateHeldCut].
 func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	p, err := c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
 	if err == nil && p.Type == TypeString {

@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// DeletePrefix deletes the keys that begin with prefix, in steps. After each step it calls
-// progress, if not nil, with the running total. If a router fails, it resumes on another. It is
-// not atomic: keys written concurrently may or may not be deleted. It returns ErrRefused only if
-// nothing was deleted. An empty prefix is refused, because it may be an unset variable.
+// DeletePrefix deletes the keys with the given prefix, in steps. After each step it passes the running total to the
+// callback, which may be nil. If a router fails, the deletion resumes on another router. It is not atomic: keys
+// written concurrently may or may not be deleted. It returns ErrRefused only if nothing was deleted. An empty prefix
+// is refused, because it may come from an unset variable.
 func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64)) (deleted uint64, err error) {
 	if len(prefix) == 0 {
 		return 0, emptyBound()
@@ -21,8 +21,8 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(
 	return c.deleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: prefix}, progress)
 }
 
-// DeleteBetween is [Client.DeletePrefix] for the keys from start, inclusive, to end, exclusive.
-// Neither may be empty.
+// DeleteBetween is like [Client.DeletePrefix], but deletes the keys in the range [start, end). Neither bound may be
+// empty.
 func (c *Client) DeleteBetween(ctx context.Context, start, end []byte, progress func(deleted uint64)) (deleted uint64, err error) {
 	if len(start) == 0 || len(end) == 0 {
 		return 0, emptyBound()
@@ -30,7 +30,7 @@ func (c *Client) DeleteBetween(ctx context.Context, start, end []byte, progress 
 	return c.deleteRange(ctx, &kvpb.DeleteRangeRequest{Start: start, End: end}, progress)
 }
 
-// DeleteFrom is [Client.DeletePrefix] for start and all keys after it. The lowest possible key,
+// DeleteFrom is like [Client.DeletePrefix], but deletes the given key and all keys after it. The lowest possible key,
 // []byte{0}, selects all keys.
 func (c *Client) DeleteFrom(ctx context.Context, start []byte, progress func(deleted uint64)) (deleted uint64, err error) {
 	if len(start) == 0 {
@@ -39,10 +39,10 @@ func (c *Client) DeleteFrom(ctx context.Context, start []byte, progress func(del
 	return c.deleteRange(ctx, &kvpb.DeleteRangeRequest{Start: start}, progress)
 }
 
-// DeleteRange is [Client.DeletePrefix] for the bounds of r.
+// DeleteRange is like [Client.DeletePrefix], but deletes the keys within the bounds of a [Range].
 //
-// Deprecated: It ignores r.Limit, and empty bounds select all keys. Use [Client.DeletePrefix],
-// [Client.DeleteBetween] or [Client.DeleteFrom].
+// Deprecated: It ignores r.Limit, and empty bounds select all keys. Use [Client.DeletePrefix], [Client.DeleteBetween]
+// or [Client.DeleteFrom].
 func (c *Client) DeleteRange(ctx context.Context, r Range, progress func(deleted uint64)) (deleted uint64, err error) {
 	if r.Limit > 0 {
 		c.warn(warnLimit)
@@ -86,7 +86,7 @@ func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeReq
 		}
 		failed := d.attemptFailed(ctx, err)
 		d.ambiguous = d.ambiguous || failed.Kind != kvpb.Kind_KIND_REFUSED || ctx.Err() != nil
-		// If a shard rejects the call as too old, start a new one. Deleting a key twice is harmless.
+		// If a shard rejects the call as too old, continue with a new call. Deleting a key twice is harmless.
 		old := failed.Reason == kvpb.Reason_REASON_SESSION_EXPIRED || failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW
 		if failed.nowMs != 0 {
 			calls.SyncClock(failed.nowMs)
@@ -104,7 +104,7 @@ type deletion struct {
 	request   *kvpb.DeleteRangeRequest
 	progress  func(uint64)
 	deleted   uint64
-	ambiguous bool // an unreported step may have been applied
+	ambiguous bool // set if keys may have been deleted that no router has reported
 }
 
 // finalError returns the error for the caller. A refusal promises that nothing was deleted, so it becomes an unknown
@@ -119,7 +119,7 @@ func (d *deletion) finalError(failed *Error) *Error {
 	return failed
 }
 
-// run reads progress from one router until the end or an error.
+// run sends the deletion to one router, and reads its progress until the deletion is complete or fails.
 func (d *deletion) run(ctx context.Context, router kvpb.KVClient) error {
 	stream, err := router.DeleteRange(ctx, d.request)
 	if err != nil {

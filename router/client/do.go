@@ -141,10 +141,10 @@ func sleep(ctx context.Context, pause time.Duration, deadline time.Time) bool {
 // waiter wakes the goroutine that waits for a call.
 type waiter chan struct{}
 
-// Settled is called by the stream.
+// Settled wakes the waiting goroutine. The stream calls it when the call has a response or has failed.
 func (w waiter) Settled(*callstream.Call) { w <- struct{}{} }
 
-// attempt makes one attempt.
+// attempt sends a request to this router once, and waits for the response.
 func (e *endpoint) attempt(ctx context.Context, r *kvpb.Request, write bool, deadline time.Time) (*kvpb.Response, *Error) {
 	settled := make(waiter, 1)
 	call := &callstream.Call{Deadline: deadline, Owner: settled}
@@ -205,7 +205,8 @@ func (e *endpoint) lost(cause error, write bool) *Error {
 	return failure(cause, kvpb.Reason_REASON_CONNECTION_LOST, "the connection to router %s broke: %v", e.addr, cause)
 }
 
-// contextError makes errors.Is match context.DeadlineExceeded, whichever timer fired first.
+// contextError makes the stream's own deadline error match context.DeadlineExceeded. The caller then sees the same
+// error whether the stream's timer or the context's timer fired first.
 func contextError(cause error) error {
 	if errors.Is(cause, callstream.ErrDeadline) {
 		return errors.Join(cause, context.DeadlineExceeded)

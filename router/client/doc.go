@@ -5,17 +5,16 @@
 //	defer kv.Close()
 //	put, err := kv.Put(ctx, []byte("hello"), []byte("world"))
 //
-// A Client is safe for concurrent use. Concurrent calls are batched automatically, and a
-// single call is sent without delay. Given a comma-separated list of routers, the client
-// balances calls over the reachable ones. An address may be that of a TCP load balancer.
+// A Client is safe for concurrent use. Concurrent calls are batched automatically, and a single call is sent without
+// delay. Given a comma-separated list of routers, the client balances calls over the reachable ones. An address may
+// be that of a TCP load balancer.
 //
-// Writes are sent in a session. If a broken connection or a leader change leaves the outcome
-// of a write unknown, the client retries it until the deadline. The write takes effect once,
-// and a retry returns the original result.
+// Writes are sent in a session. If a broken connection or a leader change leaves the outcome of a write unknown, the
+// client retries it until the deadline. The write takes effect once, and a retry returns the original result.
 //
-// Errors are of three kinds. [ErrRefused] means that the call had no effect. [ErrUnknown]
-// means that a write may have taken effect, usually because time ran out: read the key, or
-// repeat the write if that is safe. [ErrFault] means that a store is damaged.
+// Errors are of three kinds. [ErrRefused] means that the call had no effect. [ErrUnknown] means that a write may have
+// taken effect, usually because time ran out: read the key, or repeat the write if that is safe. [ErrFault] means
+// that a store is damaged.
 //
 //	switch {
 //	case errors.Is(err, client.ErrUnknown): // read the key, or put again if that does no harm
@@ -23,14 +22,13 @@
 //	case errors.Is(err, client.ErrRefused): // nothing happened: change the request
 //	}
 //
-// Reads and temporarily refused writes are also retried until the deadline, on another router
-// if there is one.
+// Reads and temporarily refused writes are also retried until the deadline, on another router if there is one.
 //
-// If the application has called otel.SetTracerProvider, each call except a watch has an OpenTelemetry
-// span, which routers with --otlp-endpoint continue. Spans have no keys or values.
+// If the application has called otel.SetTracerProvider, each call except a watch has an OpenTelemetry span, which
+// routers with --otlp-endpoint continue. Spans have no keys or values.
 //
-// The package needs no cgo. It runs three goroutines per router until Close, and one per scan
-// or range deletion. Watches share further connections, a thousand each.
+// The package needs no cgo. It runs three goroutines per router until Close, and one per scan or range deletion. All
+// watches to one router share one further connection.
 package client
 
 // For maintainers:

@@ -19,15 +19,17 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// endpoint is one address: that of a router, or of a load balancer before several.
+// endpoint holds the client's connections to one address. That address belongs to a router, or to a load balancer in
+// front of several routers.
 type endpoint struct {
 	addr   string
-	plain  bool // without TLS
+	plain  bool // set if the connections use no TLS
 	conn   *hedge.Conn
 	stream *callstream.Stream
-	// streamChannel carries the stream. Only the callbacks of the stream use it, one at a time.
+	// streamChannel is the gRPC channel that carries the stream of calls. Only the stream's callbacks use this field,
+	// and they never run concurrently.
 	streamChannel *grpc.ClientConn
-	// streamToken is the token with which the stream was last opened.
+	// streamToken is the authentication token with which the stream was last opened.
 	streamToken atomic.Pointer[token]
 
 	watches watchStreams
@@ -84,8 +86,8 @@ func (e *endpoint) openStream(ctx context.Context, tokens *tokens, selection *se
 	return tokenWire{stream, t}, nil
 }
 
-// ping waits for a response from the router, unless waiting cannot help. It does not check
-// readiness.
+// ping retries until the router responds. It gives up early on an error that a retry cannot fix, such as a wrong
+// certificate. It does not check whether the router is ready.
 func (e *endpoint) ping(ctx context.Context) error {
 	deadline, _ := ctx.Deadline()
 	for attempt := 0; ; attempt++ {
@@ -116,7 +118,7 @@ func (e *endpoint) identify(ctx context.Context) error {
 	return check(ctx, e.conn)
 }
 
-// healthCheck returns a function that checks whether the router behind one gRPC channel of conn responds. It
+// healthCheck returns a function that checks whether the router behind the given gRPC channel responds. The check
 // must use that same channel, because a load balancer may connect another channel to another router.
 func healthCheck(conn *hedge.Conn, channel *grpc.ClientConn) func(context.Context) error {
 	return func(ctx context.Context) error {
@@ -135,5 +137,5 @@ func check(ctx context.Context, conn grpc.ClientConnInterface) error {
 func (e *endpoint) close() {
 	e.stream.Close()
 	e.watches.close()
-	_ = e.conn.Close() // it fails only if closed already
+	_ = e.conn.Close() // fails only if the connection is closed already
 }

@@ -20,8 +20,8 @@ var (
 	ErrFault = errors.New("fault")
 )
 
-// ErrTemporary matches those errors of the kind [ErrRefused] after which the same call may succeed,
-// such as BUSY or NO_QUORUM. Repeating it is safe, after [Error.RetryAfter] or another pause.
+// ErrTemporary matches the errors of the kind [ErrRefused] after which the same call may succeed, such as BUSY or
+// NO_QUORUM. It is safe to repeat the call, after [Error.RetryAfter] or another pause.
 var ErrTemporary = errors.New("temporarily refused")
 
 // Error describes a failed call. docs/reference/errors.md lists the reasons.
@@ -36,10 +36,10 @@ type Error struct {
 	// WrongType is set with INVALID_ARGUMENT if the key holds another type than the call needs.
 	WrongType bool
 
-	nowMs uint64 // the store's time, with CLOCK_SKEW and SESSION_EXPIRED
-	cause error  // such as context.Canceled
+	nowMs uint64 // the store's time; set if the reason is CLOCK_SKEW or SESSION_EXPIRED
+	cause error  // the underlying error, such as context.Canceled
 
-	tokenReplaced bool // with UNAUTHENTICATED: a retry would send another token
+	tokenReplaced bool // set if the token was refused, and a retry would send a new token
 }
 
 // Error writes the kind, the reason and the message.
@@ -61,7 +61,8 @@ func (e *Error) Is(target error) bool {
 	}
 }
 
-// mayPass reports whether the cause can go away by itself. A cancellation and Close are final.
+// mayPass reports whether the cause of the error can go away by itself. It is false if the call was canceled or the
+// client was closed.
 func (e *Error) mayPass() bool {
 	return kvpb.RowOf(e.Reason).Retry != kvpb.NoRetry && !errors.Is(e.cause, context.Canceled) && !errors.Is(e.cause, callstream.ErrClosed)
 }

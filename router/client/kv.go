@@ -21,7 +21,7 @@ type Record struct {
 	Version uint64
 	// Expiry is when the record expires; zero if never.
 	Expiry time.Time
-	// ValueOmitted is set in Write.Previous if Value was dropped because the response was too
+	// ValueOmitted is set if the record lacks its value. In Write.Previous, that happens if the response was too
 	// large or the router was short of memory.
 	ValueOmitted bool
 	// Type is what the key holds. A collection has a nil Value: read it with [Client.GetCollection].
@@ -34,18 +34,18 @@ type Record struct {
 type Write struct {
 	// Applied is false if a condition did not hold; then nothing changed.
 	Applied bool
-	// Version is the version that a Put created. It can be 0 in the result of a transaction over
-	// several shards, if the write's shard did not confirm it in time or the call was retried.
+	// Version is the version that a Put created. In the result of a transaction over several shards it can be 0, if
+	// the shard did not confirm the write in time or the call was retried.
 	Version uint64
 	// Existed says whether a Delete or an Expire found the key.
 	Existed bool
-	// Length is the value's length after Append or SetRange. Sum and SumText are the results of
-	// Increment and IncrementFloat.
+	// Length is the value's length after Append or SetRange. The field Sum is the result of Increment, and the field
+	// SumText is the result of IncrementFloat.
 	Length  uint64
 	Sum     int64
 	SumText string
-	// Previous is the record before the call: if ReturnPrevious was given, or if
-	// the condition did not hold. Nil if there was none.
+	// Previous is the key's record before the call, or nil if the key had none. It is set only if ReturnPrevious was
+	// given, or if the condition did not hold.
 	Previous *Record
 	// Expiry is when the written record expires; zero if never.
 	Expiry time.Time
@@ -68,8 +68,8 @@ type readOptions struct {
 	withTypes bool
 }
 
-// Stale lets any replica serve the read from data at most maxAge old, subject to clock skew
-// between stores. It may return writes that a shard lost in disaster recovery.
+// Stale lets any replica serve the read, from data that is at most the given age. Clock skew between stores can add
+// to that age. The read may return writes that a shard has lost in a disaster recovery.
 func Stale(maxAge time.Duration) ReadOption {
 	return func(o *readOptions) { o.stale = staleBy(maxAge) }
 }
@@ -81,9 +81,9 @@ func staleBy(maxAge time.Duration) *kvpb.Stale {
 // OmitValue reads only a key's existence, type, version and expiry.
 func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true } }
 
-// OneMoment makes [Client.BatchGet] read all keys at the same moment, so that it never sees a part
-// of a transaction. It is then a [Txn] of gets: it has that call's limits, cannot be stale, and
-// fails as a whole, except with [ErrWrongType].
+// OneMoment makes [Client.BatchGet] read all keys at the same moment, so that the batch never sees only a part of a
+// transaction. The batch then runs as a [Txn] of gets. It has the limits of a Txn, and cannot be stale. Any error but
+// [ErrWrongType] fails the whole batch.
 func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.

@@ -11,8 +11,8 @@ const (
 	// writeWindowBytes bounds the bytes of large writes in flight for each router. Without the bound they could reach
 	// the 64 MiB at which a router stops reading a stream, and small calls would have to wait too.
 	writeWindowBytes = 16 << 20
-	// largePauseFactor stretches the backoff of a large write that a router was too busy for,
-	// because each attempt sends all of it again.
+	// largePauseFactor multiplies the backoff after a router has answered a large write with BUSY. Such retries are
+	// expensive, because each attempt sends the whole write again.
 	largePauseFactor = 32
 )
 

@@ -22,14 +22,14 @@ const (
 	refuseExpiry     refusal = "only Put and Expire set an expiry: add an ExpireOp, and apply both with Atomically"
 )
 
-// mistakes is what is wrong with the options of a write.
+// mistakes describes what is wrong with the options of a write.
 type mistakes struct {
 	warning warning
 	refusal refusal
 }
 
-// checkMistakes returns the refusal of a write with unusable options, or else logs its warning, if any. Call it
-// before the write is sent.
+// checkMistakes returns an error if the options of a write are unusable. If they are only suspicious, it logs a
+// warning. Call it before the write is sent.
 func (c *Client) checkMistakes(m mistakes) error {
 	if m.refusal != "" {
 		return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", m.refusal)
@@ -48,14 +48,15 @@ func (c *Client) warn(w warning) {
 	}
 }
 
-// op makes the Op of a write that was built from these options.
+// op wraps a write in an Op, and notes any of these options that the write cannot obey.
 func (o writeOptions) op(w *kvpb.Write) Op {
 	setsExpiry := w.GetPut() != nil || w.GetExpire() != nil
 	dropsExpiry := !setsExpiry && o.expiry != nil && !o.expiry.GetKeep()
 	switch {
 	case o.when != 0 && w.GetExpire() == nil:
 		o.refusal = refuseOnlyWhen
-	// Ignoring the expiry of a delete, or the expiry Never, cannot make a key live too long.
+	// A warning is enough here. Ignoring the expiry of a delete, or the option Never, cannot make a key live too
+	// long.
 	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()):
 		o.warning = warnExpiry
 	case dropsExpiry:

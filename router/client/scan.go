@@ -17,7 +17,7 @@ type Range struct {
 	// Prefix.
 	Start, End []byte
 	Prefix     []byte
-	// Limit bounds the records; 0 means all.
+	// Limit is the maximum number of records to yield. Zero means no limit.
 	Limit uint64
 	// Reverse goes from the last key to the first.
 	Reverse bool
@@ -25,9 +25,9 @@ type Range struct {
 	KeysOnly bool
 	// WithTypes is not needed: every scan yields collections, each with its Type and a nil Value.
 	WithTypes bool
-	// WithPieces gives small collections their [Record.Piece]. If a collection comes without one, read it with
-	// [Client.Dump]. That happens if it is larger than about 4 KiB or is being loaded, or if the cluster is too
-	// old for the option.
+	// WithPieces fills in [Record.Piece] for small collections. A collection gets no piece if it is larger than about
+	// 4 KiB or is being loaded, or if the cluster is too old for the option. Read such a collection with
+	// [Client.Dump].
 	WithPieces bool
 	// StaleBy, if not zero, lets any replica answer, as the option Stale does.
 	StaleBy time.Duration
@@ -91,7 +91,7 @@ type scan struct {
 	yielded uint64
 }
 
-// run reads from one router until the end, an error, or yield returns false.
+// run reads records from one router until the scan is complete, an error occurs, or the callback returns false.
 func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record, error) bool) error {
 	stream, err := s.open(ctx, router)
 	if err != nil {
@@ -111,7 +111,7 @@ func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record,
 				return nil
 			}
 		}
-		s.progressed() // do not count the time spent in yield
+		s.progressed() // the time spent in the caller's loop must not count as a stall
 	}
 }
 
@@ -122,7 +122,8 @@ func (s *scan) open(ctx context.Context, router kvpb.KVClient) (kvpb.KV_ScanClie
 	return router.Scan(ctx, s.request)
 }
 
-// skipPast moves the range past key and reports whether the scan is complete.
+// skipPast narrows the request's range to the keys that follow the given key, so that a retry resumes there. It
+// reports whether the scan is complete.
 func (s *scan) skipPast(key []byte) (done bool) {
 	s.yielded++
 	if r := s.request; len(r.Prefix) > 0 {
@@ -135,7 +136,8 @@ func (s *scan) skipPast(key []byte) (done bool) {
 	} else {
 		s.request.Start = append(bytes.Clone(key), 0)
 	}
-	if s.request.Reverse && len(key) == 0 { // a full key that is only the prefix of its database
+	// No key precedes the empty key. A key is empty if the stored key consists only of its database's prefix.
+	if s.request.Reverse && len(key) == 0 {
 		return true
 	}
 	if s.request.Limit == 0 {

@@ -19,8 +19,8 @@ import (
 // router adds their prefix to the keys. A client whose keys already include the prefix has no selection.
 type selection struct {
 	pairs []string // the keys and values of the gRPC metadata
-	// confirmed identifies the key prefix that a router first reported for the selection. All later calls send
-	// it back.
+	// confirmed identifies the key prefix of the selected namespace and database, as a router first reported it. All
+	// later calls send this value back.
 	confirmed atomic.Pointer[string]
 }
 
@@ -67,9 +67,9 @@ func (s *selection) interceptStream(ctx context.Context, desc *grpc.StreamDesc, 
 	return open(ctx, desc, conn, method, options...)
 }
 
-// redirect adds the selection to a call of the KV service, and renames the method to the service's second name.
-// A router that is too old for selections does not know that name, so it refuses the call instead of using the
-// wrong keys.
+// redirect adds the selected namespace and database to a call of the KV service, and sends the call to that service's
+// alias. A router that is too old for such a selection does not know the alias, so it refuses the call instead of
+// using the wrong keys.
 func (s *selection) redirect(ctx context.Context, method string) (context.Context, string) {
 	method, isKV := plainkeys.PlainMethod(method)
 	if !isKV {
@@ -82,8 +82,9 @@ func (s *selection) redirect(ctx context.Context, method string) (context.Contex
 	return ctx, method
 }
 
-// checkRouter fails if a router is too old for a selection, so that no stream is opened to it and calls go to
-// other routers. Such a router would just end the stream, and the outcome of the writes on it would be unknown.
+// checkRouter fails if a router is too old for the selection of a namespace or database. No stream is then opened to
+// that router, and calls go to other routers. The old router would just end the stream, which would leave the outcome
+// of the stream's writes unknown.
 func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error {
 	if s == nil {
 		return nil
@@ -105,7 +106,7 @@ func (s *selection) skipOldRouter(failed *Error, router *endpoint) *Error {
 	return failure(nil, kvpb.Reason_REASON_SHUTTING_DOWN, "router %s is unavailable: %s", router.addr, tooOldMessage)
 }
 
-// confirmSelection returns once a router has accepted the credentials and the selection.
+// confirmSelection returns once a router has accepted the credentials and the selected namespace and database.
 func (c *Client) confirmSelection(ctx context.Context) error {
 	err := c.callUnary(ctx, "connect", resumable, probe)
 	if failed, ok := errors.AsType[*Error](err); ok && isOldRouter(failed.cause) {

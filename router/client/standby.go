@@ -6,9 +6,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// SetMode sets the mode of each shard whose current mode has a lower epoch than the given mode. It returns the
-// distinct modes of all shards. If mode is nil, it changes nothing. It is for miructl's standby commands and needs
-// the role admin. After an error some shards may have the new mode; the call can be repeated.
+// SetMode changes the cluster's mode, such as read-only or standby. A shard takes the given mode only if its current
+// mode has a lower epoch. With a nil mode, nothing changes. The result lists the distinct modes of all shards.
+//
+// The call is for miructl's standby commands, and needs the role admin. After an error some shards may have the new
+// mode; the call can be repeated.
 func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint64) ([]*kvpb.Mode, error) {
 	var got *kvpb.SetModeResponse
 	err := c.callUnary(ctx, "set_mode", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
@@ -25,7 +27,8 @@ type StandbyWriter struct {
 	epoch  uint64
 }
 
-// StandbyWriter returns the writer of an epoch that [Client.SetMode] has set.
+// StandbyWriter returns a writer for a standby cluster. The epoch must be that of the mode which [Client.SetMode] has
+// set.
 func (c *Client) StandbyWriter(epoch uint64) StandbyWriter { return StandbyWriter{c, epoch} }
 
 // BatchWrite is like [Client.BatchWrite].
@@ -64,7 +67,8 @@ func (w StandbyWriter) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcom
 	return outcomesOfLoads(got.GetBatchLoad(), len(loads))
 }
 
-// Edit changes a collection in place. It reports false if the key has another version.
+// Edit changes a collection in place. It returns false if the key's version is not the version that the request
+// expects.
 func (w StandbyWriter) Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (applied bool, err error) {
 	got, err := w.send(ctx, &kvpb.StandbyWriteRequest{Call: &kvpb.StandbyWriteRequest_Edit{Edit: r}})
 	return got.GetEdit().GetApplied(), err

@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// TokenSource supplies a token that can change while a client runs. The client asks for it in [Open],
-// and again when a router refuses the token. If the new one differs, calls, scans and watches continue
-// with it. A client makes one request at a time, and at most ten in a second.
+// TokenSource supplies a token that can change while a client runs. The client asks for a token in [Open], and again
+// whenever a router refuses the current token. If the new token differs, calls, scans and watches continue with it. A
+// client never calls its source concurrently, and at most ten times a second.
 type TokenSource interface {
 	// Token must return when ctx ends. White space around the token is ignored.
 	Token(ctx context.Context) (string, error)
@@ -50,14 +50,14 @@ const tokenReadPause = 100 * time.Millisecond
 // so the stream is ended when that token is replaced.
 type tokens struct {
 	source  TokenSource
-	timeout time.Duration // of one read
+	timeout time.Duration // the time limit for one read of the source
 	current atomic.Pointer[token]
 
 	reads    singleflight.Group
 	nextRead time.Time // the earliest start of the next read; only the running read uses it
 }
 
-// token is one result of a source.
+// token is one authentication token that a TokenSource has returned.
 type token struct {
 	text   string
 	inUse  context.Context // ends when this token is replaced
@@ -97,8 +97,8 @@ func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token,
 	failed.tokenReplaced = t.current.Load() != sent
 }
 
-// awaitRead waits for a new read of the source. Concurrent callers share one read, which therefore goes on when
-// the context of one caller ends.
+// awaitRead waits until the TokenSource has been read again. Concurrent callers share one read, so the read continues
+// even if one caller's context ends.
 func (t *tokens) awaitRead(ctx context.Context, sent *token) error {
 	if t.current.Load() != sent {
 		return nil
@@ -162,7 +162,7 @@ func (t *token) explainEnd(err error) error {
 	return err
 }
 
-// tokenWire is the stream of calls, with the token that has opened it.
+// tokenWire is the gRPC stream of calls, together with the authentication token with which the stream was opened.
 type tokenWire struct {
 	kvpb.KV_StreamClient
 

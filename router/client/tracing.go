@@ -16,8 +16,8 @@ import (
 
 // span is the OpenTelemetry span of one call with all its attempts. The zero value does nothing.
 type span struct {
-	recording   trace.Span // nil unless the provider records it
-	traceparent string     // empty unless it is sampled
+	recording   trace.Span // nil unless the tracer provider records this span
+	traceparent string     // the W3C traceparent header; empty unless the span is sampled
 }
 
 // hasProvider reports whether the application has set a tracer provider. Until then OpenTelemetry returns a
@@ -52,12 +52,13 @@ func startSpan(ctx context.Context, operation string) span {
 	return s
 }
 
-// outgoing adds the traceparent to the metadata of gRPC calls. It replaces one that the application has put there.
+// outgoing adds the span's traceparent to the metadata of gRPC calls. It replaces any traceparent that the
+// application has put there.
 func (s span) outgoing(ctx context.Context) context.Context {
 	if s.traceparent == "" {
 		return ctx
 	}
-	md, ok := metadata.FromOutgoingContext(ctx) // a copy
+	md, ok := metadata.FromOutgoingContext(ctx) // returns a copy, which may be modified
 	if !ok {
 		md = metadata.MD{}
 	}

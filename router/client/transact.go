@@ -13,14 +13,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Transact runs fn and commits its writes atomically if no key that it read has changed. After a
-// conflict it runs fn again, until the deadline, so fn should have no other effects. The keys may
-// lie in any shards, as those of a [Txn].
+// Transact runs the given function, and commits the function's writes atomically if no key that it read has changed.
+// After a conflict Transact runs the function again, until the deadline, so the function should have no other
+// effects. The keys may lie in any shards, as those of a [Txn].
 //
 // Calls of one Client that conflict on a key take turns, in the order of their arrival.
 //
-// A run that will conflict may see keys of different moments. An error of fn is therefore returned
-// only once its reads are found unchanged. Nothing is written then.
+// A run that will conflict may see keys from different moments, and may fail because of that. Transact therefore
+// returns the function's error only after checking that the keys read are unchanged. Nothing is written in that case.
 func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -57,7 +57,7 @@ type Tx struct {
 	ctx    context.Context
 	known  map[string]knownKey // what the run has read or written
 	commit Txn
-	err    error // prevents the commit, even if the function ignores it
+	err    error // if set, prevents the commit, even if the caller's function ignores the error
 
 	conflicts int // how many earlier runs have conflicted
 
@@ -73,7 +73,7 @@ type knownKey struct {
 	written bool
 }
 
-// run calls fn and commits (T7).
+// run calls the application's function once, and tries to commit its writes (T7).
 func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 	err = fn(tx)
 	tx.ended.Store(true)
@@ -95,7 +95,9 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 		return false, err // a single read is consistent by itself, so it needs no check
 	}
 	if err == nil && tx.conflicts == 0 && tx.client.hotKeys.anyOf(tx.rewritten()) {
-		return true, nil // join the key's queue, because committing now would make a queued call conflict
+		// Report a conflict, so that this call joins the calls that queue for the key. Committing now would make a
+		// queued call conflict.
+		return true, nil
 	}
 	result, failed := tx.client.Txn(tx.ctx, tx.commit)
 	if failed != nil {
@@ -132,8 +134,8 @@ func (tx *Tx) rewritten() []string {
 	return keys
 }
 
-// Get reads a key. It sees the run's own writes, which have no version and expiry yet, and returns
-// the same record when called again.
+// Get reads a key. It sees the transaction's own writes, which have no version and expiry yet. Reading a key again
+// returns the same record.
 func (tx *Tx) Get(key []byte) (record Record, found bool, err error) {
 	tx.pendingReads.Add(1)
 	defer tx.pendingReads.Add(-1)
@@ -159,7 +161,8 @@ func (tx *Tx) Get(key []byte) (record Record, found bool, err error) {
 	return a.Record, a.Found, nil
 }
 
-// Put writes a key at the commit. The options may set an expiry, but no condition.
+// Put buffers a write of the key, which takes effect when the transaction commits. The options may set an expiry, but
+// no condition.
 func (tx *Tx) Put(key, value []byte, options ...WriteOption) {
 	tx.checkWritable()
 	op := PutOp(key, value, options...)
@@ -171,7 +174,7 @@ func (tx *Tx) Put(key, value []byte, options ...WriteOption) {
 	tx.commit.Then = append(tx.commit.Then, op)
 }
 
-// Delete removes a key at the commit.
+// Delete buffers a removal of the key, which takes effect when the transaction commits.
 func (tx *Tx) Delete(key []byte) {
 	tx.checkWritable()
 	tx.known[string(key)] = knownKey{written: true}

@@ -16,13 +16,15 @@ import (
 // good.
 type hotKeys struct {
 	mu   sync.Mutex
-	keys map[string]*hotKey // the keys whose turn some call holds or waits for
+	keys map[string]*hotKey // the keys on which a call has its turn, or waits for it
 }
 
 type hotKey struct {
-	key   string
-	turn  chan struct{} // full during a turn; Go wakes blocked senders in order
-	calls int           // guarded by hotKeys.mu
+	key string
+	// turn is a lock that holds an element while a call has its turn. It is fair, because Go wakes blocked senders in
+	// order.
+	turn  chan struct{}
+	calls int // how many calls have or await a turn; guarded by hotKeys.mu
 }
 
 func (h *hotKeys) anyOf(keys []string) bool {
@@ -61,8 +63,8 @@ type turns struct {
 	held []*hotKey
 }
 
-// await waits for the turn of each key, and reports whether it got them all in time. It returns false if there
-// are no keys. The keys must be sorted, so that two calls cannot deadlock.
+// await waits until it is this call's turn on each of the keys, and reports whether that happened in time. It returns
+// false if there are no keys. The keys must be sorted, so that two calls cannot deadlock.
 func (t *turns) await(ctx context.Context, keys []string, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

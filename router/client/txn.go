@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Txn runs Then if all comparisons hold, and Else otherwise. Each operation sees the effects of
-// those before it.
+// Txn is a transaction. If all comparisons in the field If hold, the operations in the field Then run. Otherwise the
+// operations in the field Else run. Each operation sees the effects of the earlier operations.
 //
-// The keys may lie in any shards. Keys with the same {tag} share one, which makes a transaction
-// several times cheaper. Below feature level 6, different tags fail with CROSS_SHARD.
+// The keys may lie in any shards. Keys with the same {tag} share a shard, which makes a transaction several times
+// cheaper. Below feature level 6, different tags fail with CROSS_SHARD.
 type Txn struct {
 	If         []Comparison
 	Then, Else []Op
@@ -38,7 +38,8 @@ func GetOp(key []byte, options ...ReadOption) Op {
 	return Op{get: &kvpb.GetRequest{Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue, WithTypes: o.withTypes}}
 }
 
-// TxnResult is the result of a [Txn]. Then took effect if both Succeeded and Applied are true.
+// TxnResult is the result of a [Txn]. The operations in Txn.Then took effect if the fields Succeeded and Applied are
+// both true.
 type TxnResult struct {
 	// Succeeded says that all comparisons held.
 	Succeeded bool
@@ -46,11 +47,12 @@ type TxnResult struct {
 	// was then rolled back, and its reads show the unchanged records.
 	Applied  bool
 	FailedOp int
-	// Outcomes has one element for each operation of the branch.
+	// Outcomes has one element for each operation of the branch that ran, Txn.Then or Txn.Else.
 	Outcomes []TxnOutcome
 }
 
-// TxnOutcome is the result of one operation: Record and Found for a [GetOp], otherwise Write.
+// TxnOutcome is the result of one operation. A [GetOp] sets the fields Record and Found, and any other operation sets
+// the field Write.
 type TxnOutcome struct {
 	Write  Write
 	Record Record

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Watch selects the keys of [Client.Watch] by at most one of Key, Prefix, and Start with End. The
-// zero value selects all keys.
+// Watch selects the keys for [Client.Watch]. Set at most one of these: the field Key, the field Prefix, or the fields
+// Start and End. The zero value selects all keys.
 type Watch struct {
 	Key, Prefix []byte
 	// Start is inclusive and End exclusive; empty means unbounded.
@@ -42,13 +42,15 @@ const (
 	// EventReady says that the watch is established, and that all initial records, if requested, have been yielded.
 	// No write after this event is missed.
 	EventReady
-	// EventProgress has nothing but a newer ResumeToken. None comes during an outage.
+	// EventProgress only carries a new ResumeToken. No such event comes during an outage.
 	EventProgress
-	// EventInterrupted begins an outage, and has its Cause: changes may be missing until [EventCaughtUp].
-	// Those of available shards can still arrive. It needs Watch.ReportOutages.
+	// EventInterrupted reports that an outage has begun, and Event.Cause says why. Changes may be missing until
+	// [EventCaughtUp], although the changes of available shards can still arrive. This event is yielded only if
+	// Watch.ReportOutages is set.
 	EventInterrupted
-	// EventCaughtUp ends an outage, or the start from a ResumeToken. All shards have answered, and each
-	// write that was acknowledged before the watch reconnected is yielded. It needs Watch.ReportOutages.
+	// EventCaughtUp reports that the watch is up to date after an outage, or after a start from a ResumeToken. All
+	// shards have answered, and every write that was acknowledged before the watch reconnected has been yielded. This
+	// event is yielded only if Watch.ReportOutages is set.
 	EventCaughtUp
 )
 
@@ -60,7 +62,7 @@ func (k EventKind) String() string {
 	return [...]string{"put", "delete", "expire", "reset", "ready", "progress", "interrupted", "caught_up"}[k-EventPut]
 }
 
-// Event is a change of a key, or a step of the watch itself.
+// Event reports a change of a key, or a change in the state of the watch itself.
 type Event struct {
 	Kind EventKind
 	Record
@@ -78,12 +80,13 @@ type Event struct {
 // set and no ResumeToken.
 var ErrHistoryGone = errors.New("history gone")
 
-// Watch yields every change of the selected keys once, each key's in the order of its versions,
-// until ctx ends or the loop is left. The cluster must be at feature level 5 or higher.
+// Watch yields every change of the selected keys once, until ctx ends or the caller leaves its loop. The changes of
+// one key come in the order of their versions. The cluster must be at feature level 5 or higher.
 //
-// Once a router has answered, the watch outlasts failures of routers and stores: it reconnects for
-// as long as it takes. It tells Options.Log of each outage, and the loop if ReportOutages is set.
-// An error ends the iteration. It is that of ctx, a refusal such as PERMISSION_DENIED, or [ErrHistoryGone].
+// Once a router has answered, the watch outlasts failures of routers and stores: it reconnects for as long as it
+// takes. Each outage is logged to Options.Log, and is also yielded as an event if Watch.ReportOutages is set. An
+// error ends the iteration. That error is the context's error, a refusal such as PERMISSION_DENIED, or
+// [ErrHistoryGone].
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		s := &watcher{client: c, yield: yield, since: time.Now(), request: &kvpb.WatchRequest{
@@ -122,20 +125,20 @@ type watcher struct {
 	since   time.Time // when Watch was called
 
 	reportOutages bool
-	interrupted   time.Time // when the present outage began; zero without one
+	interrupted   time.Time // when the current outage began; zero if there is no outage
 	behind        bool      // set from an outage, or a start from a resume token, until the watch has caught up
 
-	established bool // a router has answered
-	ready       bool // EventReady was yielded, after the last EventReset
+	established bool // set once a router has answered
+	ready       bool // set if EventReady has been yielded since the last EventReset
 	attempts    int  // failed attempts since the watch was last up to date
 
-	// A new stream sends the changes after the last resume token again, and these maps filter out the
-	// duplicates. recent has the newest version of each key that the current stream has sent since that token.
+	// A new stream sends the changes after the last resume token again, and these maps filter out the duplicates. The
+	// map recent has the newest version of each key that the current stream has sent since that token. The map
 	// repeats has the versions after the token that earlier streams have already yielded.
 	recent, repeats map[string]uint64
 }
 
-// run reads from one router until an error, or until yield returns false.
+// run reads events from one router until an error occurs, or the caller of Watch leaves its loop.
 func (s *watcher) run(ctx context.Context) error {
 	s.router = s.client.pick(s.router)
 	subscription, err := s.router.watches.subscribe(s.request)
@@ -193,7 +196,8 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 	if len(s.repeats) > 0 { // resuming from this token would repeat events that were already yielded
 		return last.Kind == 0 || s.yield(last, nil)
 	}
-	if last.Kind == 0 && m.CatchingUp { // the shards may not have answered
+	// Report no progress while the watch is catching up, because the shards may not have answered.
+	if last.Kind == 0 && m.CatchingUp {
 		return true
 	}
 	if last.Kind == 0 {
@@ -203,7 +207,8 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 	return s.yield(last, nil)
 }
 
-// isRepeat reports whether an earlier stream has yielded the change, and remembers it for a later one.
+// isRepeat reports whether the change was already yielded from an earlier stream. It also remembers the change, in
+// case a later stream sends it again.
 func (s *watcher) isRepeat(c *kvpb.Change, hasToken bool) bool {
 	if !hasToken && len(s.request.ResumeToken) > 0 {
 		if s.recent == nil {

@@ -22,28 +22,28 @@ const (
 	maxControls          = 32
 )
 
-// watchStreams carries all watches to one router on one stream, which lasts while it has watches.
-// It has a connection of its own, so no number of changes can make other calls wait.
+// watchStreams carries all watches to one router on a single stream, which stays open while any watch uses it. The
+// stream has its own connection, so that a flood of changes cannot delay other calls.
 type watchStreams struct {
 	dial   func() (*hedge.Conn, error)
 	tokens *tokens
 
-	// mu also guards the streams and their subscriptions.
+	// mu guards the fields below, and also the state of the streams and their subscriptions.
 	mu      sync.Mutex
 	conn    *hedge.Conn // nil before the first watch
 	current *watchStream
 	closed  bool
 }
 
-// watchStream is one call of KV.Watches. One goroutine sends for it, one receives, and one checks the
-// router's health while it is silent.
+// watchStream is one gRPC stream of KV.Watches. It has three goroutines: the first sends, the second receives, and
+// the third checks the router's health while no messages arrive.
 type watchStream struct {
 	owner  *watchStreams
 	conn   *hedge.Conn
 	token  *token // the authentication token with which the stream was opened
 	cancel context.CancelFunc
 	heard  atomic.Bool   // set if a message has arrived since the last health check
-	due    chan struct{} // signals the sender that controls are queued
+	due    chan struct{} // tells the sending goroutine that control messages are queued
 
 	lastID        uint64
 	subscriptions map[uint64]*subscription
@@ -51,7 +51,8 @@ type watchStream struct {
 }
 
 // subscription is one watch on a stream. The router sends at most kvpb.WatchWindowBytes that the subscription has not
-// acknowledged. The inbox can therefore take all that arrives, and a slow watch never holds up the stream.
+// acknowledged. The field inbox can therefore buffer all messages that arrive, and a slow watch never holds up the
+// stream.
 type subscription struct {
 	stream  *watchStream
 	id      uint64
@@ -59,7 +60,7 @@ type subscription struct {
 
 	inbox []*kvpb.WatchResponse
 	err   error // why the watch has ended; returned once the inbox is empty
-	read  int   // bytes that are not yet acknowledged
+	read  int   // bytes that were read but not yet acknowledged to the router
 }
 
 // subscribe starts a watch, which the caller must close.
@@ -105,11 +106,11 @@ func (p *watchStreams) close() {
 	defer p.mu.Unlock()
 	p.closed = true
 	if p.conn != nil {
-		_ = p.conn.Close() // it fails only if closed already
+		_ = p.conn.Close() // fails only if the connection is closed already
 	}
 }
 
-// enqueue queues a control message for the sender. The caller must hold the owner's mu.
+// enqueue queues a control message for the sending goroutine. The caller must hold s.owner.mu.
 func (s *watchStream) enqueue(c *kvpb.WatchControl) {
 	s.controls = append(s.controls, c)
 	notify(s.due)
@@ -206,7 +207,7 @@ func (s *watchStream) fail(err error) {
 	}
 }
 
-// retire cancels the stream, so that the next watch opens a new one. The caller must hold the owner's mu.
+// retire cancels the stream, so that the next watch opens a new stream. The caller must hold s.owner.mu.
 func (s *watchStream) retire() {
 	s.cancel()
 	if s.owner.current == s {

@@ -20,7 +20,7 @@ type watchdog struct {
 	since  time.Time   // when the call last made progress
 	router *endpoint   // the router that the last attempt used
 	token  *token      // the authentication token that the last attempt sent
-	heard  atomic.Bool // progress since the last liveness check
+	heard  atomic.Bool // set if the call has made progress since the last health check
 }
 
 func (c *Client) watchdog() *watchdog { return &watchdog{client: c, since: time.Now()} }
@@ -30,7 +30,7 @@ func (p *watchdog) progressed() {
 	p.heard.Store(true)
 }
 
-// deadline returns when to give up without further progress.
+// deadline returns the time at which the call gives up unless it makes further progress.
 func (p *watchdog) deadline(ctx context.Context) time.Time {
 	until := p.since.Add(p.client.options.Timeout)
 	if at, ok := ctx.Deadline(); ok && at.Before(until) {
@@ -60,15 +60,16 @@ func (p *watchdog) try(ctx context.Context, call func(context.Context, kvpb.KVCl
 	return err
 }
 
-// attemptFailed returns the error of the last attempt, and replaces its token if that was refused.
+// attemptFailed converts the error of the last attempt. If the router has refused the authentication token, it also
+// fetches a new token.
 func (p *watchdog) attemptFailed(ctx context.Context, err error) *Error {
 	failed := p.client.selection.skipOldRouter(explain(ctx, err), p.router)
 	p.client.tokens.replaceRefused(ctx, failed, p.token, p.deadline(ctx))
 	return failed
 }
 
-// mayResume pauses before another attempt, or reports that there must be none. If a router is too old
-// for the call, the others get a turn.
+// mayResume reports whether a failed call may be tried again, and backs off first. If the router was too old for the
+// call, the other routers are tried without a pause.
 func (p *watchdog) mayResume(ctx context.Context, failed *Error, attempt int) bool {
 	if isOldRouter(failed.cause) {
 		return attempt < 2*(len(p.client.routers)-1)
@@ -92,7 +93,8 @@ func explain(ctx context.Context, err error) *Error {
 	return failure(err, kvpb.Reason_REASON_UNSPECIFIED, "the stream broke: %s", status.Convert(err).Message())
 }
 
-// closedClient refuses an attempt after Close. gRPC's own error would look like an unknown outcome.
+// closedClient returns the error for an attempt after Client.Close. It is a refusal, whereas gRPC's own error would
+// look like an unknown outcome.
 func closedClient() *Error {
 	return failure(callstream.ErrClosed, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
 }

@@ -21,7 +21,7 @@ func (o Op) request() *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Expire{Expire: o.write.GetExpire()}}
 }
 
-// answerOf converts the response to a single write to its batch form.
+// answerOf converts the response of a single write into the form that an answer has within a batch.
 func answerOf(r *kvpb.Response) *kvpb.WriteAnswer {
 	switch is := r.Answer.(type) {
 	case *kvpb.Response_Put:

@@ -22,8 +22,8 @@ type writeOptions struct {
 	mistakes
 }
 
-// TTL makes the record expire d after the write is applied. The minimum is 1 ms, so 0 does not
-// mean "no expiry": see [Never].
+// TTL makes the record expire when the given time has passed after the write is applied. The minimum is 1 ms, so 0
+// does not mean "no expiry". Use [Never] for that.
 func TTL(d time.Duration) WriteOption {
 	return func(o *writeOptions) {
 		if d == 0 || d == math.MinInt64 { // time.Until returns the minimum for the zero time
@@ -33,8 +33,8 @@ func TTL(d time.Duration) WriteOption {
 	}
 }
 
-// ExpireAt makes the record expire at t. The zero time means never, as in [Record]. Any other
-// time in the past deletes the key.
+// ExpireAt makes the record expire at the given time. The zero time means never, as in [Record]. Any other time in
+// the past deletes the key.
 func ExpireAt(t time.Time) WriteOption {
 	if t.IsZero() {
 		return Never()
@@ -54,8 +54,8 @@ func Never() WriteOption {
 	return func(o *writeOptions) { o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}} }
 }
 
-// ExpireWhen is a condition on a record's current expiry. No expiry counts as later than any
-// time.
+// ExpireWhen is a condition on a record's current expiry. A record without an expiry counts as expiring later than
+// any time.
 type ExpireWhen = kvpb.ExpireWhen
 
 // Conditions for OnlyWhen. In Redis they are NX, XX, GT, LT, and XX with LT.
@@ -104,7 +104,7 @@ func when(c *kvpb.Condition) WriteOption {
 	}
 }
 
-// implies reports whether b holds whenever a does.
+// implies reports whether the second condition holds whenever the first condition does.
 func implies(a, b *kvpb.Condition) bool {
 	return proto.Equal(a, b) || b.GetPresent() && !a.GetAbsent()
 }
@@ -139,8 +139,8 @@ func (c *Client) Append(ctx context.Context, key, value []byte, options ...Write
 	return c.write(ctx, AppendOp(key, value, options...))
 }
 
-// SetRange atomically overwrites a value from offset, padding it with zero bytes if it is too
-// short.
+// SetRange atomically overwrites a part of a key's value, starting at the given offset. A value that is too short is
+// first padded with zero bytes.
 func (c *Client) SetRange(ctx context.Context, key []byte, offset uint64, value []byte, options ...WriteOption) (Write, error) {
 	return c.write(ctx, SetRangeOp(key, offset, value, options...))
 }
@@ -152,8 +152,8 @@ func (c *Client) Increment(ctx context.Context, key []byte, delta int64) (int64,
 	return w.Sum, err
 }
 
-// IncrementFloat adds a decimal number such as "-1.5" to another, atomically,
-// and returns the sum. A key that does not exist counts as zero.
+// IncrementFloat atomically adds a decimal number, such as "-1.5", to the number that a key holds, and returns the
+// sum. A key that does not exist counts as zero.
 func (c *Client) IncrementFloat(ctx context.Context, key []byte, delta string) (string, error) {
 	w, err := c.write(ctx, IncrementFloatOp(key, delta))
 	return w.SumText, err

@@ -16,16 +16,19 @@ var ErrHeld = errors.New("coord: the key is held")
 
 var errNoKey = errors.New("coord: the key is empty: name one")
 
-// contender tries to create a key with a value that no other claim has. It makes one claim at most.
+// contender tries to take a lock, by creating the lock's key with a value that no other process uses. It takes the
+// lock at most once.
 type contender struct {
 	claim *Claim
-	// uncertain is set while the key may have the contender's value although the claim has not begun.
+	// uncertain is set after a write with an unknown outcome. The key may then have this contender's value, although
+	// the contender does not hold the lock yet.
 	uncertain bool
-	// seen is the version of the holder's record at the last attempt.
+	// seen is the version that the key had when the last attempt found it held by another process.
 	seen uint64
 }
 
-// contend makes an exclusive claim. Without wait it returns ErrHeld instead of waiting.
+// contend takes an exclusive claim on a key. If the key is held, it waits, or returns ErrHeld if the argument wait is
+// false.
 func contend(ctx context.Context, kv *client.Client, key string, owner []byte, o Options, wait bool) (*Claim, error) {
 	c := &contender{claim: &Claim{kv: kv, key: []byte(key), options: o, owner: owner}}
 	err := c.try(ctx)
@@ -65,7 +68,7 @@ func (c *contender) waitAndTry(ctx context.Context, last error) error {
 	return ctx.Err()
 }
 
-// try begins the claim, or returns why not.
+// try makes one attempt to take the key. It returns nil if the claim has begun.
 func (c *contender) try(ctx context.Context) error {
 	w, err := c.put(ctx, client.IfAbsent())
 	if err == nil && !w.Applied && w.Previous != nil && bytes.Equal(w.Previous.Value, c.claim.owner) {
@@ -99,8 +102,8 @@ func (c *contender) put(ctx context.Context, condition client.WriteOption) (clie
 	return w, err
 }
 
-// withdraw removes the key that an attempt may have created, so that others need not wait for
-// its expiry.
+// withdraw removes the key that a failed attempt may have created, so that other processes need not wait until the
+// key expires.
 func (c *contender) withdraw(ctx context.Context) {
 	if !c.uncertain {
 		return
@@ -110,7 +113,7 @@ func (c *contender) withdraw(ctx context.Context) {
 	_, _ = c.claim.kv.Delete(ctx, c.claim.key, client.IfValue(c.claim.owner)) // if this fails, the key expires by itself
 }
 
-// mayPass reports whether another attempt can succeed where one failed with err.
+// mayPass reports whether another attempt can succeed after the given error.
 func mayPass(err error) bool {
 	return errors.Is(err, client.ErrTemporary) || errors.Is(err, client.ErrUnknown)
 }
@@ -121,10 +124,11 @@ func gaveUp(ctx context.Context, last error) error {
 	return fmt.Errorf("%w, after: %s", ctx.Err(), last.Error())
 }
 
-// retryPause is random, so that the processes which an outage has hit do not return together.
+// retryPause returns the pause before a retry. It is random, so that processes do not all retry at once after an
+// outage.
 func retryPause() time.Duration { return 50*time.Millisecond + rand.N(100*time.Millisecond) }
 
-// pause waits for d. It returns false if ctx ends first.
+// pause waits for the given time. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

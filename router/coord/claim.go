@@ -41,10 +41,11 @@ type Claim struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 	renewed atomic.Pointer[time.Time] // when the last successful write was sent
-	failure atomic.Pointer[error]     // of the last renewal, if it failed
+	failure atomic.Pointer[error]     // the error of the last renewal, or nil if it succeeded
 
-	// owner is the key's value if that is unique to this claim. Otherwise owner is nil, and the claim recognizes
-	// its record by version. Only the goroutine of keep may use version until stopped is closed.
+	// owner is the key's value if that value is unique to this claim. Otherwise it is nil, and the claim recognizes
+	// its record by the field version. Until the channel stopped is closed, only the goroutine that renews the key
+	// may use that field.
 	owner   []byte
 	version uint64
 	stopped chan struct{}
@@ -60,12 +61,12 @@ func (c *Claim) begin(ctx context.Context, sent time.Time, version uint64) {
 	go c.keep()
 }
 
-// Context ends when the claim does, with [Claim.Err] as its cause. Pass it to the work that the
-// claim protects. It has the values of the context that made the claim, but not its deadline.
+// Context returns a context that ends when the claim does, with [Claim.Err] as its cause. Pass it to the work that
+// the claim protects. It inherits the values, but not the deadline, of the context with which the claim was taken.
 func (c *Claim) Context() context.Context { return c.ctx }
 
-// Err is nil while the claim is valid, and then matches [ErrLost] or [ErrReleased]. It reads the
-// clock, so after a pause of the process it knows of the loss before the context does.
+// Err returns nil while the claim is valid, and afterwards an error that matches [ErrLost] or [ErrReleased]. Err
+// reads the clock. After the process was paused, it therefore notices the loss sooner than [Claim.Context] does.
 func (c *Claim) Err() error {
 	if c.ctx.Err() == nil && c.remaining() <= 0 {
 		c.lapse()
@@ -99,14 +100,14 @@ func (c *Claim) Fence() uint64 { return c.fence }
 // condition is never true for a claim of [Register], which is not exclusive.
 func (c *Claim) Held() client.Comparison {
 	if c.owner == nil {
-		return client.Compare(c.key, client.IfVersion(1)) // below the version of any record
+		return client.Compare(c.key, client.IfVersion(1)) // never true: every record has a higher version
 	}
 	return client.Compare(c.key, client.IfValue(c.owner))
 }
 
-// Release ends the claim and then removes its key, unless that belongs to a successor. It goes on for
-// up to a second after ctx has ended, so it can be deferred with the context of the work. After an
-// error the key expires by itself. Release may be called again, and on a lost claim.
+// Release ends the claim and then removes the key, unless the key now belongs to another claim. Release keeps trying
+// for up to a second after ctx has ended, so it can be deferred with the context of the work. After an error the key
+// expires by itself. Release may be called again, and on a lost claim.
 func (c *Claim) Release(ctx context.Context) error {
 	ctx, cancel := forCleanup(ctx)
 	defer cancel()
@@ -125,7 +126,8 @@ func (c *Claim) Release(ctx context.Context) error {
 // cleanupTimeout bounds the removal of a key after the caller's context has ended.
 const cleanupTimeout = time.Second
 
-// forCleanup returns a context that lasts cleanupTimeout longer than ctx, counted from now at the earliest.
+// forCleanup returns a context that ends cleanupTimeout after the given context does. If the given context has
+// already ended, that time counts from now.
 func forCleanup(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -172,10 +174,12 @@ func (c *Claim) keep() {
 
 // renew extends the key's life. The client retries until the claim's time is up.
 func (c *Claim) renew() error {
-	// Renewals would otherwise join the trace that took the claim, for as long as the claim lasts.
+	// Drop the span from the context. Otherwise all renewals would be added to the trace of the call that took the
+	// claim.
 	ctx := trace.ContextWithSpanContext(c.ctx, trace.SpanContext{})
 	if c.owner == nil {
-		ctx = context.WithoutCancel(ctx) // Release needs the version that this write creates
+		// Let the write finish even if the claim ends, because Release needs the version that this write creates.
+		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.remaining())
 	defer cancel()

@@ -55,8 +55,8 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return valuesOf(e.views(ctx, false))
 }
 
-// Follow is [Election.Observe] for a process that must know when it is cut off. It also yields a view
-// when an outage begins, and when it is over.
+// Follow is like [Election.Observe], for a process that must know when it is cut off from the cluster. It also yields
+// a [View] at the beginning and at the end of each outage.
 func (e *Election) Follow(ctx context.Context) iter.Seq2[View[Leader], error] {
 	return e.views(ctx, true)
 }

@@ -36,10 +36,11 @@ func events(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[cl
 type follower struct {
 	cancel context.CancelFunc
 	ended  chan struct{}
-	err    error // why the watch has ended; set before ended is closed
+	err    error // why the watch has ended; set before the channel above is closed
 }
 
-// follow starts a follower, which the caller must stop. handle must return when its context ends.
+// follow starts a watch, and passes its events to the callback on a new goroutine. The caller must stop the returned
+// follower. The callback must return when its context ends.
 func follow(ctx context.Context, kv *client.Client, w client.Watch, handle func(context.Context, client.Event)) *follower {
 	ctx, cancel := context.WithCancel(ctx)
 	f := &follower{cancel: cancel, ended: make(chan struct{})}

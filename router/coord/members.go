@@ -25,8 +25,8 @@ func Members(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[ma
 	return valuesOf(memberViews(ctx, kv, client.Watch{Prefix: []byte(prefix)}))
 }
 
-// FollowMembers is [Members] for a process that must know when it is cut off. It also yields a view
-// when an outage begins, and when it is over.
+// FollowMembers is like [Members], for a process that must know when it is cut off from the cluster. It also yields a
+// [View] at the beginning and at the end of each outage.
 func FollowMembers(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[View[map[string][]byte], error] {
 	return memberViews(ctx, kv, client.Watch{Prefix: []byte(prefix), ReportOutages: true})
 }
@@ -62,7 +62,7 @@ func memberViews(ctx context.Context, kv *client.Client, w client.Watch) iter.Se
 // roster is the local copy of the members. A background goroutine keeps updating it while the caller of Members is
 // busy.
 type roster struct {
-	changed chan struct{} // holds one signal
+	changed chan struct{} // signals that the copy has changed; buffers one signal
 
 	mu     sync.Mutex
 	mirror mirror

@@ -36,14 +36,14 @@ func NewFairMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o, fair: true}
 }
 
-// Lock waits for the lock, also through outages, until ctx ends. The claim outlasts ctx: unlock
-// with [Claim.Release].
+// Lock waits until it gets the lock or ctx ends, even during outages. The end of ctx does not release the lock: call
+// [Claim.Release].
 func (m *Mutex) Lock(ctx context.Context) (*Claim, error) {
 	return m.acquire(ctx, rand.Text(), true)
 }
 
-// TryLock makes one attempt, and returns [ErrHeld] if the lock has a holder. A fair mutex also
-// returns that if it has a waiter.
+// TryLock makes one attempt, and returns [ErrHeld] if the lock has a holder. A fair mutex also returns ErrHeld if it
+// has a waiter.
 func (m *Mutex) TryLock(ctx context.Context) (*Claim, error) {
 	return m.acquire(ctx, rand.Text(), false)
 }

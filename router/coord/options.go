@@ -11,9 +11,9 @@ type Options struct {
 	// TTL is how long the key outlives its last renewal. It is therefore the longest that others wait after a holder
 	// dies. The default of 10 s lets a claim outlast a Raft election and a switch to another router.
 	TTL time.Duration
-	// Margin is how long before the key's expiry a claim that could not be renewed ends. It covers
-	// the difference between the clocks of stores, and the time that the holder needs to stop.
-	// The default is one second plus a tenth of the TTL.
+	// Margin applies when a claim cannot be renewed: the claim ends this long before its key expires. The margin
+	// covers the difference between the clocks of stores, and the time that the holder needs to stop. The default is
+	// one second plus a tenth of the TTL.
 	Margin time.Duration
 }
 
@@ -38,8 +38,9 @@ func (o Options) validate() error {
 	return nil
 }
 
-// validity is how long a claim lasts after it has sent a write that succeeds.
+// validity returns how long a claim lasts, counted from the moment when its last successful write was sent.
 func (o Options) validity() time.Duration { return o.TTL - o.Margin }
 
-// renewAfter leaves three quarters of the validity for a renewal and its retries.
+// renewAfter returns the time between two renewals of a claim. It leaves three quarters of the claim's validity for a
+// renewal and its retries.
 func (o Options) renewAfter() time.Duration { return o.validity() / 4 }

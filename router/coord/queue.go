@@ -16,25 +16,25 @@ import (
 //
 //  1. A waiter reads the queue, and takes a ticket above all that it has seen.
 //  2. It claims a free slot, which is a key with a TTL, and writes the ticket there.
-//  3. While the queue has a lower ticket, it waits for the removal of the nearest one.
+//  3. While the queue has a lower ticket, the waiter waits for the removal of the nearest lower ticket.
 //  4. It claims the lock's key, as a waiter without a queue does, and releases its slot.
 //
-// The queue decides only who tries. Exclusion and fencing numbers come from the lock's key alone, so
-// they hold against processes that ignore the queue, and when two waiters both think they are first.
-// That happens if they take their tickets at the same time.
+// The queue decides only which waiter tries next. Exclusion and fencing numbers come from the lock's key alone. They
+// therefore hold even against processes that ignore the queue. They also hold if two waiters take their tickets at
+// the same time, and both think that they are first.
 //
-// A scan is no snapshot, but it yields each key that exists throughout. So a waiter that had its slot
-// before another one arrived has the lower ticket, and the other one sees it.
+// A scan is no snapshot, but it yields each key that exists throughout. A new waiter thus sees every waiter that
+// already had a slot, and takes a higher ticket.
 //
-// The ticket is the slot's value and not its name, because a scan steps over every deleted key until
-// a compaction. With a few names that are used again, its cost does not grow with the turns.
+// The ticket is the slot's value and not its name, because a scan steps over every deleted key until a compaction.
+// Slots reuse a few names, so the cost of a scan does not grow with the number of past waiters.
 type queue struct {
 	kv      *client.Client
 	lock    string
 	options Options
 }
 
-// waiter is a slot of the queue and its ticket.
+// waiter is one process in a lock's queue: the key that it occupies (its slot), and its ticket.
 type waiter struct {
 	slot []byte
 	// ticket is a number and a random ID, which breaks ties. Tickets are ordered as strings.
@@ -44,8 +44,8 @@ type waiter struct {
 const (
 	// A ticket has 32 bytes in all, because the events of a watch may omit a longer value.
 	ticketDigits, ticketIDBytes = 12, 20
-	// A waiter picks its slot among at least minSlots, and among slotsPerWaiter times the number of waiters if that
-	// is more. So the chosen slot is usually free.
+	// A waiter picks its slot among slotsPerWaiter times as many slots as there are waiters, but among at least
+	// minSlots. The chosen slot is therefore usually free.
 	minSlots, slotsPerWaiter = 64, 4
 )
 
@@ -53,8 +53,8 @@ const (
 // reads only that shard.
 func (q queue) prefix() string { return q.lock + "/waiters/{" + q.lock + "}/" }
 
-// acquire claims the lock in its turn. Without wait it returns ErrHeld if the lock has a holder or a
-// waiter.
+// acquire joins the queue, and takes the lock when it is this waiter's turn. If the argument wait is false, it does
+// not join, and returns ErrHeld if the lock has a holder or a waiter.
 func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, error) {
 	var ticket string // kept when a slot is lost in an outage, so that the waiter keeps its place
 	for {
@@ -124,8 +124,8 @@ func (q queue) pickSlot(waiters int) string {
 	return q.prefix() + strconv.Itoa(mathrand.N(max(minSlots, slotsPerWaiter*waiters)))
 }
 
-// waitInSlot claims the slot and then, in its turn, the lock. It returns ErrHeld if the slot is taken,
-// and ErrLost if it loses the slot.
+// waitInSlot joins the queue by writing the ticket to the given key (the slot), waits for its turn, and takes the
+// lock. It returns ErrHeld if another waiter has the slot, and ErrLost if it loses the slot while waiting.
 func (q queue) waitInSlot(ctx context.Context, key, ticket string, owner []byte) (*Claim, error) {
 	slot, err := contend(ctx, q.kv, key, []byte(ticket), q.options, false)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// anyVersion stands for the version of a removal that no event has reported.
+	// anyVersion is used as the version of a key's removal if the real version is unknown, because no watch event has
+	// reported it.
 	anyVersion = math.MaxUint64
 	// minReadPause is the minimum time between two reads of a record that is about to expire.
 	minReadPause = 20 * time.Millisecond
@@ -19,9 +20,9 @@ const (
 
 // awaited is a record whose removal a process waits for.
 //
-// The process watches the key. The event of an expiry comes only when the store removes the record,
-// which takes seconds if many keys expire together. A read shows the expiry at once, so the process
-// also reads the key when the record is due.
+// The process watches the key. The event of an expiry comes only when the store removes the record, which takes
+// seconds if many keys expire together. A read shows the expiry at once, so the process also reads the key at the
+// record's expiry time.
 type awaited struct {
 	kv  *client.Client
 	key []byte
@@ -39,7 +40,8 @@ func (a awaited) awaitRemoval(ctx context.Context) error {
 	return nil
 }
 
-// removals yields the version of each removal, or anyVersion. It may report a removal twice.
+// removals yields the version of each removal of the record, or anyVersion if that version is unknown. It may report
+// a removal twice.
 func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 	return func(yield func(uint64, error) bool) {
 		sightings := make(chan sighting)
@@ -59,7 +61,7 @@ func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 			}
 			switch {
 			case err != nil:
-				due = time.After(time.Second) // the watch reports a failure that lasts
+				due = time.After(time.Second) // Read again later. If the failure is permanent, the watch reports it.
 			case !seen.expiry.IsZero():
 				due = time.After(a.readPause(seen.expiry))
 			default:
@@ -72,13 +74,13 @@ func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 	}
 }
 
-// sighting is what an event or a read has shown of the record.
+// sighting is the state of the awaited record, as a watch event or a read has shown it.
 type sighting struct {
 	removal uint64    // the version of the removal; zero if the record exists
-	expiry  time.Time // of a record that exists
+	expiry  time.Time // when the record expires, if it exists
 }
 
-// report returns a handler of watch events. The handler sends a sighting for the key's initial state, and another for
+// report returns a handler of watch events. The handler sends the record's state to the channel, at first and after
 // each change.
 func (a awaited) report(sightings chan<- sighting) func(context.Context, client.Event) {
 	var ready bool

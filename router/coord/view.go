@@ -11,9 +11,9 @@ import (
 // View is what a process knows of some keys.
 type View[T any] struct {
 	Value T
-	// Stale is nil while the process is in touch with the cluster. Otherwise it is the cause of the
-	// outage, and Value may be out of date. It is set within about 5 s, and is nil again once Value
-	// has caught up.
+	// Stale is nil while the process is in touch with the cluster. Otherwise it is the cause of the outage, and the
+	// field Value may be out of date. Stale is set within about 5 s of an outage, and is nil again once the view has
+	// caught up.
 	Stale error
 }
 
@@ -63,7 +63,7 @@ func applyChange(values map[string][]byte, event client.Event) (changed bool) {
 	case event.Kind != client.EventPut:
 		delete(values, key)
 		return present
-	case event.ValueOmitted: // a later event follows
+	case event.ValueOmitted: // skip the event, because a later event of this key follows
 		return false
 	}
 	values[key] = event.Value

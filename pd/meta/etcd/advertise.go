@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// advertised returns the address to advertise for a listen address. Other machines cannot dial
-// a wildcard.
+// advertised returns the address to advertise for a listen address. It replaces a wildcard host such as 0.0.0.0,
+// which other machines cannot dial.
 func (c Config) advertised(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || c.AdvertiseHost == "" || !isWildcard(host) {
@@ -26,7 +26,7 @@ func isWildcard(host string) bool {
 	return host == "" || ip != nil && ip.IsUnspecified()
 }
 
-// wildcardURL returns a URL with a wildcard host, "" if there is none.
+// wildcardURL returns the member's first peer URL with a wildcard host, or "" if there is none.
 func wildcardURL(m *etcdserverpb.Member) string {
 	i := slices.IndexFunc(m.PeerURLs, func(text string) bool {
 		u, err := url.Parse(text)
@@ -85,12 +85,12 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 // listsOwnAddr reports whether --initial-cluster names several members, and gives this member the address that it
 // advertises.
 func (c Config) listsOwnAddr() bool {
-	listed, _ := c.members() // none after an error, which the start reports
+	listed, _ := c.members() // after an error the list is empty, and Start reports the error
 	return len(listed) > 1 && c.listedAddr(listed) == c.advertised(c.PeerAddr)
 }
 
-// peerURLs returns a member's URLs with the configured scheme. It replaces a wildcard host, which
-// an older release advertised and which is harmless only in a cluster of one.
+// peerURLs returns a member's peer URLs with the configured scheme. It also replaces a wildcard host that an older
+// release has advertised. Such a host is harmless only while etcd has a single member.
 func (c Config) peerURLs(m *etcdserverpb.Member) []string {
 	if self := c.advertised(c.PeerAddr); wildcardURL(m) != "" && self != c.PeerAddr {
 		return []string{c.url(self)}
@@ -103,7 +103,8 @@ func (c Config) peerURLs(m *etcdserverpb.Member) []string {
 	return slices.Compact(urls)
 }
 
-// explainSchemes logs the remedy for a member without a quorum whose TLS setting has changed.
+// explainSchemes logs the remedy if this member's TLS setting has changed. It is called when the member has found no
+// quorum.
 func (s *Server) explainSchemes(c Config) {
 	self := s.etcd.Server.Cluster().Member(s.etcd.Server.MemberID())
 	if self == nil || hasScheme(self.PeerURLs, c.url("")) {

@@ -15,8 +15,8 @@ import (
 // since.
 const aloneName = "alone"
 
-// dropsOthers reports whether --alone is set and has not been applied since the last start
-// without it.
+// dropsOthers reports whether this start must remove all other members. That is the case if --alone is set, and has
+// not been applied since the last start without the flag.
 func (c Config) dropsOthers() (bool, error) {
 	mark := filepath.Join(c.Dir, aloneName)
 	if !c.Alone {
@@ -40,8 +40,8 @@ func (c Config) dropsOthers() (bool, error) {
 	return false, err
 }
 
-// noteAlone writes the marker. Call it once the member serves: the removal of the others is
-// committed by then.
+// noteAlone writes the marker file that records that --alone was applied. Call it only once the member serves,
+// because the removal of the other members is committed by then.
 func (s *Server) noteAlone(dir string) error {
 	mark, err := os.OpenFile(filepath.Join(dir, aloneName), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {

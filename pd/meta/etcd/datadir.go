@@ -20,9 +20,9 @@ var (
 	ErrDiskFull = errors.New("the disk is full")
 )
 
-// lockDir creates the directory and locks it until the file is closed or the process ends.
+// lockDir creates and locks the directory. The lock lasts until the returned file is closed or the process ends.
 func lockDir(dir string) (*os.File, error) {
-	// etcd would make its inner directories without syncing their names.
+	// Create etcd's subdirectories here, because etcd would not sync their directory entries.
 	if err := durable.MkdirAll(datadir.ToSnapDir(dir), 0o700); err != nil {
 		return nil, fmt.Errorf("make the directory of the embedded etcd: %w; choose another with --data-dir", err)
 	}

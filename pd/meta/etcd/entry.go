@@ -20,13 +20,14 @@ import (
 	"go.uber.org/zap"
 )
 
-// willingHeader is "true" in the answers of a process that is ready to bootstrap a cluster.
+// willingHeader is an HTTP header in the answers to peers. Its value is "true" if the process is ready to bootstrap a
+// cluster.
 const willingHeader = "X-Miruvor-Bootstrap"
 
 // entry says how a member with an empty directory starts.
 type entry struct {
 	members []member
-	// existing is set if the member joins a running cluster, which was not bootstrapped with these members.
+	// existing is set if the member joins a running cluster that was bootstrapped with a different list of members.
 	existing bool
 }
 
@@ -52,7 +53,8 @@ type entrant struct {
 	majoritySince time.Time
 }
 
-// enter waits until the member can start, or ctx ends.
+// enter decides whether a member with an empty directory bootstraps a cluster or joins one. It waits until the member
+// can start, or ctx ends.
 func (c Config) enter(ctx context.Context, listed []member) (entry, error) {
 	if len(c.Join) > 0 {
 		members, err := c.join(ctx, c.Join, c.advertised(c.PeerAddr))
@@ -75,7 +77,8 @@ func (c Config) enter(ctx context.Context, listed []member) (entry, error) {
 	return found, err
 }
 
-// await repeats a step that depends on the peers, until it succeeds or needs an administrator.
+// await retries the callback, whose success depends on the peers. It stops when the callback succeeds, or fails with
+// an error that only an administrator can fix.
 func (c Config) await(ctx context.Context, try func() error) error {
 	nextLog := time.Now().Add(quorumExpectedAfter)
 	for pause := firstEntryPause; ; pause = min(pause+firstEntryPause, maxEntryPause) {
@@ -130,7 +133,7 @@ func (e *entrant) answerPeers() (stop func(), err error) {
 	}, nil
 }
 
-// try asks the peers once. Its error says what the member waits for.
+// try asks the peers once, and returns how the member should start. An error says what the member still waits for.
 func (e *entrant) try(ctx context.Context) (entry, error) {
 	c := e.config
 	answers := c.askPeers(ctx, e.listed)

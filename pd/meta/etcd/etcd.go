@@ -27,20 +27,20 @@ import (
 
 // Config says how the member runs.
 type Config struct {
-	// Name of the member, as InitialCluster calls it.
+	// Name is the member's name, as used in the field InitialCluster.
 	Name string
 	// Dir holds the member's log and database.
 	Dir string
-	// ClientAddr and PeerAddr are host:port to listen on. The placement driver
-	// itself needs no client port; a driver that joins does.
+	// ClientAddr and PeerAddr are the host:port addresses to listen on. This placement driver does not use the client
+	// port itself. Other drivers connect to that port when they join.
 	ClientAddr, PeerAddr string
 	// AdvertiseHost replaces a wildcard host in the advertised addresses.
 	AdvertiseHost string
-	// InitialCluster lists all members as name=host:port,... It counts only with an empty
-	// directory or a new address. Empty means that the member is alone.
+	// InitialCluster lists all members as name=host:port, separated by commas. It is used only if the member has an
+	// empty directory or a new address. An empty list means that there are no other members.
 	InitialCluster string
-	// Join are client addresses of running members. A new member joins them, replacing a dead
-	// member of its name.
+	// Join lists the client addresses of running members. A new member joins them, and replaces a dead member that
+	// has the same name.
 	Join []string
 	// Alone removes all other members, which must be permanently lost. It takes effect only once: further starts
 	// ignore it until the member has been started without it.
@@ -50,17 +50,18 @@ type Config struct {
 	// HoldsLease, if set, reports whether a process of the given name keeps a lease alive in a cluster. A live lease
 	// shows that a member is running, even if this machine cannot reach it.
 	HoldsLease func(context.Context, *clientv3.Client, string) (bool, error)
-	// Waiting, if set, is told why Start has not returned yet.
+	// Waiting, if set, is called with the reason why Start has not returned yet.
 	Waiting func(cause error)
 
 	// grace lets tests shorten restartGrace.
 	grace time.Duration
 }
 
-// clusterToken and the addresses of the initial members determine their IDs and the cluster's.
+// clusterToken is etcd's initial cluster token. etcd derives the member IDs and the cluster ID from this token and
+// the addresses of the initial members.
 const clusterToken = "miruvor"
 
-// members splits InitialCluster, or makes up the cluster of one.
+// members parses the field InitialCluster. If that field is empty, the result lists only this member.
 func (c Config) members() ([]member, error) {
 	if c.InitialCluster == "" {
 		return []member{{c.Name, c.advertised(c.PeerAddr)}}, nil
@@ -99,8 +100,8 @@ type Server struct {
 	authorities string // the CA certificates, as read just before etcd started
 }
 
-// Start starts the member. With an empty directory or a new address it first waits for its peers, which
-// ctx bounds. It returns before the member has a quorum, see Ready.
+// Start starts the member. A member with an empty directory or a new address first waits for its peers, at most until
+// ctx ends. Start returns before the member has a quorum; Ready signals the quorum.
 func Start(ctx context.Context, c Config) (*Server, error) {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.grace = cmp.Or(c.grace, restartGrace)
@@ -108,7 +109,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	if address.Collide(c.ClientAddr, c.PeerAddr) {
 		return nil, &address.Error{Source: "--etcd-peer-addr", Addr: c.PeerAddr, Cause: errors.New("--etcd-client-addr has the same port: give each flag its own")}
 	}
-	// etcd's own error names neither the holder of a port nor the remedy.
+	// Check the ports first, because etcd's own error names neither the process that holds a port nor the remedy.
 	for addr, flag := range map[string]string{c.ClientAddr: "etcd-client-addr", c.PeerAddr: "etcd-peer-addr"} {
 		if err := listen.Check(addr, flag); err != nil {
 			return nil, err
@@ -168,8 +169,8 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 		return nil, err
 	}
 	if c.isNew() {
-		// An added member counts for the quorum at once, so all checks that could fail its start come
-		// first.
+		// Validate the configuration before joining. An added member counts for the quorum at once, so its start must
+		// not fail afterwards.
 		if err := conf.Validate(); err != nil {
 			return nil, fmt.Errorf("start etcd in %s: %w", c.Dir, err)
 		}
@@ -217,9 +218,9 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf.AutoCompactionMode = embed.CompactorModePeriodic
 	conf.AutoCompactionRetention = "1h"
 
-	// The election timeout is five heartbeats, half of etcd's default. A short one works because members are close
-	// together. It matters because etcd's leader often dies with the leading driver, which adds this timeout to the
-	// failover.
+	// The election timeout is five heartbeats, half of etcd's default. A short timeout works because members are
+	// close together. etcd's leader often dies together with the leading driver, and this timeout then adds to the
+	// driver's failover time.
 	conf.TickMs, conf.ElectionMs = 100, 500
 
 	// etcd's strict check allows a change of members only if its peer connections count as active. A connection stays
@@ -248,7 +249,7 @@ func (c Config) url(addr string) string {
 func (c Config) urls(addr string) []url.URL {
 	u, err := url.Parse(c.url(addr))
 	if err != nil {
-		// Left to etcd's own validation, which names the field.
+		// Pass the invalid address on. etcd's own validation reports it and names the field.
 		return []url.URL{{Host: addr}}
 	}
 	return []url.URL{*u}
@@ -261,7 +262,7 @@ func (s *Server) Ready() <-chan struct{} { return s.etcd.Server.ReadyNotify() }
 // an election timeout.
 func (s *Server) HasLeader() bool { return s.etcd.Server.Leader() != 0 }
 
-// Members returns the names of all members, empty for one that never started.
+// Members returns the names of all members. The name of a member that has never started is empty.
 func (s *Server) Members() []string {
 	var names []string
 	for _, m := range s.etcd.Server.Cluster().Members() {
@@ -270,8 +271,8 @@ func (s *Server) Members() []string {
 	return names
 }
 
-// Failure waits until the member cannot go on, and says why; it returns nil if
-// ctx ends before. A member that the others removed stops without an error.
+// Failure waits until the member stops or fails, and returns the cause. It returns nil if ctx ends first. etcd gives
+// no error when the other members have removed this member, and the result is then errStopped.
 func (s *Server) Failure(ctx context.Context) error {
 	select {
 	case err, ok := <-s.etcd.Err():
@@ -292,8 +293,8 @@ var errStopped = errors.New("it was told to stop, or the other members removed i
 // Client returns an in-process client.
 func (s *Server) Client() *clientv3.Client { return s.client }
 
-// Close stops the member. What etcd acknowledged is on disk. Further calls do
-// nothing but wait.
+// Close stops the member. All writes that etcd has acknowledged are on disk. Further calls only wait for the first
+// call to finish.
 func (s *Server) Close(ctx context.Context) error {
 	s.log.quiet.Store(true)
 	stopped := make(chan struct{})
@@ -324,7 +325,7 @@ func (s *Server) stopUnready() {
 	}
 }
 
-// Dial connects to an etcd that runs elsewhere. A nil log means silence.
+// Dial connects to an etcd that runs elsewhere. If the logger is nil, nothing is logged.
 func Dial(endpoints []string, files tlsconfig.Files, log *slog.Logger) (*clientv3.Client, error) {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	conf := clientv3.Config{

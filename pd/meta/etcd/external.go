@@ -8,9 +8,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Monitor warns, at once and then periodically until ctx ends, if an external etcd
-// is on its way to becoming read-only. It does not compact: that would also remove
-// the history of other users of the etcd.
+// Monitor logs a warning if an external etcd is at risk of becoming read-only. It checks at once, and then
+// periodically until ctx ends. It does not compact that etcd, because a compaction would also remove the history of
+// other applications.
 func Monitor(ctx context.Context, client *clientv3.Client, log *slog.Logger) {
 	for ctx.Err() == nil {
 		for _, endpoint := range client.Endpoints() {

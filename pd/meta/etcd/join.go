@@ -21,11 +21,11 @@ import (
 // ErrTaken means that the member to be replaced is running.
 var ErrTaken = errors.New("the name is in use")
 
-// join adds this member to the cluster at the endpoints, replacing one of the same name, and
-// returns the members. It is only for an empty directory.
+// join adds this member to the cluster at the given endpoints, and returns all members. It replaces a member of the
+// same name. The data directory must be empty.
 //
-// After a crash between its addition and its first start, the member is already listed, with
-// its address and no name.
+// If this process has crashed between adding the member and starting it, etcd already lists the member, with its
+// address and no name.
 func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (members []member, err error) {
 	client, err := Dial(endpoints, c.TLS, c.Log)
 	if err != nil {
@@ -78,13 +78,13 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 	return members, nil
 }
 
-// isAdded reports whether m was added at an address and has not started yet. The member that it
-// replaces may have the same address, but has a name.
+// isAdded reports whether a member was added with the given URL and has not started yet. Such a member has no name.
+// That tells it apart from the member being replaced, which may have the same URL.
 func isAdded(m *etcdserverpb.Member, url string) bool {
 	return m.Name == "" && slices.Contains(m.PeerURLs, url)
 }
 
-// remove removes the member of the same name, unless it is running.
+// remove removes the former member that has this process's name, unless that member is running.
 func (c Config) remove(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) ([]*etcdserverpb.Member, error) {
 	if err := c.checkDead(ctx, client, cluster, old); err != nil {
 		return nil, err
@@ -97,8 +97,8 @@ func (c Config) remove(ctx context.Context, client *clientv3.Client, cluster uin
 	return resp.Members, nil
 }
 
-// checkDead returns ErrTaken if the member to be replaced answers, or keeps its lease alive. If it has another
-// address than this process, it may only be restarting, so checkDead first waits for it.
+// checkDead returns ErrTaken if the member to be replaced answers, or keeps its lease alive. A silent member at
+// another address than this process may only be restarting, so checkDead first gives it time to return.
 func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) (err error) {
 	addr := firstAddr(old.PeerURLs)
 	taken := fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, addr)
@@ -164,8 +164,8 @@ func (c Config) serves(ctx context.Context, clientURLs []string) bool {
 	return err == nil
 }
 
-// add makes the new member known. Members of older releases refuse that until they have been
-// connected for 5 s.
+// add adds this process to etcd as a new member. It retries, because members of older releases refuse an addition
+// until they have been connected to each other for 5 s.
 func (c Config) add(ctx context.Context, client *clientv3.Client, self string) ([]*etcdserverpb.Member, error) {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
@@ -190,7 +190,7 @@ func (c Config) add(ctx context.Context, client *clientv3.Client, self string) (
 // and need not be waited for.
 func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self string) {
 	if len(m.ClientURLs) == 0 {
-		return // it has never started
+		return // that member has never started
 	}
 	client, err := Dial(m.ClientURLs, c.TLS, c.Log)
 	if err != nil {

@@ -16,15 +16,16 @@ const (
 	firstEntryPause  = 20 * time.Millisecond
 	maxEntryPause    = 500 * time.Millisecond
 	entryLogInterval = time.Minute
-	// restartGrace is how long a silent member is assumed to be restarting. A bootstrap waits this long for such a
-	// member, and so does the replacement of a member at another address. A dead driver's lease lasts about as long.
+	// restartGrace is how long a silent member is assumed to be restarting. A new process waits this long before it
+	// bootstraps a cluster without that member, or replaces that member from another address. A dead driver's lease
+	// lasts about as long.
 	restartGrace = 5 * time.Second
 )
 
 // For etcd.go.
 const (
-	// quorumExpectedAfter is when a member should have found the others, if they run. etcd repeats a
-	// member's first request after 6 s.
+	// quorumExpectedAfter is the time within which a starting member should have found the other running members. It
+	// allows for one retry: etcd repeats a member's first request after 6 s.
 	quorumExpectedAfter = 10 * time.Second
 )
 
@@ -34,13 +35,15 @@ const (
 	// longHistory is the number of revisions at which an etcd should have been
 	// compacted at least once.
 	longHistory = 10_000
-	// defaultQuotaBytes applies if etcd does not report its quota, as before 3.6.
+	// defaultQuotaBytes is the quota assumed for an etcd that reports none. Releases before 3.6 do not report their
+	// quota.
 	defaultQuotaBytes = 2 << 30
 )
 
 // For join.go.
 const (
-	// joinTimeout bounds the join, aliveTimeout the probe of a member.
+	// joinTimeout bounds the whole attempt to join a cluster. The constant aliveTimeout bounds the check whether one
+	// member answers.
 	joinTimeout  = 25 * time.Second
 	aliveTimeout = 5 * time.Second
 )

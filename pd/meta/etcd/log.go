@@ -13,8 +13,8 @@ import (
 // logCore passes etcd's log on to ours. Only warnings and errors pass, because etcd is verbose at the info level.
 type logCore struct {
 	log *slog.Logger
-	// quiet silences all: a member that is being closed reports each of its
-	// closed ports as an error.
+	// quiet suppresses all messages. It is set when the member is being closed, because etcd then reports each closed
+	// port as an error.
 	quiet *atomic.Bool
 }
 

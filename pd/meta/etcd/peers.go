@@ -16,16 +16,16 @@ import (
 // peerAnswer is what the process at a peer address has said. etcd answers there even without a quorum.
 type peerAnswer struct {
 	addr string
-	// cluster and members are set if the process is a member of an etcd.
+	// The fields cluster and members are set only if the process is a member of an etcd cluster.
 	cluster string
 	members []*membership.Member
 	// willing says that the process has an empty directory, and has found no cluster.
 	willing bool
-	// err says why there are no members.
+	// err is the reason why the answer has no list of members.
 	err error
 }
 
-// askPeers asks all listed members but this one.
+// askPeers asks all other listed members, concurrently, which etcd cluster they belong to.
 func (c Config) askPeers(ctx context.Context, listed []member) []peerAnswer {
 	others := slices.DeleteFunc(slices.Clone(listed), func(m member) bool { return m.name == c.Name })
 	answers := make([]peerAnswer, len(others))

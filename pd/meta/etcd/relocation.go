@@ -33,7 +33,8 @@ const (
 	// relocationName is the file that holds a Relocation. It exists until the driver has recorded the relocation in
 	// etcd.
 	relocationName = "relocation.json"
-	// formerName keeps the files of the former etcd, in case the new addresses were a mistake.
+	// formerName is the directory that keeps the files of the former etcd, in case the change of addresses was a
+	// mistake.
 	formerName = "member.former"
 	// copyName is the file that marks a directory as a copy, once its original has been seen running. A supervisor
 	// keeps restarting a refused copy, which would otherwise take the original's place when the original next
@@ -43,7 +44,8 @@ const (
 
 // Relocation says that the member's directory was last used at another address.
 type Relocation struct {
-	// NewEtcd says that the member has started without its data. Keys are then those of the former etcd.
+	// NewEtcd is set if the member has started without its data. The field Keys then holds the keys of the former
+	// etcd.
 	NewEtcd bool               `json:"new_etcd,omitempty"`
 	Keys    []*mvccpb.KeyValue `json:"keys,omitempty"`
 }
@@ -51,7 +53,7 @@ type Relocation struct {
 // Relocation returns the relocation that the driver has yet to record, or nil.
 func (s *Server) Relocation() *Relocation { return s.relocation.Load() }
 
-// FinishRelocation is called once etcd has the record.
+// FinishRelocation removes the file of the pending relocation. Call it once the relocation is recorded in etcd.
 func (s *Server) FinishRelocation() error {
 	if err := os.Remove(filepath.Join(s.place.Name(), relocationName)); err != nil {
 		return err
@@ -106,7 +108,7 @@ func (c Config) readRelocation() (r *Relocation, err error) {
 	return r, nil
 }
 
-// hasAddr reports whether one of a member's stored URLs may mean the address.
+// hasAddr reports whether any of the URLs matches the address. A URL with a wildcard host matches every host.
 func hasAddr(urls []string, addr string) bool {
 	host, port, _ := net.SplitHostPort(addr)
 	return slices.ContainsFunc(urls, func(text string) bool {
@@ -134,8 +136,9 @@ func (c Config) checkAllNew(self *membership.Member, former []*membership.Member
 		c.Dir, self.PeerURLs, len(former), c.advertised(c.PeerAddr))
 }
 
-// moveOne empties the directory of one of several members, so that it joins at its new address. It does so only
-// if the others serve without it, and so have all its data.
+// moveOne handles a member that has a new address while the other members keep theirs. It sets the member's files
+// aside, so that the member joins again at the new address. This requires that the other members serve without this
+// member, which proves that they have all committed data.
 func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
 	mark := filepath.Join(c.Dir, copyName)
 	isCopy := fmt.Errorf("%w: %s is a copy of the placement driver that was running at %s: to replace that one, stop it and empty this directory; "+
@@ -157,7 +160,8 @@ func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
 	return c.setAside()
 }
 
-// checkReplaceable fails unless the listed peers serve a cluster in which no member of the name runs.
+// checkReplaceable fails unless the peers in --initial-cluster serve a cluster, and no member with the given name
+// runs in that cluster.
 func (c Config) checkReplaceable(ctx context.Context, name string) error {
 	listed, err := c.members()
 	if err != nil {
@@ -197,7 +201,7 @@ func (c Config) beginRelocation(r *Relocation) error {
 	return c.setAside()
 }
 
-// setAside moves etcd's files to formerName, so that the next start is that of a new member.
+// setAside moves etcd's files to the directory formerName, so that etcd next starts as a new member.
 func (c Config) setAside() error {
 	former := filepath.Join(c.Dir, formerName)
 	if err := errors.Join(os.RemoveAll(former), os.RemoveAll(filepath.Join(c.Dir, copyName))); err != nil {

@@ -22,10 +22,12 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 )
 
-// This file reads the files of a member that does not run. After a crash, the database may lack the last
-// 100 ms of the log. If a store has seen those changes, its copy of the records shows that (R51).
+// This file reads the files of an etcd member that does not run. After a crash, etcd's database may lack the changes
+// of the last 100 ms of its log. If a store has received such a change, the store's copy of the records reveals the
+// loss (R51).
 
-// readMembers returns the members that a directory knows. Self is nil if it does not know its own yet.
+// readMembers returns the members that are recorded in an etcd directory. The result self is the directory's own
+// member, or nil if that member has never served.
 func readMembers(dir string) (self *membership.Member, all []*membership.Member, err error) {
 	id, err := readMemberID(dir)
 	if err != nil {
@@ -44,7 +46,7 @@ func readMembers(dir string) (self *membership.Member, all []*membership.Member,
 	return all[i], all, nil
 }
 
-// readMemberID reads the metadata with which each file of the log begins.
+// readMemberID returns the member's ID from the metadata at the start of a file of etcd's log.
 func readMemberID(dir string) (uint64, error) {
 	logDir := datadir.ToWALDir(dir)
 	names, _ := fs.Glob(os.DirFS(logDir), "*.wal") // the pattern is valid

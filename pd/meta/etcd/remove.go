@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// probeTimeout keeps a probe within the time of one administrative call. A slow member counts as
-// stopped, which makes the check of the quorum stricter.
+// probeTimeout bounds the check of which members serve, so that the check fits into one administrative call. A member
+// that answers later counts as stopped, which errs on the safe side when the quorum is checked.
 const probeTimeout = time.Second
 
 // Member is a member of the embedded etcd.
 type Member struct {
 	ID uint64
-	// Name is its peer address if it has never started.
+	// Name is the member's name, or its peer address if the member has never started.
 	Name       string
 	ClientAddr string
 	// Serves is set if the member has just answered a request that needs the quorum.
 	Serves bool
 }
 
-// Probe lists the members by name, and asks each whether it serves.
+// Probe returns the members sorted by name, and tests whether each member serves.
 func (s *Server) Probe(ctx context.Context) ([]Member, error) {
 	list, err := s.client.MemberList(ctx)
 	if err != nil {
@@ -49,7 +49,8 @@ func firstAddr(urls []string) string {
 	return addr
 }
 
-// Remove removes another member. The caller checks that the rest have a quorum: etcd does not.
+// Remove removes another member. The caller must check that the remaining members have a quorum, because etcd does
+// not check that.
 func (s *Server) Remove(ctx context.Context, m Member) error {
 	// Take etcd's leadership from the member first. A leader that removes itself stops, perhaps before the others
 	// know that the removal is committed.

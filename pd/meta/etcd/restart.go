@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// restartKey names the member that is restarting, so that the others keep the quorum. It is a
-	// lock with a lease, outside the prefix of the records.
+	// restartKey is a lock that lets only one member restart at a time, so that the others keep the quorum. Its value
+	// is that member's name. The key has a lease, and lies outside the prefix of the cluster's records.
 	restartKey          = "/miruvor-restart"
 	restartLeaseSeconds = 15
 	// maxLockFailures is how often in a row taking the restart lock may fail before the member restarts without the
@@ -60,7 +60,7 @@ func (s *Server) lockRestart(ctx context.Context) (bool, error) {
 	return err == nil && resp.Succeeded, err
 }
 
-// unlockRestart releases the lock if this member took it before its start.
+// unlockRestart releases the restart lock if this member still holds it from before restarting.
 func (s *Server) unlockRestart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()

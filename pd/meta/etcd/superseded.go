@@ -7,8 +7,9 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 )
 
-// A machine that boots without its data disk joins with an empty directory, which removes the member on
-// that disk. When the disk is back, the others refuse that member, and it has to join once more (R78).
+// A machine that boots without its data disk joins etcd with an empty directory. The new member replaces the old
+// member, whose files are on the missing disk. When the disk is back, the other members refuse the old member, and
+// the machine has to join once more (R78).
 
 // Superseded reports whether this stopped member has been replaced: the others serve with a later member of the same
 // name and address. It is false if an administrator has removed this member, or if its name has moved to another
@@ -28,7 +29,7 @@ func (s *Server) Superseded(ctx context.Context, c Config) bool {
 	return err == nil
 }
 
-// SetAside closes the member, and moves its files away so that the next start joins.
+// SetAside closes the member and moves its files away, so that the driver joins as a new member at the next start.
 func (s *Server) SetAside(ctx context.Context) error {
 	if err := s.Close(ctx); err != nil {
 		return err

@@ -21,8 +21,8 @@ func (c Config) tls() transport.TLSInfo {
 	return info
 }
 
-// secureClient gives a client credentials that follow the files. As in etcd, the scheme of the
-// first endpoint can turn TLS off.
+// secureClient gives an etcd client TLS credentials that are reloaded when the certificate files change. As in etcd,
+// TLS is off if the first endpoint begins with http://.
 func secureClient(conf *clientv3.Config, files tlsconfig.Files) error {
 	if !files.Enabled() || len(conf.Endpoints) > 0 && strings.HasPrefix(conf.Endpoints[0], "http://") {
 		return nil

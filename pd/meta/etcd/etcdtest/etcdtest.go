@@ -25,8 +25,8 @@ type Member struct {
 	addr   string
 }
 
-// Main is the body of TestMain: it starts a member, runs the tests and stops
-// it. The tests find the member in *m.
+// Main is the body of TestMain. It starts an etcd member, stores it in *m for the tests, runs the tests, and stops
+// the member.
 func Main(tests *testing.M, m **Member) {
 	started, err := start()
 	if err != nil {

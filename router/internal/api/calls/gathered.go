@@ -17,21 +17,21 @@ import (
 type GatherLimiter struct {
 	budget     budget.Budget
 	exempting  atomic.Bool
-	dispatcher *dispatch.Dispatcher // counts rejections
+	dispatcher *dispatch.Dispatcher // used to count the rejected calls
 }
 
-// NewGatherLimiter returns a limiter of maxBytes.
+// NewGatherLimiter returns a limiter that lets all calls together hold the given number of bytes.
 func NewGatherLimiter(maxBytes int64, d *dispatch.Dispatcher) *GatherLimiter {
 	return &GatherLimiter{budget: budget.Budget{Max: maxBytes}, dispatcher: d}
 }
 
-// Join puts the limiter under the router's memory ceiling; see budget.Budget.Join.
+// Join makes the limiter's bytes count toward the router's overall memory limit, through the given account.
 func (l *GatherLimiter) Join(a *budget.Account) { l.budget.Join(a) }
 
 // Used returns the bytes that all calls hold.
 func (l *GatherLimiter) Used() int64 { return l.budget.Used() }
 
-// Begin opens the account of one call. The caller must end it.
+// Begin starts to count the bytes of one call. The caller must call End on the result.
 func (l *GatherLimiter) Begin() *Gathering { return &Gathering{limiter: l} }
 
 // Gathering counts the bytes that one call has charged to a GatherLimiter. It is safe for concurrent use.
@@ -43,7 +43,8 @@ type Gathering struct {
 	exempt, ended bool
 }
 
-// Admit charges n bytes and returns r. If the bytes do not fit, it returns a refusal instead.
+// Admit charges n bytes for a response, and returns that response. If the bytes do not fit, it returns a refusal
+// instead.
 func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 	if n == 0 {
 		return r
@@ -63,7 +64,7 @@ func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 	return r
 }
 
-// Release undoes Admit.
+// Release gives back n bytes that Admit has charged.
 func (g *Gathering) Release(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -72,7 +73,7 @@ func (g *Gathering) Release(n int) {
 	g.limiter.budget.Release(n)
 }
 
-// End releases everything. Responses may still arrive.
+// End gives back all bytes that the call has charged. Responses that arrive later are admitted without a charge.
 func (g *Gathering) End() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -2,9 +2,9 @@ package calls
 
 import "time"
 
-// maxDeadlineMargin is the most by which a request ends before its client's deadline.
+// maxDeadlineMargin bounds how much earlier a request's deadline is than its client's deadline.
 const maxDeadlineMargin = 50 * time.Millisecond
 
-// freeValueBytes is the size up to which a value is not charged to a budget. One stream can have thousands of
-// responses waiting, so this is far below budget.FreeBytes.
+// freeValueBytes is the size up to which a value is not charged to a memory budget. It is far below budget.FreeBytes,
+// because thousands of uncharged responses can wait on one stream.
 const freeValueBytes = 2 << 10

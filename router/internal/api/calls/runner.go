@@ -33,7 +33,7 @@ func (c *Runner) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error
 	return c.Await(ctx, r)
 }
 
-// Await is Do for a request that has been checked and charged.
+// Await executes a request that has already been validated and charged to its quotas, and waits for the response.
 func (c *Runner) Await(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
 	responses := make(chan *kvpb.Response, 1)
 	c.Dispatcher.Start(ctx, r, c.Deadline(ctx), func(response *kvpb.Response) { responses <- response })
@@ -95,8 +95,8 @@ func (c *Runner) CheckServing() *kvpb.ErrorDetail {
 	}
 }
 
-// Charge applies the quotas of rates to a request from gRPC or HTTP. The Redis listener charges
-// whole commands instead.
+// Charge counts a request from gRPC or HTTP against the caller's rate quotas. The Redis listener charges whole
+// commands instead.
 func Charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
 	return guard.From(ctx).Charge(func() (string, int, int) {
 		_, keys := request.Parts(r)
@@ -104,7 +104,7 @@ func Charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
 	})
 }
 
-// ChargeMany is Charge for a call that consists of many requests.
+// ChargeMany counts a call that consists of many requests against the caller's rate quotas.
 func ChargeMany(ctx context.Context, name string, keys, bytes int) *kvpb.ErrorDetail {
 	return guard.From(ctx).Charge(func() (string, int, int) { return name, keys, bytes })
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// ValueCost returns the bytes to charge for a value.
+// ValueCost returns the bytes to charge to a memory budget for a value of the given size. Small values are free.
 func ValueCost(size int) int {
 	if size <= freeValueBytes {
 		return 0
@@ -17,8 +17,8 @@ func ValueCost(size int) int {
 	return size
 }
 
-// AcquireValues charges cost to the budget, and reports whether it fits. Large values may not use the last part
-// of the budget, which stays available for smaller ones.
+// AcquireValues charges the given bytes to a memory budget, and reports whether they fit. Large values may not use
+// the last part of that budget, which stays available for smaller values.
 func AcquireValues(b *budget.Budget, cost int) bool {
 	if cost > budget.FreeBytes {
 		return b.TryAcquireSparing(cost)
@@ -26,7 +26,7 @@ func AcquireValues(b *budget.Budget, cost int) bool {
 	return b.TryAcquire(cost)
 }
 
-// ResponseCost returns the bytes to charge for a response.
+// ResponseCost returns the bytes to charge to a memory budget for the values in a response.
 func ResponseCost(r *kvpb.Response) int { return ValueCost(request.ValueBytes(r)) }
 
 // PieceInHead takes the head (top-level record) of a collection. If the collection is so small that the head holds

@@ -15,26 +15,28 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// actionRequest is the body of an action. Without Confirm the action only returns its plan.
+// actionRequest is the body of a request to change the cluster. Unless the field Confirm is set, the console only
+// returns what it would do.
 type actionRequest struct {
 	Shard uint64 `json:"shard,omitempty"`
 	Store uint64 `json:"store,omitempty"`
 	From  uint64 `json:"from,omitempty"`
-	// To is zero to let the placement driver choose.
+	// To is the target store, or zero to let the placement driver choose.
 	To      uint64 `json:"to,omitempty"`
 	Confirm bool   `json:"confirm,omitempty"`
 }
 
-// plan is what an action would do, or has started.
+// plan describes the change of the cluster that a request would make, or has started.
 type plan struct {
-	// Request has the driver's choices filled in, so that confirming it does what was shown.
+	// Request is the original request with the placement driver's choices filled in. Sending it back with Confirm set
+	// does exactly what the user was shown.
 	Request   actionRequest `json:"request"`
 	Statement []string      `json:"statement"`
 	Steps     []string      `json:"steps"`
 	Warning   string        `json:"warning,omitempty"`
 }
 
-// act serves an action. The placement driver validates the request.
+// act returns the handler of a request that changes the cluster. The placement driver validates the request.
 func (c *Console) act(run func(context.Context, actionRequest) (plan, error)) func(*call) *kvpb.ErrorDetail {
 	return func(call *call) *kvpb.ErrorDetail {
 		var req actionRequest
@@ -140,7 +142,8 @@ func (c *call) onBehalf() context.Context {
 	return pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr)
 }
 
-// driverError converts a failed call. A change that got no response may have taken effect.
+// driverError converts the error of a call to the placement driver. If the call changes the cluster and got no
+// response, the outcome is reported as unknown.
 func driverError(err error, changes bool) *kvpb.ErrorDetail {
 	switch code := status.Code(err); {
 	case code == codes.PermissionDenied, code == codes.Unauthenticated:

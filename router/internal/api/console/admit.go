@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// pageHeader must be in every call. A browser lets another site's page set it only after a CORS
-// preflight, which the router never grants.
+// pageHeader must be in every call of the console's API. A browser lets another site's page set this header only
+// after a CORS preflight, which the router never grants.
 const pageHeader = "X-Miruvor-Console"
 
 // sessionScheme marks a session's token in the Authorization header.
@@ -20,7 +20,8 @@ const sessionScheme = "Session "
 
 const actionsOff = "this router's console changes nothing in the cluster: use miructl, or start the router with --admin-actions"
 
-// admit runs the checks that the comment of Console lists, and identifies the caller.
+// admit checks a call's origin, identifies and authenticates the caller, and checks the caller's role. The comment of
+// Console gives the reasons.
 func (c *Console) admit(call *call, needs audience) *kvpb.ErrorDetail {
 	if d := checkOrigin(call.r); d != nil {
 		return d
@@ -59,7 +60,8 @@ func checkOrigin(r *http.Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// identify gives the call a caller with the credentials of its session or its header.
+// identify sets the call's caller. The credentials come from the console session that the Authorization header names,
+// or else from that header itself.
 func (c *Console) identify(call *call) *kvpb.ErrorDetail {
 	call.authorization = call.r.Header.Get("Authorization")
 	if token, ok := strings.CutPrefix(call.authorization, sessionScheme); ok {
@@ -90,7 +92,8 @@ func (c *Console) authenticate(call *call) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkUnidentified returns why a request is refused if it proves no identity, or "".
+// checkUnidentified checks a request that has proved no identity. It returns the reason to refuse the request, or ""
+// if it is allowed.
 func (c *Console) checkUnidentified(r *http.Request) string {
 	if r.TLS != nil && !tlsconfig.PeerOf(r.TLS).Verified {
 		// The placement driver may require a client certificate. A caller that has none must not reach the driver by
@@ -117,11 +120,11 @@ func isLocal(r *http.Request, host string) bool {
 	if slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header.Get(name) != "" }) {
 		return false
 	}
-	addr, _ := netip.ParseAddr(host) // a name gives the zero address
+	addr, _ := netip.ParseAddr(host) // a host name gives the zero address, which is not a loopback address
 	return addr.IsLoopback() || strings.EqualFold(host, "localhost")
 }
 
-// deny records a refusal that the console has decided, and returns it.
+// deny writes a refusal by the console to the audit log, and returns the error for the caller.
 func (c *call) deny(cause string) *kvpb.ErrorDetail {
 	c.caller.AuditRefusal(c.action, cause)
 	return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%s", cause)

@@ -54,7 +54,7 @@ type asset struct {
 
 func newAssets() assets {
 	all := assets{}
-	files, _ := static.ReadDir("static") // the build fails without it
+	files, _ := static.ReadDir("static") // cannot fail: the directory is embedded at build time
 	for _, file := range files {
 		all[file.Name()] = sync.OnceValue(func() asset {
 			content, _ := static.ReadFile("static/" + file.Name())
@@ -64,7 +64,8 @@ func newAssets() assets {
 	return all
 }
 
-// ServeHTTP has browsers revalidate each file, so that a page matches the router after an upgrade.
+// ServeHTTP serves the page's files. It makes browsers revalidate each file, so that the page matches the router
+// after an upgrade.
 func (a assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := cmp.Or(strings.TrimPrefix(r.URL.Path, rest.ConsolePath), "index.html")
 	if a[name] == nil {
@@ -98,7 +99,8 @@ func compress(plain []byte) compressible {
 	return compressible{plain, gzipped.Bytes()}
 }
 
-// negotiate returns the form that the client accepts, and its content encoding.
+// negotiate returns the gzipped body if the client accepts that, and otherwise the plain body. It also returns the
+// content encoding.
 func (c compressible) negotiate(r *http.Request) (body []byte, encoding string) {
 	for accepted := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
 		if strings.TrimSpace(accepted) == "gzip" {

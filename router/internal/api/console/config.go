@@ -33,13 +33,13 @@ type Config struct {
 	Driver Driver
 	Load   loadpb.LoadServer
 	Guard  *guard.Guard
-	// Requests gathers the router's counts and latencies of requests, once a second.
+	// Requests is the source of the router's request counts and latencies. The console reads it once a second.
 	Requests prometheus.Gatherer
 	Metrics  prometheus.Registerer
 	Now      func() time.Time
 }
 
-// Options are the operator's choices. The zero value exposes no action.
+// Options holds the console's settings. The zero value allows no changes to the cluster.
 type Options struct {
 	// Actions lets administrators change the cluster.
 	Actions bool

@@ -99,10 +99,11 @@ type call struct {
 	standing      guard.Standing
 }
 
-// maxBodyBytes has room for the longest password with every byte escaped.
+// maxBodyBytes bounds the body of a request. It has room for the longest password with every byte escaped.
 const maxBodyBytes = 8 << 10
 
-// decode reads a JSON body. An unknown field is an error, so that a typo changes no meaning.
+// decode reads a JSON body. An unknown field is an error, so that a misspelt field cannot silently change what the
+// request does.
 func (c *call) decode(into any) *kvpb.ErrorDetail {
 	body, d := c.host.ReadBody(c.w, c.r, maxBodyBytes)
 	if d != nil {
@@ -111,7 +112,8 @@ func (c *call) decode(into any) *kvpb.ErrorDetail {
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if !json.Valid(body) {
-		return invalid("the body is not one JSON value") // the parser's error would quote a part of it
+		// Do not return the parser's error, which would quote a part of the body.
+		return invalid("the body is not one JSON value")
 	}
 	if err := decoder.Decode(into); err != nil {
 		return invalid("the body does not fit this route: %v", err)
@@ -127,8 +129,8 @@ func (c *call) reply(body any) *kvpb.ErrorDetail {
 	return c.send(encoded, "")
 }
 
-// send writes a JSON body that is already in the given content encoding, if any. The body is charged to the memory
-// budget until it is written.
+// send writes a JSON body that is already in the given content encoding, if any. The body counts against the HTTP
+// listener's memory budget until it is written.
 func (c *call) send(body []byte, encoding string) *kvpb.ErrorDetail {
 	release, d := c.host.Reserve(len(body))
 	if d != nil {

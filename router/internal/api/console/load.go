@@ -11,9 +11,10 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// The load service checks the caller's rights, filters its responses by them and writes the audit log.
+// The handlers in this file call the load service. That service checks the caller's rights, omits what the caller may
+// not see, and writes the audit log.
 
-// The lengths of the page's lists.
+// These bound the rows in the page's lists of load and of client connections.
 const (
 	loadRows   = 10
 	clientRows = 50
@@ -49,7 +50,8 @@ func (c *Console) killClient(call *call) *kvpb.ErrorDetail {
 
 func (c *call) asCaller() context.Context { return guard.With(c.r.Context(), c.caller) }
 
-// replyMessage sends the result of a call. Numbers of 64 bits become strings, and bytes base64.
+// replyMessage sends a protobuf message as JSON, or returns the given error. In the JSON, 64-bit numbers become
+// strings, and bytes become base64.
 func (c *call) replyMessage(m proto.Message, err error) *kvpb.ErrorDetail {
 	if d := kvpb.DetailOf(err); d != nil {
 		return d

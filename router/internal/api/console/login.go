@@ -18,14 +18,15 @@ type sessionView struct {
 	NeedsLogin bool   `json:"needs_login"`
 	User       string `json:"user"`
 	MayView    bool   `json:"may_view"`
-	// NoActions is why the caller may not change the cluster; empty if it may.
+	// NoActions is the reason why the caller may not change the cluster. It is empty if changes are allowed.
 	NoActions string `json:"no_actions"`
-	// MayReadAll says that the caller may read every key. Otherwise Readable lists keys that it may read.
+	// MayReadAll is true if the caller may read every key. Otherwise the field Readable lists keys and prefixes that
+	// the caller may read.
 	MayReadAll bool       `json:"may_read_all"`
 	Readable   []readable `json:"readable,omitempty"`
 }
 
-// readable is a prefix, or with Exact one key.
+// readable is a key prefix that the caller may read. If the field Exact is set, it is a single key.
 type readable struct {
 	Prefix []byte `json:"prefix"`
 	Exact  bool   `json:"exact"`
@@ -38,7 +39,7 @@ func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 	view := sessionView{HasUsers: c.config.Guard.Enabled()}
 	view.NeedsLogin = view.HasUsers && c.lacksLogin(call)
 	if view.NeedsLogin {
-		return call.reply(view) // a first visit is no refusal, and leaves no audit line
+		return call.reply(view) // Opening the page before logging in is not a refusal, and is not written to the audit log.
 	}
 	if d := c.authenticate(call); d != nil {
 		return d

@@ -11,17 +11,17 @@ import (
 
 const apiPath = rest.ConsolePath + "api/"
 
-// audience is who may call a route. The zero value is the strictest.
+// audience says which callers may use a route. The zero value is the strictest: only administrators.
 type audience int
 
 const (
 	forAdministrators audience = iota // these routes also need Options.Actions
 	forMonitors
-	forUsers // the route checks the permissions on keys and connections
+	forUsers // any authenticated caller; the handler itself checks the permissions on keys and connections
 	forAll
 )
 
-// route is one endpoint. If serve returns an error, it has written nothing.
+// route is one endpoint. If the function in the field serve returns an error, it must not have written a response.
 type route struct {
 	method, path string
 	needs        audience
@@ -60,8 +60,8 @@ func (c *Console) routes() []route {
 // for long. The page resumes a watch that ends in this way.
 const maxForwardTime = 5 * time.Minute
 
-// forward passes a call to the HTTP API with the caller's own credentials. Keys therefore have
-// the permissions, quotas and limits that they have there.
+// forward passes a call to the router's HTTP API, with the caller's own credentials. The same permissions, quotas and
+// limits therefore apply as in a direct call of that API.
 func forward(c *call) *kvpb.ErrorDetail {
 	ctx, cancel := context.WithTimeout(c.r.Context(), maxForwardTime)
 	defer cancel()

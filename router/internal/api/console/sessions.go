@@ -16,12 +16,12 @@ const (
 	sessionLife     = 12 * time.Hour
 )
 
-// sessions lets a browser keep a random token instead of a password. Like a Redis connection, a
-// session holds the credentials, and the guard checks them on each call. So a changed password or
-// a disabled user ends it at once.
+// sessions lets a browser keep a random token instead of a password. Like a Redis connection, a session holds the
+// credentials, and the guard checks them on each call. Changing the password or disabling the user therefore ends the
+// session at once.
 //
-// The token travels in a header. A cookie would also go to every other port of the host, and with
-// requests that other pages cause.
+// The token travels in a header. A cookie would also go to every other port of the host, and with requests that other
+// pages cause.
 type sessions struct {
 	now func() time.Time
 
@@ -29,7 +29,8 @@ type sessions struct {
 	open map[sessionKey]*session
 }
 
-// sessionKey is the hash of a token, so the time of a lookup tells nothing about tokens.
+// sessionKey is the hash of a session's token. Sessions are looked up by hash, so that the duration of a lookup
+// reveals nothing about the tokens.
 type sessionKey [sha256.Size]byte
 
 type session struct {

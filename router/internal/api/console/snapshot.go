@@ -19,12 +19,14 @@ import (
 )
 
 const (
-	// snapshotLife is the least time from the end of one fetch to the next. The page asks a second
-	// after its last response, so a single page never gets a snapshot twice.
+	// snapshotLife is how long the cluster's state is cached, counted from the end of a fetch. A console page polls
+	// one second after its last response, so it never gets the same state twice.
 	snapshotLife = 900 * time.Millisecond
-	// fetchTimeout leaves room for one attempt at a driver that hangs, and one at another.
+	// fetchTimeout bounds one fetch from the placement driver. It leaves time for an attempt at a driver that hangs,
+	// and for a second attempt at another driver.
 	fetchTimeout = 3 * time.Second
-	// rateWindow smooths the rates of shards: stores report once a second, at their own times.
+	// rateWindow is the period over which the request rates of shards are averaged. It spans several seconds, because
+	// stores report only once a second, and not all at the same moment.
 	rateWindow    = 6 * time.Second
 	minRateWindow = 2 * time.Second
 	// pastOperations is how many finished operations the page lists.
@@ -47,7 +49,7 @@ type snapshots struct {
 // snapshot is the result of one fetch of the cluster's state. It is immutable.
 type snapshot struct {
 	at      time.Time
-	state   *state // the last one that was fetched, or nil
+	state   *state // the last state that was fetched successfully, or nil
 	encoded compressible
 }
 
@@ -59,7 +61,8 @@ type countersAt struct {
 // document is the response to GET cluster.
 type document struct {
 	NowMs int64 `json:"now_ms"`
-	// NoDriver is set if the fetch failed. State is then the last one known, if any.
+	// NoDriver is set if the fetch from the placement driver failed. The field State then has the last known state,
+	// if any.
 	NoDriver *adminview.Explanation `json:"no_driver,omitempty"`
 	State    *state                 `json:"state,omitempty"`
 	Traffic  []sample               `json:"traffic"`
@@ -125,7 +128,8 @@ func (s *snapshots) fetch() (answers, error) {
 	var a answers
 	err := s.driver.Trouble()
 	if err != nil {
-		return a, err // calls would only wait for their timeout, and log the outage again
+		// The driver is known to be unreachable. Calls would only wait for their timeout, and log the outage again.
+		return a, err
 	}
 	if a.status, err = s.driver.ClusterStatus(ctx); err != nil {
 		return a, err
@@ -150,7 +154,8 @@ func (s *snapshots) fetch() (answers, error) {
 	return a, err
 }
 
-// rates returns the traffic since the oldest fetch within rateWindow, or nil if that is too recent.
+// rates returns the request rates since the oldest fetch within rateWindow. It returns nil if that fetch is less than
+// minRateWindow ago.
 func (s *snapshots) rates(shards []*pdpb.ShardStatus, now time.Time) *adminview.Hot {
 	s.counters = slices.DeleteFunc(s.counters, func(c countersAt) bool { return now.Sub(c.at) > rateWindow })
 	served := adminview.ServedOf(shards)

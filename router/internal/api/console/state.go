@@ -28,7 +28,7 @@ type state struct {
 	History  []operation       `json:"history"`
 	Drains   []adminview.Drain `json:"drains"`
 
-	details []adminview.Shard // in the order of Shards
+	details []adminview.Shard // the full description of each shard, in the order of the field Shards
 }
 
 type verdict struct {
@@ -71,7 +71,8 @@ type operation struct {
 	TookMs int64            `json:"took_ms"`
 }
 
-// stateOf builds the state. hot is nil if the rates are not known.
+// stateOf converts the placement driver's responses to the state that the page shows. The argument hot has the
+// request rates, or is nil if they are not known.
 func stateOf(a answers, hot *adminview.Hot, now time.Time) *state {
 	health := adminview.HealthOf(a.status)
 	impact := adminview.ImpactOf(a.status, a.shards.Shards)
@@ -134,7 +135,7 @@ func ratesByID(all []adminview.Traffic) map[uint64]rates {
 	return byID
 }
 
-// tenths drops digits that would only lengthen the JSON.
+// tenths rounds to one decimal place, because further digits would only lengthen the JSON.
 func tenths(x float64) float64 { return math.Round(x*10) / 10 }
 
 func operationsOf(views []adminview.Operation) []operation {
@@ -145,7 +146,7 @@ func operationsOf(views []adminview.Operation) []operation {
 	return all
 }
 
-// shard returns a shard with its replicas, from the snapshot.
+// shard responds with one shard and its replicas, from the cached state of the cluster.
 func (c *Console) shard(call *call) *kvpb.ErrorDetail {
 	id, d := call.pathID()
 	if d != nil {

@@ -18,11 +18,11 @@ const (
 	maxSamples     = 300
 )
 
-// traffic keeps the last minutes of this router's requests, so that a page opens with filled
-// charts. It reads the metrics that the router has anyway, and adds nothing to a request's path.
+// traffic keeps this router's request rates and latencies of the last minutes, so that a page opens with filled
+// charts. It samples the metrics that the router has anyway, so it adds no work to requests.
 type traffic struct {
 	source prometheus.Gatherer
-	last   totals // owned by Run
+	last   totals // the counts at the previous sample; only Console.Run uses them
 
 	mu      sync.Mutex
 	samples []sample // oldest first
@@ -32,7 +32,7 @@ type traffic struct {
 type sample struct {
 	AtMs int64 `json:"at_ms"`
 	rates
-	// Failures has the rate of each reason that occurred.
+	// Failures has the failed requests per second, by error reason.
 	Failures map[string]float64 `json:"failures,omitempty"`
 	// The percentiles are in seconds, and zero without requests.
 	P50 float64 `json:"p50"`
@@ -44,8 +44,8 @@ type totals struct {
 	at            time.Time
 	reads, writes float64 // successful requests only
 	failures      map[string]float64
-	bounds        []float64 // of the latency buckets
-	within        []float64 // requests that took at most each bound
+	bounds        []float64 // the upper bounds of the latency buckets
+	within        []float64 // for each bound, the number of requests that took at most that long
 	requests      float64
 }
 
@@ -161,7 +161,8 @@ func (t *totals) since(before totals) sample {
 	return s
 }
 
-// percentile interpolates within a bucket, as Prometheus does, to whole microseconds.
+// percentile returns a percentile of the latency since the given earlier totals, in seconds, rounded to microseconds.
+// It interpolates within a bucket, as Prometheus does.
 func (t *totals) percentile(before totals, fraction float64) float64 {
 	rank := fraction * (t.requests - before.requests)
 	if rank == 0 {

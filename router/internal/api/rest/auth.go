@@ -16,7 +16,8 @@ func (h *handler) authenticated(route route) route {
 		return route
 	}
 	serve := route.serve
-	action := route.method + " " + route.pattern // not the path, which may hold a value that must not be logged
+	// Name the action after the route's pattern, because the path may hold a value that must not be logged.
+	action := route.method + " " + route.pattern
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
 		caller := h.newCaller("http", r, r.Header.Get("Authorization"))
 		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {

@@ -38,7 +38,7 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 	caller := guard.From(ctx)
 	keys, d := caller.Keyspace("batch_get")
 	if d == nil {
-		d = b.authorizeReads(caller, keys) // before the writes run
+		d = b.authorizeReads(caller, keys) // check the rights for the reads before any write runs
 	}
 	if d != nil {
 		refuse(w, d)
@@ -54,7 +54,7 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 	}
 	release, d := h.reserve(int64(response.bytes))
 	if d != nil {
-		b.withhold(&response, d) // still report the writes
+		b.withhold(&response, d) // omit the values, but still report the outcomes of the writes
 	} else {
 		defer release()
 	}
@@ -65,12 +65,12 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 	replyValues(w, status, response, response.bytes)
 }
 
-// batch is a parsed body: reads and writes in any order. writesAt and
-// readsAt hold their positions among the operations.
+// batch is the parsed body of a batch request, which may mix reads and writes. The fields writesAt and readsAt give
+// the position of each write and read in the request.
 type batch struct {
-	atomic    bool // all or nothing; there are no reads
+	atomic    bool // all writes apply or none; such a batch has no reads
 	oneMoment bool // all reads must see one consistent snapshot
-	withTypes bool // a get accepts a collection
+	withTypes bool // a get of a collection returns its type instead of an error
 	size      int
 	writes    []*kvpb.Write
 	writesAt  []int
@@ -80,7 +80,7 @@ type batch struct {
 	hasWithTypes bool // the body has the field with_types
 }
 
-// parseBatch refuses the whole body if any part of it is invalid.
+// parseBatch parses the body of a batch request. It refuses the whole body if any part is invalid.
 func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 	if d := checkJSON(body, "batch"); d != nil {
 		return nil, d

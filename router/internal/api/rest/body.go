@@ -15,8 +15,9 @@ import (
 // partBytes is how much of a body a client must send within each BodyTimeout.
 const partBytes = 64 << 10
 
-// body reads a request's body, up to the given limit. It charges the shared memory budget as bytes arrive, so a body
-// that is announced but not sent blocks no other request. The caller must call release to undo the charge.
+// body reads a request's body, up to the given limit. Bytes are charged to the memory budget of HTTP bodies only as
+// they arrive, so a body that is announced but not sent blocks no other request. The caller must call the returned
+// function to undo the charge.
 func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what string) (body []byte, release func(), d *kvpb.ErrorDetail) {
 	if r.Body == http.NoBody {
 		// Set no read deadline: net/http is already reading to detect a disconnect, and would cancel
@@ -33,7 +34,7 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 		handler: h, control: http.NewResponseController(w), from: http.MaxBytesReader(w, r.Body, limit),
 		announced: r.ContentLength, until: time.Now().Add(h.config.ReadTimeout),
 	}
-	// Reject a body that cannot fit before the client sends it.
+	// If the announced body cannot fit into the memory budget, reject it before the client sends it.
 	if cost := int64(budget.Cost(int(r.ContentLength))); cost > 0 && cost > h.budget.Limit()-h.budget.Used() {
 		return nil, nil, h.full()
 	}
@@ -52,7 +53,7 @@ type bodyReader struct {
 	announced int64     // the Content-Length, or -1 for a chunked body
 	until     time.Time // deadline for the whole body
 
-	buf []byte // the budget is charged for its capacity
+	buf []byte // the bytes read so far; the capacity is charged to the memory budget of HTTP bodies
 }
 
 func (b *bodyReader) readAll(what string, limit int64) *kvpb.ErrorDetail {
@@ -113,8 +114,8 @@ func (b *bodyReader) part() error {
 
 func (b *bodyReader) release() { b.handler.budget.Release(budget.Cost(cap(b.buf))) }
 
-// maxLingerBytes bounds how much of an unread request body linger reads and discards. It is several times the size of
-// the largest valid body.
+// maxLingerBytes bounds how much of an unread request body is read and discarded after the response. It is several
+// times the size of the largest valid body.
 const maxLingerBytes = 64 << 20
 
 // linger discards the unread rest of a body after the response (RFC 9112, 9.6).
@@ -126,18 +127,21 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 	}
 	if r.ContentLength > 0 { // on a chunked body even an empty read can block
 		if _, err := r.Body.Read(nil); err != nil {
-			return // the usual case: it was read to the end
+			return // the usual case: the body was read to its end
 		}
 	}
 	control := http.NewResponseController(w)
 	switch {
 	case w.Header().Get("Content-Length") != "":
-		// The response is complete. A client that reads while it sends can stop now.
+		// The response is complete, so flush it. A client that reads the response during its upload can then stop
+		// sending.
 		if control.Flush() != nil {
 			return
 		}
 	case r.Header.Get("Expect") != "":
-		return // the client is waiting for the response, which ends with the handler
+		// The client waits for a response before it sends the body, and that response is complete only when the
+		// handler returns.
+		return
 	}
 	end := time.Now().Add(h.config.ReadTimeout)
 	for range maxLingerBytes / partBytes {
@@ -150,7 +154,7 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// reserve charges bytes to the shared budget.
+// reserve charges bytes to the memory budget that all HTTP bodies share (Config.MaxBodyBytes).
 func (h *handler) reserve(bytes int64) (release func(), d *kvpb.ErrorDetail) {
 	n := budget.Cost(int(bytes))
 	if !h.budget.TryAcquire(n) {

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// piece is a run of a collection's elements.
+// piece is the JSON form of one page of a collection's elements.
 type piece struct {
 	Type     string    `json:"type"`
 	Version  number    `json:"version"`
@@ -21,7 +21,8 @@ type piece struct {
 	NextPageToken string `json:"next_page_token,omitempty"`
 }
 
-// element has the fields that its type uses.
+// element is the JSON form of one element of a collection. Only the fields that apply to the collection's type are
+// set.
 type element struct {
 	Field        *string   `json:"field,omitempty"`
 	FieldBase64  []byte    `json:"field_base64,omitempty"`

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// A version is the ETag of a key: quoted, and strong, because no two values of
-// a key ever share one.
+// etag formats a key's version as an ETag. The ETag is strong, because no two values of a key ever have the same
+// version.
 func etag(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 10)) }
 
 // setVersion puts the version into the response headers.
@@ -64,7 +64,8 @@ func noCondition(h http.Header, remedy string) *kvpb.ErrorDetail {
 	return nil
 }
 
-// unquote lets people leave out the quotes, which are hard to type in a shell.
+// unquote removes the quotes around an ETag, if it has any. Users may leave them out, because they are hard to type
+// in a shell.
 func unquote(tag string) string {
 	inner, opened := strings.CutPrefix(tag, `"`)
 	inner, closed := strings.CutSuffix(inner, `"`)

@@ -27,7 +27,8 @@ type KV interface {
 	BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error)
 	BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kvpb.BatchWriteResponse, error)
 	Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error)
-	// Records streams the records of a scan to send. An error from send ends the scan.
+	// Records runs a scan, and passes each message of records to the callback. An error from the callback ends the
+	// scan.
 	Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 }
 
@@ -38,42 +39,43 @@ type KV interface {
 type Config struct {
 	// KV executes the requests. Required.
 	KV KV
-	// Watch is watch.Hub.Watch. Nil: watches are refused.
+	// Watch runs one watch, as watch.Hub.Watch does. If it is nil, watches are refused.
 	Watch func(context.Context, *kvpb.WatchRequest, watch.Sink) error
-	// Guard identifies callers. Nil: there are no users.
+	// Guard identifies callers. If it is nil, no authentication is required.
 	Guard *guard.Guard
-	// Connections lists the connections for operators. It may be nil.
+	// Connections tracks the open connections, so that administrators can list them. It may be nil.
 	Connections *load.Connections
 	// Tracer continues the traces of clients. It may be nil.
 	Tracer *tracing.Tracer
-	// Console returns the handler of ConsolePath. Nil: there is no console.
+	// Console returns the handler of the paths under ConsolePath. If it is nil, there is no console.
 	Console func(Host) http.Handler
-	// Hosts are the names that requests may have in their Host header. Empty: any.
+	// Hosts are the names that requests may have in their Host header. An empty list allows any name.
 	Hosts Hosts
-	// TLS secures connections; nil: they are not encrypted.
+	// TLS secures the connections. If it is nil, they are not encrypted.
 	TLS *tls.Config
-	// DefaultTimeout bounds a request that names no timeout: 10 s. A scan may
-	// take as long as its client goes on reading.
+	// DefaultTimeout bounds a request that names no timeout. Default 10 s. A scan may take as long as its client goes
+	// on reading.
 	DefaultTimeout time.Duration
-	// HeaderTimeout bounds reading the headers (5 s), ReadTimeout the whole request (1 min),
-	// WriteTimeout sending a response or a part of a scan (30 s), and IdleTimeout the time between
-	// requests (2 min).
+	// HeaderTimeout and the other fields on this line bound the phases of a connection:
+	//   - HeaderTimeout bounds reading the headers. Default 5 s.
+	//   - ReadTimeout bounds reading the whole request. Default 1 min.
+	//   - WriteTimeout bounds sending a response, or a part of a scan. Default 30 s.
+	//   - IdleTimeout bounds the time between requests. Default 2 min.
 	HeaderTimeout, ReadTimeout, WriteTimeout, IdleTimeout time.Duration
-	// BodyTimeout bounds the wait for the next 64 KiB of a body: 5 s.
+	// BodyTimeout bounds the wait for the next 64 KiB of a body. Default 5 s.
 	BodyTimeout time.Duration
-	// MaxClients bounds the connections: 10,000. A further one is answered BUSY
-	// and closed.
+	// MaxClients bounds the connections. Default 10,000. A further connection is answered BUSY and closed.
 	MaxClients int
-	// MaxHeaderBytes bounds the head of a request: 128 KiB. The longest resume token of a
-	// watch takes 86 KiB, and its start and end 24 KiB when all their bytes are escaped.
+	// MaxHeaderBytes bounds the request line and headers. The default of 128 KiB has room for the largest watch
+	// request: its resume token takes up to 86 KiB, and its start and end keys take 24 KiB if all their bytes are
+	// escaped.
 	MaxHeaderBytes int
-	// MaxValueBytes bounds the body of a put: 4 MiB.
+	// MaxValueBytes bounds the body of a put. Default 4 MiB.
 	MaxValueBytes int64
-	// MaxBatchBytes bounds the body of a batch: 12 MiB, so that 8 MiB of values
-	// fit in base64.
+	// MaxBatchBytes bounds the body of a batch. The default of 12 MiB has room for 8 MiB of values in base64.
 	MaxBatchBytes int64
-	// MaxBodyBytes bounds all request bodies and unsent values together: 256 MiB. Beyond it
-	// requests fail with BUSY.
+	// MaxBodyBytes bounds all request bodies and unsent values together. Default 256 MiB. Beyond this limit, requests
+	// fail with BUSY.
 	MaxBodyBytes int64
 	// Memory makes the server's memory budgets count towards the router's overall memory limit. It may be zero.
 	Memory memory.Accounts

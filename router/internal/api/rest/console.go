@@ -23,10 +23,11 @@ func (h *handler) mountConsole() {
 	}
 }
 
-// Host is what the server shares with the console.
+// Host lets the console use the HTTP server's authentication, routes, limits and error format.
 type Host struct{ handler *handler }
 
-// NewCaller returns the caller of a request, with the given Authorization header instead of its own.
+// NewCaller returns the caller of a request. It takes the credentials from the argument authorization, instead of the
+// request's Authorization header.
 func (h Host) NewCaller(r *http.Request, authorization string) *guard.Caller {
 	return h.handler.newCaller("console", r, authorization)
 }
@@ -34,8 +35,8 @@ func (h Host) NewCaller(r *http.Request, authorization string) *guard.Caller {
 // ServeAPI serves a request to a route of this package.
 func (h Host) ServeAPI(w http.ResponseWriter, r *http.Request) { h.handler.mux.ServeHTTP(w, r) }
 
-// ReadBody reads a small body within the server's timeouts. The body does not stay charged to the memory budget, so
-// limit is capped at budget.FreeBytes, the size that needs no charge.
+// ReadBody reads a small body within the server's timeouts. The body does not stay charged to the memory budget of
+// HTTP bodies. The given limit is therefore capped at budget.FreeBytes, the size that needs no charge.
 func (h Host) ReadBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *kvpb.ErrorDetail) {
 	body, release, d := h.handler.body(w, r, min(limit, budget.FreeBytes), "body")
 	if d == nil {
@@ -44,13 +45,13 @@ func (h Host) ReadBody(w http.ResponseWriter, r *http.Request, limit int64) ([]b
 	return body, d
 }
 
-// Reserve charges a response to the memory budget.
+// Reserve charges the bytes of a response to the memory budget of HTTP bodies.
 func (h Host) Reserve(bytes int) (release func(), d *kvpb.ErrorDetail) {
 	return h.handler.reserve(int64(bytes))
 }
 
-// Refuse sends an error in the form of the API. A 401 names no scheme that would make a browser
-// open its own password dialog.
+// Refuse sends an error in the JSON format of the HTTP API. A 401 response does not offer Basic authentication, which
+// would make a browser open its own password dialog.
 func (h Host) Refuse(w http.ResponseWriter, d *kvpb.ErrorDetail) {
 	if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 		refuse(w, d)

@@ -17,15 +17,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// content reads the body of a request, and obeys or refuses each header that says
-// how to read it. If ok is false, the request has been answered.
+// content reads the body of a request. It verifies checksum headers, and refuses an encoded or partial body. If the
+// last result is false, an error response has already been sent.
 func (h *handler) content(w http.ResponseWriter, r *http.Request, limit int64, what string) (body []byte, release func(), ok bool) {
 	if d := checkEncoding(w, r.Header); d != nil {
 		refuseAs(w, http.StatusUnsupportedMediaType, d)
 		return nil, nil, false
 	}
 	if parts := r.Header["Content-Range"]; len(parts) > 0 {
-		// The client is resuming an upload: the part would replace the whole.
+		// The client is resuming an upload. Storing this part would replace the whole value.
 		refuse(w, invalid("a %s is written as a whole, and Content-Range says that this is a part of it: %q", what, parts[0]))
 		return nil, nil, false
 	}
@@ -66,10 +66,10 @@ func checkEncoding(w http.ResponseWriter, h http.Header) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkCharset refuses JSON that is declared in another charset than UTF-8. ASCII
-// passes under any name, because some libraries declare ISO-8859-1 by default.
+// checkCharset refuses JSON that is declared in another charset than UTF-8. A body of pure ASCII is accepted with any
+// charset, because some libraries declare ISO-8859-1 by default.
 func checkCharset(h http.Header, body []byte) *kvpb.ErrorDetail {
-	_, params, _ := mime.ParseMediaType(h.Get("Content-Type")) // a malformed one declares nothing
+	_, params, _ := mime.ParseMediaType(h.Get("Content-Type")) // a malformed header declares no charset
 	charset := params["charset"]
 	if oneOf(charset, "", "utf-8", "utf8") || !bytes.ContainsFunc(body, func(r rune) bool { return r == 0 || r > unicode.MaxASCII }) {
 		return nil

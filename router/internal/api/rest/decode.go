@@ -24,13 +24,13 @@ type jsonValue []byte
 
 var errUnknownField = errors.New("is not a known field: see /v1/openapi.json")
 
-// fields calls set for each field of an object, with the name in lower case. An error from set is reported after
-// the field's name, so its text must read as the rest of that sentence.
+// fields calls the callback for each field of a JSON object, with the name in lower case. The callback's error is
+// printed after the field's name, so its text must read as the rest of that sentence.
 func (v jsonValue) fields(set func(name string, value jsonValue) error) error {
 	if v[0] != '{' {
 		return fmt.Errorf("%s is not a JSON object", v)
 	}
-	seen := make([]string, 0, 8) // stays short: set refuses unknown names
+	seen := make([]string, 0, 8) // stays short, because the callback refuses unknown names
 	for quoted, value := range v.children() {
 		text, err := quoted.text()
 		if err != nil {
@@ -48,8 +48,8 @@ func (v jsonValue) fields(set func(name string, value jsonValue) error) error {
 	return nil
 }
 
-// children yields the names and values of an object, or nil and the elements of
-// an array. It does not allocate.
+// children yields the name and value of each field of an object. For an array it yields each element, with a nil
+// name. It does not allocate.
 func (v jsonValue) children() iter.Seq2[jsonValue, jsonValue] {
 	return func(yield func(name, value jsonValue) bool) {
 		var name jsonValue
@@ -80,7 +80,8 @@ func (v jsonValue) children() iter.Seq2[jsonValue, jsonValue] {
 	}
 }
 
-// text returns the bytes of a string, never nil. They may be part of v.
+// text returns the bytes of a JSON string, which are not nil even if it is empty. The result may share memory with
+// the receiver.
 func (v jsonValue) text() ([]byte, error) {
 	if v[0] != '"' {
 		return nil, v.want("a string")
@@ -146,13 +147,13 @@ func (v jsonValue) duration() (time.Duration, error) {
 	return d, nil
 }
 
-// unquoted lets numbers be written as strings: JavaScript has no other way to
-// write those above 2^53.
+// unquoted returns the value's text without any quotes. That lets clients write numbers as strings, which JavaScript
+// must do for numbers above 2^53.
 func (v jsonValue) unquoted() string {
 	if v[0] != '"' {
 		return string(v)
 	}
-	text, _ := v.text() // empty after an error, which is no number either
+	text, _ := v.text() // after an error the text is empty, which is not a valid number either
 	return string(text)
 }
 

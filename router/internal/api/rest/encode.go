@@ -19,9 +19,9 @@ const textPartBytes = 4 << 10
 //
 // partEncoder handles only this package's response types, in which every exported field has a name in its tag.
 type partEncoder struct {
-	out     *bufio.Writer // keeps the first error
+	out     *bufio.Writer // remembers its first write error
 	part    bytes.Buffer
-	encoder *json.Encoder // writes into part
+	encoder *json.Encoder // writes into the field part
 }
 
 func encodeInParts(w io.Writer, body any) error {
@@ -98,7 +98,7 @@ func (e *partEncoder) base64(b []byte) {
 	e.print(`"`)
 }
 
-// encode returns bytes that are valid until its next call.
+// encode returns the JSON of a value. The bytes are valid until the next call of this method.
 func (e *partEncoder) encode(v any) []byte {
 	e.part.Reset()
 	_ = e.encoder.Encode(v) // cannot fail for these field types

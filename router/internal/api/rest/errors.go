@@ -22,7 +22,7 @@ type failure struct {
 	WrongType    bool   `json:"wrong_type,omitempty"`
 }
 
-// failed is the body of an answer that failed.
+// failed is the body of an error response.
 type failed struct {
 	Error failure `json:"error"`
 }
@@ -34,7 +34,7 @@ func failureOf(d *kvpb.ErrorDetail) failure {
 	}
 }
 
-// detailOf extracts an error's detail. Without one, the outcome is unknown.
+// detailOf returns the ErrorDetail of an error. An error without a detail is reported as an unknown outcome.
 func detailOf(err error) *kvpb.ErrorDetail {
 	if d := kvpb.DetailOf(err); d != nil {
 		return d
@@ -42,7 +42,7 @@ func detailOf(err error) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_UNSPECIFIED, "%v", err)
 }
 
-// refuse answers with an error, and the status of its reason.
+// refuse sends an error, with the HTTP status that belongs to the error's reason.
 func refuse(w http.ResponseWriter, d *kvpb.ErrorDetail) {
 	refuseAs(w, kvpb.RowOf(d.Reason).HTTP, d)
 }
@@ -58,7 +58,8 @@ func refuseAs(w http.ResponseWriter, status int, d *kvpb.ErrorDetail) {
 	var body bytes.Buffer
 	_ = encoder(&body).Encode(failed{failureOf(d)}) // cannot fail for these field types
 	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(body.Len())) // so that linger can send the complete response early
+	// With a known length, handler.linger can send the complete response before it discards the rest of the request.
+	w.Header().Set("Content-Length", strconv.Itoa(body.Len()))
 	w.WriteHeader(status)
 	_, _ = body.WriteTo(w) // an error only means that the client has gone
 }
@@ -70,7 +71,8 @@ func reply(w http.ResponseWriter, status int, body any) {
 	_ = encoder(w).Encode(body)
 }
 
-// replyValues is reply for a body with size bytes of keys and values.
+// replyValues writes a JSON response that contains keys and values. The argument size is their total length. A large
+// response is encoded in parts, to save memory.
 func replyValues(w http.ResponseWriter, status int, body any, size int) {
 	if size <= partBytes {
 		reply(w, status, body)

@@ -11,9 +11,9 @@ import (
 
 // Hosts lists the names under which a server may be reached.
 //
-// A page of another site can point its own name at this server (DNS rebinding), and then counts
-// as the same origin. Only the Host header shows that. No site can own an IP address or localhost
-// in this way, so those are always allowed.
+// Another site can point its own DNS name at this server (DNS rebinding). Browsers then treat that site's pages and
+// this server as the same origin, and only the Host header reveals the attack. No site can use an IP address or
+// localhost in this way, so those are always allowed.
 type Hosts []string
 
 var hostName = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?$`)
@@ -35,7 +35,8 @@ func (h Hosts) Has(name string) bool {
 
 // allow reports whether a request with this Host header is served. An empty list allows all.
 func (h Hosts) allow(header string) bool {
-	if len(h) == 0 || header == "" { // browsers always send the header
+	// A request without a Host header does not come from a browser, and so cannot be DNS rebinding.
+	if len(h) == 0 || header == "" {
 		return true
 	}
 	name := (&url.URL{Host: header}).Hostname()

@@ -12,7 +12,7 @@ import (
 
 // absent is the body for a key that is not there.
 type absent struct {
-	Found bool `json:"found"` // false
+	Found bool `json:"found"` // always false
 }
 
 // written is the response body of a put, a delete or an increment. If the write's condition did not hold, nothing has
@@ -20,12 +20,12 @@ type absent struct {
 type written struct {
 	Applied  bool      `json:"applied"`
 	Version  number    `json:"version,omitempty"`
-	Existed  *bool     `json:"existed,omitempty"` // of a delete
+	Existed  *bool     `json:"existed,omitempty"` // whether a delete found the key
 	Expires  timestamp `json:"expires,omitempty"`
 	Previous *record   `json:"previous,omitempty"`
 }
 
-// incremented is the body of an increment. The value is text, as a get shows it.
+// incremented is the response body of an increment. The new value is a string, in the form that a get would return.
 type incremented struct {
 	Value   string    `json:"value"`
 	Version number    `json:"version"`
@@ -111,8 +111,8 @@ func (h *handler) delete(w http.ResponseWriter, r *http.Request) {
 	h.do(w, r, q, &kvpb.Request{Call: &kvpb.Request_Delete{Delete: del}})
 }
 
-// rejectBody refuses a delete with a body, which may hold a condition that would be ignored.
-// JSON clients send {} or null for no body.
+// rejectBody refuses a delete that has a body, because the body may hold a condition that would be ignored. It
+// accepts {} and null, which JSON clients send in place of an empty body.
 func (h *handler) rejectBody(w http.ResponseWriter, r *http.Request) *kvpb.ErrorDetail {
 	if body, release, d := h.body(w, r, budget.FreeBytes, "body"); d == nil {
 		defer release()
@@ -162,8 +162,8 @@ func (h *handler) do(w http.ResponseWriter, r *http.Request, q *query, request *
 	replyValues(w, status, body, response.SizeVT())
 }
 
-// reservePrevious charges a write's previous value to the budget, or omits the value. The
-// write is done, so the response must not fail.
+// reservePrevious charges the previous value in a write's response to the memory budget of HTTP bodies. If the value
+// does not fit, it is omitted. The request must not fail here, because the write has already been applied.
 func (h *handler) reservePrevious(r writeResponse) (release func()) {
 	previous := r.GetPut().GetPrevious()
 	if del := r.GetDelete(); del != nil {
@@ -181,8 +181,8 @@ func (h *handler) reservePrevious(r writeResponse) (release func()) {
 	return release
 }
 
-// resultOf is the JSON of a write's answer that did not fail, the version that
-// the key has now, and whether the condition held.
+// resultOf converts the answer to a write that had no error. It returns the JSON body, the version that the key has
+// now, and whether the write's condition held.
 func resultOf(r writeResponse) (body any, version uint64, applied bool) {
 	switch {
 	case r.GetPut() != nil:
@@ -202,7 +202,7 @@ func resultOf(r writeResponse) (body any, version uint64, applied bool) {
 	return body, inc.Version, true
 }
 
-// writeResponse is the response to a write, alone or of a batch.
+// writeResponse is the response to a single write, or to one write of a batch.
 type writeResponse interface {
 	GetPut() *kvpb.PutResponse
 	GetDelete() *kvpb.DeleteResponse

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/listen"
 )
 
-// meter holds the HTTP metrics. The router measures latency for all protocols.
+// meter holds the HTTP metrics. It has none for latency, which the router measures for all protocols together.
 type meter struct {
 	requests    *prometheus.CounterVec
 	connections prometheus.Gauge
@@ -37,13 +37,13 @@ func (m *meter) watch(r prometheus.Registerer, c *listen.Limited) {
 	}, func() float64 { return float64(c.Rejected()) }))
 }
 
-// count serves a route and counts the answer.
+// count returns a handler that serves a route, and counts its responses by status.
 func (m *meter) count(r route, timeout time.Duration) http.Handler {
 	name := r.method + " " + r.pattern
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		a := &responseWriter{ResponseWriter: w, timeout: timeout}
-		// The write deadline starts with the response. Otherwise HTTP/2 would abort a long request
-		// before there is anything to send.
+		// Clear the write deadline until the response begins. Otherwise HTTP/2 would abort a long request before
+		// there is anything to send.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		r.serve(a, request)
 		m.requests.WithLabelValues(name, strconv.Itoa(max(a.status, http.StatusOK))).Inc()
@@ -65,20 +65,20 @@ func (m *meter) connection(_ net.Conn, state http.ConnState) {
 type responseWriter struct {
 	http.ResponseWriter
 	timeout time.Duration
-	status  int // 0 before it is known
+	status  int // 0 until the header is written
 }
 
 // WriteHeader records the status and sends it.
 func (a *responseWriter) WriteHeader(status int) {
 	a.status = status
 	if status >= http.StatusBadRequest {
-		forbidCaching(a) // again: http.ServeContent removes the header from its errors
+		forbidCaching(a) // set Cache-Control again, because http.ServeContent removes it from error responses
 	}
-	_ = a.extend() // on error the write fails too
+	_ = a.extend() // if this fails, the write that follows fails too
 	a.ResponseWriter.WriteHeader(status)
 }
 
-// Write sends the default status if none was set.
+// Write writes to the body. It first sends the status 200 if no status was sent yet.
 func (a *responseWriter) Write(b []byte) (int, error) {
 	if a.status == 0 {
 		a.WriteHeader(http.StatusOK)

@@ -1,7 +1,7 @@
 package rest
 
 import (
-	_ "embed" // for the document
+	_ "embed" // needed to embed openapi.json
 	"net/http"
 )
 

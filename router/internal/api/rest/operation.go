@@ -25,7 +25,7 @@ type operation struct {
 	delta          *int64
 	returnPrevious bool
 
-	// At most one condition.
+	// At most one of these conditions may be set.
 	ifAbsent, ifPresent bool
 	ifVersion           *uint64
 	ifValue             []byte

@@ -12,9 +12,10 @@ import (
 // maxOperations bounds a batch or transaction.
 const maxOperations = 1024
 
-// serveOperations serves a request whose body is a list of operations. The parameter what is the request's name in
-// error messages. If headers, body and parameters are all valid, it calls execute, which writes the response. The
-// body stays charged to the memory budget until execute returns, because the parsed T refers to the body's bytes.
+// serveOperations serves a request whose body is a list of operations. The argument named what is the request's name
+// in error messages. If headers, body and parameters are all valid, it calls the callback execute, which writes the
+// response. The body stays charged to the memory budget until that callback returns, because the parsed operations
+// refer to the body's bytes.
 func serveOperations[T any](
 	h *handler, w http.ResponseWriter, r *http.Request, what string,
 	parse func(body []byte, maxValueBytes int64) (T, *kvpb.ErrorDetail),

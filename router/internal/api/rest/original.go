@@ -7,9 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// The routes of the original Miruvor, which took keys and values in the path
-// and answered in plain text. They are kept for what was written against them;
-// openapi.json does not list them.
+// originalRoutes returns the routes of the original Miruvor, which take keys and values in the path and answer in
+// plain text. They exist for programs that were written against that API. openapi.json does not list them.
 
 func (h *handler) originalRoutes() []route {
 	return []route{

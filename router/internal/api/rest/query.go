@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// query parses URL parameters. It keeps the first error, which done returns.
+// query parses URL parameters. It keeps the first error, which its method done returns.
 type query struct {
 	values url.Values
 	known  []string
@@ -156,7 +156,8 @@ func expireIn(ttl time.Duration) *kvpb.Expiry {
 	return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: ms}}
 }
 
-// stale says how old a read may be; nil: it is linearizable.
+// stale parses the URL parameter "stale", the maximum age of the data that a read may return. It returns nil for a
+// linearizable read.
 func (q *query) stale() *kvpb.Stale {
 	age := q.duration("stale")
 	if age == 0 {

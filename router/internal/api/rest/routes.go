@@ -10,22 +10,21 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// handler serves HTTP requests. They share only the budgets.
+// handler serves HTTP requests. The requests share only the memory budget of bodies and the limit on HTTP/2 requests.
 //
-// net/http bounds neither the memory of bodies nor the number of HTTP/2 requests over all
-// connections, and it answers in plain text. So a request passes these steps, and any of them may
-// refuse it with a JSON error:
+// net/http bounds neither of these over all connections, and it answers in plain text. A request therefore passes
+// these steps, and any of them may refuse it with a JSON error:
 //
 //  1. ServeHTTP checks the limits on connections and requests, the host, the origin and the path.
-//  2. authenticated identifies the caller. It precedes the body, so an unknown caller holds none
-//     of the budget.
+//  2. The method authenticated identifies the caller. That happens before the body is read, so an unknown caller uses
+//     none of the memory budget.
 //  3. The route reads the body, charging it as it arrives, and parses the parameters.
 //  4. The timeout starts, and KV executes the request.
-//  5. The route charges the values of the response, and sends it.
-//  6. linger discards what is left of the body, so that the client can read a refusal.
+//  5. The route charges the values of the response to the memory budget, and sends the response.
+//  6. The method linger discards what is left of the body, so that the client can read a refusal.
 //
-// Steps 1 to 3 write nothing to the store. After a write, step 5 must not fail, because the client
-// would take the refusal to mean "no effect". Without room it leaves out the values instead.
+// Steps 1 to 3 write nothing to the store. After a write, step 5 must not fail, because the client would take the
+// refusal to mean "no effect". If the values do not fit the budget, the response omits them instead.
 type handler struct {
 	config      Config
 	budget      *budget.Budget
@@ -35,7 +34,7 @@ type handler struct {
 	origin      *http.CrossOriginProtection
 }
 
-// requestBytes is about what a small request takes with its goroutine.
+// requestBytes is roughly the memory that a small request uses, including its goroutine.
 const requestBytes = 16 << 10
 
 // route is one endpoint. Tests compare the routes with openapi.json.
@@ -125,11 +124,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.mux.ServeHTTP(w, r)
 }
 
-// forbidCaching sets the default for all responses. Without it a cache may keep a
-// 404 or a scan for as long as it sees fit (RFC 9111, 4.2.2).
+// forbidCaching tells caches not to store a response, which is the default for all responses. Without this header a
+// cache may keep a 404 or a scan for as long as it sees fit (RFC 9111, 4.2.2).
 func forbidCaching(w http.ResponseWriter) { w.Header().Set("Cache-Control", "no-store") }
 
-// clean is the path that net/http would serve instead.
+// clean returns the canonical form of a path, to which net/http would redirect.
 func clean(escaped string) string {
 	cleaned := path.Clean("/" + escaped)
 	if strings.HasSuffix(escaped, "/") && cleaned != "/" {

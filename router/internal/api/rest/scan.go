@@ -39,8 +39,8 @@ func (h *handler) scan(w http.ResponseWriter, r *http.Request) {
 	out.end(err)
 }
 
-// reserveScanned charges the large records of a message to the budget. Small records need no charge, because the
-// limit on concurrent scans bounds their memory.
+// reserveScanned charges the large records of a scan's message to the memory budget of HTTP bodies. Small records
+// need no charge, because the limit on concurrent scans bounds their memory.
 func (h *handler) reserveScanned(ctx context.Context, records []*kvpb.Record) (release func(), d *kvpb.ErrorDetail) {
 	size := 0
 	for _, r := range records {
@@ -73,7 +73,7 @@ type scanOutput struct {
 	asLines  bool
 
 	buf     bytes.Buffer
-	encode  *json.Encoder // writes into buf
+	encode  *json.Encoder // writes into the field buf
 	records int
 	token   []byte
 	begun   bool
@@ -81,7 +81,7 @@ type scanOutput struct {
 
 // scanEnd holds the fields that follow the records.
 type scanEnd struct {
-	NextPageToken string   `json:"next_page_token,omitempty"` // base64 for URLs
+	NextPageToken string   `json:"next_page_token,omitempty"` // encoded in URL-safe base64
 	Error         *failure `json:"error,omitempty"`
 }
 
@@ -113,7 +113,7 @@ func (o *scanOutput) send(message *kvpb.ScanResponse) error {
 	o.begin()
 	for _, r := range message.Records {
 		if o.records > 0 && !o.asLines {
-			o.buf.Truncate(o.buf.Len() - 1) // the newline that ends a record
+			o.buf.Truncate(o.buf.Len() - 1) // remove the newline after the previous record
 			o.buf.WriteString(",\n")
 		}
 		if err := o.record(r); err != nil {
@@ -178,6 +178,6 @@ func (o *scanOutput) end(err error) {
 	case !o.asLines:
 		o.buf.WriteString("]}\n")
 	}
-	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // on error the write fails too
+	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // If this fails, the write that follows fails too.
 	_, _ = io.Copy(o.w, &o.buf)                               // an error only means that the client has gone
 }

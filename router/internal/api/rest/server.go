@@ -40,13 +40,15 @@ func Listen(addr string, c Config) (*Server, error) {
 			TLSConfig:         c.TLS,
 			ReadHeaderTimeout: c.HeaderTimeout,
 			ReadTimeout:       c.ReadTimeout,
-			// Handlers set their own deadline. This one covers net/http's own responses.
+			// Handlers set their own write deadlines. This timeout covers the responses that net/http sends by
+			// itself.
 			WriteTimeout:   c.ReadTimeout + c.WriteTimeout,
 			IdleTimeout:    c.IdleTimeout,
 			MaxHeaderBytes: c.MaxHeaderBytes,
 			ConnContext:    withSlot,
 			ConnState:      h.meter.connection,
-			ErrorLog:       slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug), // clients' faults, mostly
+			// These errors are mostly caused by clients, so they are logged only at the debug level.
+			ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 		},
 	}, nil
 }
@@ -54,7 +56,7 @@ func Listen(addr string, c Config) (*Server, error) {
 // Addr returns the listening address.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
-// Serve answers until Drain or Close, and then returns nil.
+// Serve answers requests until Drain or Close is called, and then returns nil.
 func (s *Server) Serve() error {
 	serve := s.http.Serve
 	if s.secure {
@@ -66,8 +68,8 @@ func (s *Server) Serve() error {
 	return nil
 }
 
-// Drain takes no new connections, lets requests in flight finish until ctx
-// ends, and cuts off what is left then.
+// Drain stops accepting connections, and waits for the requests in flight. When ctx ends, it aborts the remaining
+// requests.
 func (s *Server) Drain(ctx context.Context) {
 	if s.http.Shutdown(ctx) != nil {
 		_ = s.http.Close() // abort the remaining requests
@@ -77,8 +79,8 @@ func (s *Server) Drain(ctx context.Context) {
 // Close releases the port if Serve was never called.
 func (s *Server) Close() { _ = s.listener.Close() }
 
-// remoteKey is the context key for the remote address of a request's connection. Package listen finds the
-// connection's slot through that address.
+// remoteKey is the context key for the remote address of a request's connection. Through that address, package listen
+// finds how the connection counts against the connection limits.
 type remoteKey struct{}
 
 func withSlot(ctx context.Context, c net.Conn) context.Context {

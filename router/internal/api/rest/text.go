@@ -23,7 +23,8 @@ type record struct {
 	ValueOmitted bool      `json:"value_omitted,omitempty"`
 	Version      number    `json:"version"`
 	Expires      timestamp `json:"expires,omitempty"`
-	// Type is set for a collection, which has no value. Event names its change in a watch.
+	// Type is set for a collection, which has no value. In a watch, the field Event names the change of the
+	// collection.
 	Type  string `json:"type,omitempty"`
 	Event string `json:"event,omitempty"`
 }
@@ -48,7 +49,7 @@ func recordOf(r *kvpb.Record, keysOnly bool) *record {
 	return out
 }
 
-// split returns b as text if it is text, and otherwise as bytes.
+// split returns the bytes as a string if they are valid UTF-8, and otherwise unchanged. The other result is nil.
 func split(b []byte) (*string, []byte) {
 	if !utf8.Valid(b) {
 		return nil, b
@@ -65,7 +66,7 @@ func (n number) MarshalJSON() ([]byte, error) {
 	return strconv.AppendQuote(nil, strconv.FormatUint(uint64(n), 10)), nil
 }
 
-// timestamp is when a record expires, in ms since 1970, 0 for never; written as in
+// timestamp is a record's expiry time in ms since 1970, or 0 if the record never expires. In JSON it looks like
 // 2026-11-24T10:30:00.5Z.
 type timestamp uint64
 

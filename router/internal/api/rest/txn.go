@@ -43,7 +43,7 @@ func (h *handler) executeTxn(ctx context.Context, w http.ResponseWriter, txn *kv
 	replyValues(w, status, txnResponseOf(got), got.SizeVT())
 }
 
-// parseTxn refuses the whole body if any part of it is invalid.
+// parseTxn parses the body of a transaction. It refuses the whole body if any part is invalid.
 func parseTxn(body []byte, maxValueBytes int64) (*kvpb.TxnRequest, *kvpb.ErrorDetail) {
 	if d := checkJSON(body, "transaction"); d != nil {
 		return nil, d
@@ -97,7 +97,8 @@ func (p *txnParser) addAll(list string, array jsonValue) *kvpb.ErrorDetail {
 	return nil
 }
 
-// addCompare accepts the key and condition fields of an operation.
+// addCompare parses one comparison of a transaction. A comparison has the same JSON fields for its key and condition
+// as an operation.
 func (p *txnParser) addCompare(v jsonValue) *kvpb.ErrorDetail {
 	var o operation
 	err := v.fields(func(name string, v jsonValue) error {

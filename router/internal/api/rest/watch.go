@@ -78,14 +78,14 @@ func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *k
 	}
 }
 
-// startsOver reports whether a failed watch can start again without its token. It can if its history is gone and
-// it has asked for the current state, which replaces the missed changes.
+// startsOver reports whether a failed watch can start again without its resume token. That applies if the change
+// history is gone, and the watch has asked for the current records, which replace the missed changes.
 func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
 	return request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
 }
 
 // refuseRequest refuses a request that may be a browser's watch. A browser's EventSource never reconnects after a
-// status other than 200. A temporary refusal is therefore sent to it as an event with status 200, so that it
+// status other than 200. An EventSource therefore gets a temporary refusal as an event with status 200, and
 // reconnects.
 func refuseRequest(w http.ResponseWriter, r *http.Request, d *kvpb.ErrorDetail) {
 	if r.URL.Path != watchPath || !isEventSource(r) || kvpb.RowOf(d.Reason).Retry == kvpb.NoRetry {
@@ -116,7 +116,7 @@ type eventOutput struct {
 	forEventSource bool
 
 	buf    bytes.Buffer
-	encode *json.Encoder // writes into buf
+	encode *json.Encoder // writes into the field buf
 	begun  bool
 	ready  bool // set once the event "ready" has been sent
 }
@@ -137,7 +137,7 @@ func (o *eventOutput) begin() {
 	}
 	o.begun = true
 	o.w.Header().Set("Content-Type", eventStream)
-	o.w.Header().Set("X-Accel-Buffering", "no") // or nginx would hold the events back
+	o.w.Header().Set("X-Accel-Buffering", "no") // keeps nginx from buffering the events
 	o.buf.WriteString("retry: 1000\n\n")
 }
 
@@ -180,8 +180,8 @@ func (o *eventOutput) token(m *kvpb.WatchResponse) {
 	o.buf.WriteByte('\n')
 }
 
-// change buffers a small change, and sends a large one at once. JSON has no raw line breaks, so no
-// key or value can end its event.
+// change buffers the event of a small change, and sends the event of a large change at once. JSON escapes line
+// breaks, so no key or value can end the event early.
 func (o *eventOutput) change(c *kvpb.Change) error {
 	r := &kvpb.Record{Key: c.Key, Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs, ValueOmitted: c.ValueOmitted, Type: c.Type}
 	data := recordOf(r, o.keysOnly || c.Kind != kvpb.ChangeKind_CHANGE_KIND_PUT)
@@ -199,14 +199,14 @@ func (o *eventOutput) change(c *kvpb.Change) error {
 	return encodeInParts(o.w, data)
 }
 
-// flush sends the buffer. It then clears the write deadline, because HTTP/2 would enforce that on a watch that
-// is merely idle.
+// flush sends the buffer. It then clears the write deadline, because HTTP/2 would enforce that deadline on a watch
+// that is merely idle.
 func (o *eventOutput) flush() error {
 	if _, err := o.buf.WriteTo(o.w); err != nil {
 		return err
 	}
 	if o.buf.Cap() > 2*textPartBytes {
-		o.buf = bytes.Buffer{} // an idle watch should hold little
+		o.buf = bytes.Buffer{} // drop the large buffer, so that an idle watch holds little memory
 	}
 	if err := o.control.Flush(); err != nil {
 		return err
@@ -214,7 +214,8 @@ func (o *eventOutput) flush() error {
 	return o.control.SetWriteDeadline(time.Time{})
 }
 
-// fail sends the last event. With startOver, a browser connects again without its token.
+// fail sends an error as the last event. If the argument startOver is true, the event also clears the browser's
+// resume token, so that the browser reconnects without it.
 func (o *eventOutput) fail(d *kvpb.ErrorDetail, startOver bool) {
 	o.begin()
 	if startOver {
@@ -223,6 +224,6 @@ func (o *eventOutput) fail(d *kvpb.ErrorDetail, startOver bool) {
 	o.buf.WriteString("event: failure\ndata: ")
 	_ = o.encode.Encode(failed{failureOf(d)}) // cannot fail for these field types
 	o.buf.WriteByte('\n')
-	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // on error the write fails too
+	_ = o.control.SetWriteDeadline(time.Now().Add(o.timeout)) // If this fails, the write that follows fails too.
 	_, _ = o.buf.WriteTo(o.w)                                 // an error only means that the client has gone
 }

@@ -21,25 +21,26 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// adminProxy forwards the calls of miructl to the placement driver, so that one router's address is
-// enough to administer a cluster.
+// adminProxy forwards the calls of miructl to the placement driver, so that one router's address is enough to
+// administer a cluster.
 //
-// A call keeps the credentials of its sender and never has the router's rights: the driver
-// authenticates it, authorizes it and writes the audit log (pd.Client.Forward). The router checks the
-// sender too, for two reasons. A stranger must not spend the driver's time. And in an open cluster
-// the driver admits everyone, while a firewall may be what keeps clients from it.
+// A call keeps the credentials of its sender, and never has the router's rights. The driver authenticates and
+// authorizes the call, and writes the audit log (pd.Client.Forward). The router checks the sender too, for two
+// reasons. An unauthenticated caller must not use up the driver's time. And a driver without authentication admits
+// every caller, so only a firewall may be keeping clients away from it.
 //
-// The code Unimplemented declines a call, and makes miructl try the drivers' own addresses.
+// The router declines a call with the code Unimplemented, which makes miructl try the drivers' own addresses.
 type adminProxy struct {
 	driver      *pd.Client
 	kv          *service
-	openChanges bool // Config.AdminActions
+	openChanges bool // the value of Config.AdminActions
 
 	administrators, monitors, users *semaphore.Weighted
 	calls                           *prometheus.CounterVec
 }
 
-// registerAdmin serves all unary calls of the driver's services, except those of stores and routers.
+// registerAdmin registers handlers that forward the placement driver's unary calls. It omits the calls that only
+// stores and routers make.
 func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
 	if s.config.Driver == nil {
 		return nil
@@ -59,7 +60,7 @@ func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
 		for _, m := range all.Methods {
 			method := "/" + all.ServiceName + "/" + m.MethodName
 			// The calls that are open to all, such as PD.Discover, are not forwarded. Tools tell a router from a
-			// placement driver by the fact that it does not serve these calls.
+			// placement driver by the fact that a router does not serve these calls.
 			if audience := pd.AudienceOf(method); audience != pd.ForProcesses && audience != pd.ForAll {
 				service.Methods = append(service.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.handler(method)})
 			}
@@ -120,7 +121,7 @@ func (p *adminProxy) forward(ctx context.Context, method string, receive func(an
 	return p.kv.responses.charge(m, m.SizeVT())
 }
 
-// admit checks a call by its headers.
+// admit decides from a call's headers and credentials whether the call may be forwarded.
 func (p *adminProxy) admit(ctx context.Context, method string) error {
 	if len(metadata.ValueFromIncomingContext(ctx, pd.ForwardedByKey)) > 0 {
 		return status.Error(codes.Unimplemented, "this is a router, and forwards no call that was forwarded before: list only placement drivers in --pd")
@@ -156,7 +157,7 @@ func (p *adminProxy) authorize(ctx context.Context, method string) error {
 		return status.Error(codes.Unimplemented, "without a login, this router lets clients view the cluster but not administer it: "+
 			"connect to a placement driver, or start the router with --admin-actions")
 	case standing.Monitors:
-		return nil // operators must see a cluster that is over its quota
+		return nil // Skip the quota, because administrators and monitors must be able to see a cluster that is over its quota.
 	}
 	if d := calls.ChargeMany(ctx, action, 1, 0); d != nil {
 		return kvpb.Error(d)

@@ -76,11 +76,11 @@ type batch struct {
 	answers  []*kvpb.BatchGetAnswer
 	held     *calls.Gathering
 	bytes    atomic.Int64
-	enough   func() // ends the wait for more values
+	enough   func() // cancels the reads that are still running
 	missing  atomic.Int64
-	complete chan struct{} // closed when nothing is missing
-	// omitStrings drops the values of strings. They were read only because a get that asks for the head of a
-	// collection cannot omit values.
+	complete chan struct{} // closed once every key has its answer
+	// omitStrings drops the values of string keys, which the client has not asked for. They were read only because a
+	// get that asks for a collection's top-level record cannot omit values.
 	omitStrings bool
 }
 

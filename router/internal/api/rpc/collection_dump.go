@@ -19,7 +19,7 @@ import (
 // One call for each small collection would be mostly overhead. So scans and BatchGet can return the pieces of small
 // collections, and BatchLoad writes many pieces (collection_load.go).
 
-// Dump returns one piece of a collection, as it is now or as it was at a cut.
+// Dump returns one piece of a collection, from the current state or from a consistent snapshot (a cut).
 func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
 	if len(r.Stretches) > collection.MaxStretches {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)
@@ -47,7 +47,7 @@ func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResp
 	return dumpResponse(response)
 }
 
-// admitOwn checks and charges a request that the router has built for a client's call.
+// admitOwn validates a request that the router has built for a client's call, and charges it to that client's quotas.
 func (s *service) admitOwn(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
 	if d := cmp.Or(request.CheckOwn(r), s.calls.CheckServing()); d != nil {
 		return d

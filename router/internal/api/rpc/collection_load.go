@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Load stores one piece of a collection, and its expiry in the same step.
+// Load stores one piece of a collection. If the request has an expiry, that is set in the same atomic step.
 func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResponse, error) {
 	loads, d := s.admitLoads(ctx, r)
 	if d != nil {
@@ -91,7 +91,8 @@ func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadl
 	return answers
 }
 
-// admitLoads builds, checks and charges the requests of a call. If one is refused, none starts.
+// admitLoads builds and validates a request for each load of a call, and charges the caller's quotas. If any load is
+// refused, the whole call is refused.
 func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([]*kvpb.Request, *kvpb.ErrorDetail) {
 	if d := s.calls.CheckServing(); d != nil {
 		return nil, d

@@ -20,20 +20,22 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// Config configures a Server. It has no defaults: router.Config holds, explains and validates them.
+// Config configures a Server. It has no defaults. The defaults, documentation and validation of these settings are in
+// router.Config.
 type Config struct {
 	Calls   *calls.Runner
 	Scanner *scan.Scanner
 	Watches *watch.Hub
 	Guard   *guard.Guard
 	Load    *load.Service
-	// Connections lists the connections for operators.
+	// Connections tracks the open connections, so that administrators can list them.
 	Connections *load.Connections
-	// Driver gets the calls of miructl. With nil they are not served.
+	// Driver is the placement driver to which the calls of miructl are forwarded. If it is nil, these calls are not
+	// served.
 	Driver *pd.Client
 	// UnreadResponses is the budget of the large responses that clients have not read.
 	UnreadResponses *budget.Budget
-	// Gathered is charged for the values of a BatchGet until all have arrived.
+	// Gathered bounds the memory of the values that a BatchGet holds while it waits for its remaining values.
 	Gathered *calls.GatherLimiter
 	// Memory makes the server's memory budgets count towards the router's overall memory limit. It may be zero.
 	Memory memory.Accounts
@@ -52,8 +54,8 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
-// callWorkers is the size of gRPC's goroutine pool. Growing a new stack costs a tenth of a
-// unary call. Calls beyond the pool get their own goroutines.
+// callWorkers is the size of gRPC's goroutine pool. The pool saves growing a new goroutine's stack, which is a tenth
+// of the cost of a unary call. Calls beyond the pool get their own goroutines.
 const callWorkers = 256
 
 const (
@@ -89,8 +91,8 @@ const (
 	renewPinsEvery = 30 * time.Second
 )
 
-// maxRenewedCuts bounds the cuts whose last renewal is remembered. It is far above the number of snapshots that
-// a shard keeps.
+// maxRenewedCuts bounds the cuts (consistent snapshots of all shards) whose last renewal the router remembers. It is
+// far above the number of snapshots that a shard keeps.
 const maxRenewedCuts = 64
 
 // maxReceivingBytes returns the memory budget for receiving requests. It always has room to decode the largest

@@ -24,7 +24,7 @@ import (
 
 // cuts is a router's state for making cuts, which are consistent snapshots of all shards.
 type cuts struct {
-	// making is a semaphore of one: two cuts at once would make each other fail.
+	// making lets only one CreateCut run at a time, because two concurrent calls would make each other fail.
 	making            chan struct{}
 	succeeded, failed prometheus.Counter
 	renewals          *renewals
@@ -81,7 +81,7 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	if !r.HoldHistory { // the frequent cuts of a continuous backup would flood the audit log
+	if !r.HoldHistory { // A continuous backup makes cuts often, and they would flood the router's log.
 		s.config.Log.Info("made a cut", "shards", len(made.Cut.Pins), "attempts", made.Attempts, "pause", made.Pause)
 	}
 	return &kvpb.CreateCutResponse{
@@ -99,14 +99,15 @@ func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *k
 	return calls.ChargeMany(ctx, action, 1, bytes)
 }
 
-// makeCut drives a Maker. It gives up only between attempts, so that it leaves no shard paused.
+// makeCut takes a consistent snapshot of all shards, by sending the requests that a cut.Maker asks for. It gives up
+// only between attempts, so that no shard is left with its writes paused.
 func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	deadline := time.Now().Add(maxCutTime)
 	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
 		deadline = s.calls.Deadline(ctx)
 	}
 	maker := cut.NewMaker(cut.Config{HoldHistory: holdHistory, Random: rand.Uint64}, deadline)
-	var mu sync.Mutex // guards maker
+	var mu sync.Mutex // guards the variable maker
 	answered := make(chan struct{}, 1)
 	for {
 		mu.Lock()
@@ -144,8 +145,8 @@ func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	}
 }
 
-// startStep sends one request of a cut to its shard, with the router's own permissions. It calls respond with nil if
-// the shard has been replaced in the routing table.
+// startStep sends one request of a cut to its shard, with the router's own permissions. The callback gets the
+// response, or nil if the shard has been replaced in the routing table.
 func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 	ctx := guard.Trusted(context.Background())
 	if step.Store != 0 {
@@ -226,8 +227,8 @@ func (s *service) scanCut(ctx context.Context, token []byte, r *kvpb.ScanRequest
 	})
 }
 
-// renewPins renews all snapshots of a cut until done is closed. A slow scan may otherwise leave one unread until
-// it expires.
+// renewPins keeps renewing all shard snapshots of a cut, until the given channel is closed. Otherwise a snapshot
+// could expire while a slow scan is not reading it.
 func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	due := time.NewTicker(renewPinsEvery)
 	defer due.Stop()
@@ -241,8 +242,8 @@ func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	}
 }
 
-// renewIfDue renews all snapshots of a cut, unless that was done recently. A long dump reads only one of them,
-// and the others would expire.
+// renewIfDue renews all shard snapshots of a cut, unless that was done recently. A long dump reads only one shard's
+// snapshot, and the other snapshots would expire meanwhile.
 func (s *service) renewIfDue(c *cut.Cut) {
 	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {

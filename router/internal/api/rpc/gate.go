@@ -25,7 +25,8 @@ const kvMethods = "/miruvor.kv.v1.KV/"
 func (s *service) newGate() *untrusted.Gate {
 	return untrusted.NewGate(untrusted.Config{
 		Trust: trustOf, AdmitUnknown: admitUnknown, AdmitUser: claimConnection,
-		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + maxUnaryCalls(s.config.MaxInflightBytes), // a Go client keeps one stream
+		// Allow one call per connection in addition, because each Go client keeps one stream open.
+		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + maxUnaryCalls(s.config.MaxInflightBytes),
 		MaxBytes: maxReceivingBytes(s.config.MaxInflightBytes),
 		OnBusy:   func() { s.calls.Dispatcher.CountRejection(dispatch.CauseReceiving) },
 	})

@@ -10,16 +10,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// service implements the KV service. This file has the calls that are one request.
+// service implements the KV service. This file has the calls that consist of a single request.
 //
-// Every call takes the steps of package calls. What remains is to assemble the responses, and to bound
-// the memory that they take until the client has read them.
+// Package calls handles the quotas, the deadline and the dispatching of every call. This type assembles the
+// responses, and bounds the memory that they take until the client has read them.
 type service struct {
 	kvpb.UnimplementedKVServer
 	config    Config
 	calls     *calls.Runner
 	responses *responseLimiter
-	backlog   *budget.Budget // the requests of streams, until their responses are sent
+	backlog   *budget.Budget // bounds the requests of streams whose responses have not been sent yet
 	cuts      cuts
 	mode      modeObserver
 }

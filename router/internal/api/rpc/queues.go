@@ -16,7 +16,7 @@ type Queues struct {
 	unary budget.Budget // counts the waiting requests of unary calls
 }
 
-// NewQueues returns the queues of a Server with this Config.MaxInflightBytes.
+// NewQueues returns the queues for a Server. The argument is that server's Config.MaxInflightBytes.
 func NewQueues(maxInflightBytes int64) *Queues {
 	return &Queues{unary: budget.Budget{Max: maxUnaryCalls(maxInflightBytes)}}
 }
@@ -29,8 +29,8 @@ func withQueue(ctx context.Context, waiting *budget.Budget) context.Context {
 	return context.WithValue(ctx, queueKey{}, waiting)
 }
 
-// Of implements dispatch.Config.QueueOf. It returns nil for other protocols, and for the calls that
-// consist of many requests.
+// Of implements dispatch.Config.QueueOf: it returns the budget that counts the waiting requests in a request's gRPC
+// queue. It returns nil for other protocols, and for the calls that consist of many requests.
 func (q *Queues) Of(ctx context.Context) *budget.Budget {
 	if queue, ok := ctx.Value(queueKey{}).(*budget.Budget); ok {
 		return queue

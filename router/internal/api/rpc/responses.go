@@ -12,7 +12,7 @@ import (
 // buffers them without limit.
 type responseLimiter struct {
 	budget     *budget.Budget
-	dispatcher *dispatch.Dispatcher // counts rejections
+	dispatcher *dispatch.Dispatcher // used to count the rejected requests
 }
 
 func (l *responseLimiter) busy() *kvpb.ErrorDetail {
@@ -21,8 +21,8 @@ func (l *responseLimiter) busy() *kvpb.ErrorDetail {
 		l.budget.Limit()>>20, l.budget.Explain())
 }
 
-// admit charges a response to the budget. If it does not fit, a get fails with BUSY and a
-// write's response omits the previous values.
+// admit charges a response to the memory budget of unread responses. If the response does not fit, a get fails with
+// BUSY, and a write's response omits the previous values.
 func (l *responseLimiter) admit(r *kvpb.Response) *kvpb.Response {
 	if !calls.AcquireValues(l.budget, calls.ResponseCost(r)) {
 		request.OmitValues(r, l.busy)

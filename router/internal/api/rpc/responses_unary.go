@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 )
 
-// intercept charges unary responses to the budget.
+// intercept charges the responses of unary calls to the memory budget of unread responses.
 func (l *responseLimiter) intercept(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	response, err := handle(ctx, req)
 	if err != nil {

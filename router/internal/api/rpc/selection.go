@@ -13,11 +13,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// A call of the KV service may select a namespace and a database. Each method then translates its keys
-// with the caller's Keyspace before it checks them. Package watch does so for watches.
+// A call of the KV service may select a namespace and a database. Each method then adds their prefix to the call's
+// keys, with the caller's Keyspace, before it checks the keys. For watches, package watch does that.
 
-// registerPlainKV also serves the KV service under the name that clients with a selected namespace or database
-// call.
+// registerPlainKV registers the KV service under a second name. Clients that select a namespace or database call the
+// service by that name.
 func registerPlainKV(services grpc.ServiceRegistrar, s *service) {
 	plain := kvpb.KV_ServiceDesc
 	plain.ServiceName = plainkeys.Service
@@ -47,7 +47,8 @@ func selectKeyspace(caller *guard.Caller, call *tap.Info) {
 // confirmSelection tells a gRPC client the key prefix of the namespace and database that it has selected.
 func confirmSelection(ctx context.Context, keys *plainkeys.Keyspace) {
 	if keys != nil {
-		_ = grpc.SetHeader(ctx, metadata.Pairs(plainkeys.PrefixHeader, keys.Confirmation())) // fails only without a gRPC call
+		// This fails only if the context does not belong to a gRPC call.
+		_ = grpc.SetHeader(ctx, metadata.Pairs(plainkeys.PrefixHeader, keys.Confirmation()))
 	}
 }
 

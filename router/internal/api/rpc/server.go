@@ -31,12 +31,12 @@ import (
 type Server struct {
 	listener net.Listener
 	server   *grpc.Server
-	services grpc.ServiceRegistrar // registers with server, behind the gate
+	services grpc.ServiceRegistrar // registers services so that their calls pass the limits of newGate
 	health   *health.Server
 	kv       *service
 }
 
-// KV is the KV service, and the forms of its calls that need no gRPC stream.
+// KV is the gRPC KV service, together with two methods that let other listeners use it without a gRPC stream.
 type KV interface {
 	kvpb.KVServer
 	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
@@ -67,7 +67,8 @@ func Listen(addr string, c Config) (*Server, error) {
 	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes})
 	loadpb.RegisterLoadServer(f.services, c.Load)
 	healthpb.RegisterHealthServer(f.services, f.health)
-	reflection.Register(describedServices{f.server}) // reflection has only streaming methods
+	// Reflection has only streaming methods, which the stream interceptor limits, so it is registered directly.
+	reflection.Register(describedServices{f.server})
 	if err := s.registerAdmin(f.services); err != nil {
 		return nil, err
 	}
@@ -92,7 +93,7 @@ func Listen(addr string, c Config) (*Server, error) {
 func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Context, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return ctx, nil // without a caller its requests are refused
+		return ctx, nil // the context gets no caller, so the call's requests are refused later
 	}
 	if listen.Surplus(p.Addr) {
 		account := s.config.Memory.GRPCConnections
@@ -127,12 +128,13 @@ func (f *Server) setHealth(s healthpb.HealthCheckResponse_ServingStatus) {
 	f.health.SetServingStatus(kvpb.KV_ServiceDesc.ServiceName, s)
 }
 
-// Serve answers until Drain.
+// Serve answers calls until Drain is called.
 func (f *Server) Serve() error { return f.server.Serve(f.listener) }
 
 // Drain waits for open calls until ctx ends, and aborts the rest.
 func (f *Server) Drain(ctx context.Context) {
-	cut := context.AfterFunc(ctx, f.server.Stop) // ends every call that is left, and with it GracefulStop
+	// When ctx ends, Stop aborts the remaining calls, which makes GracefulStop return.
+	cut := context.AfterFunc(ctx, f.server.Stop)
 	f.server.GracefulStop()
 	cut()
 }
@@ -141,7 +143,7 @@ func (f *Server) Drain(ctx context.Context) {
 func (f *Server) Close() { _ = f.listener.Close() }
 
 // identify adds the caller to the context of a gRPC call. It runs on the goroutine that reads the connection, and
-// must not block. So the credentials are checked later (see newGate).
+// must not block. The credentials are therefore checked later, in trustOf.
 func (s *service) identify(ctx context.Context, p *peer.Peer, call *tap.Info) context.Context {
 	var connection *tls.ConnectionState
 	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {

@@ -90,8 +90,8 @@ func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest)
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a standby's write needs an epoch, and a load, an edit or a batch that is not atomic")
 }
 
-// withoutValues removes the previous values from a response. It is then so small that it need not be charged to
-// the budget for unread responses.
+// withoutValues removes the previous values from a response. The response is then so small that it need not be
+// charged to the budget for unread responses.
 func withoutValues(r *kvpb.BatchWriteResponse) *kvpb.BatchWriteResponse {
 	for _, answer := range r.GetAnswers() {
 		if previous := write.ResultOf(answer).Previous; previous != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// edit runs a standby's ops on one collection as a transaction (B16).
+// edit applies a list of ops to one collection of a standby cluster, as a transaction (B16).
 func (s *service) edit(ctx context.Context, r *kvpb.StandbyEditRequest) (*kvpb.StandbyEditResponse, error) {
 	call, d := requestOfEdit(r)
 	if d == nil {

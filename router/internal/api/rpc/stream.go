@@ -17,15 +17,16 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// Stream takes many requests per message and answers them in any order, as many
-// per message as are ready.
+// Stream serves a stream whose messages each carry many requests. It answers them in any order, and puts all
+// responses that are ready into one message.
 func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	waiting := &budget.Budget{Max: int64(s.config.MaxInflightPerStream)}
 	caller := guard.From(stream.Context())
 	serving := callstream.Serving{
 		Name: "this router", MaxInflight: s.config.MaxInflightPerStream, Stopping: s.calls.Stopping,
 		Start: func(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
-			// Every request looks up its caller, which is fastest in the outermost context.
+			// Add the caller to the context last. Every request looks it up, and the last value added is found
+			// fastest.
 			s.startAll(guard.With(withQueue(ctx, waiting), caller), requests, answers)
 		},
 		Budget: s.responses.budget, Cost: calls.ResponseCost, Backlog: s.backlog,

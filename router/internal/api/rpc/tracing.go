@@ -31,8 +31,8 @@ func (s *service) traceUnary(ctx context.Context, req any, info *grpc.UnaryServe
 	return response, err
 }
 
-// traceStream traces scans and range deletions. Watches have no end, and the requests of Stream have
-// spans of their own.
+// traceStream traces scans and range deletions. It skips watches, which never end, and KV.Stream, whose requests each
+// have their own span.
 func (s *service) traceStream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	if info.IsClientStream || plainkeys.KVMethod(info.FullMethod) == kvpb.KV_Watch_FullMethodName {
 		return handle(srv, stream)
@@ -51,7 +51,8 @@ type tracedStream struct {
 
 func (s tracedStream) Context() context.Context { return s.ctx }
 
-// startCallSpan returns nil unless the call belongs to the KV service and is sampled.
+// startCallSpan starts the tracing span of a gRPC call. It returns nil unless the call belongs to the KV service and
+// is sampled.
 func (s *service) startCallSpan(ctx context.Context, fullMethod string) *tracing.Span {
 	method, isKV := strings.CutPrefix(plainkeys.KVMethod(fullMethod), "/"+kvpb.KV_ServiceDesc.ServiceName+"/")
 	parents := metadata.ValueFromIncomingContext(ctx, tracing.Header)
@@ -73,7 +74,8 @@ func endCallSpan(span *tracing.Span, err error) {
 	span.End(status.Code(err).String())
 }
 
-// startRequestSpan returns nil unless a request of Stream is sampled and valid, and its caller is known.
+// startRequestSpan starts the tracing span of one request on KV.Stream. It returns nil unless the request is sampled
+// and valid, and its caller is authenticated.
 func (s *service) startRequestSpan(ctx context.Context, req *kvpb.Request) *tracing.Span {
 	if s.config.Tracer == nil || req.Traceparent == "" || request.Check(req) != nil || guard.From(ctx).Err() != nil {
 		return nil

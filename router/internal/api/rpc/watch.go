@@ -37,7 +37,7 @@ func (s *service) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, cha
 	}
 }
 
-// Watches runs the watches that the client starts, until it ends the call.
+// Watches runs the watches that the client starts on one stream, until the client ends that stream.
 func (s *service) Watches(stream grpc.BidiStreamingServer[kvpb.WatchesRequest, kvpb.WatchesResponse]) error {
 	return s.config.Watches.Serve(stream.Context(), watch.Stream{
 		Receive: stream.Recv, Budget: s.responses.budget, StateTimeout: s.config.ScanSendTimeout,
@@ -47,7 +47,7 @@ func (s *service) Watches(stream grpc.BidiStreamingServer[kvpb.WatchesRequest, k
 	})
 }
 
-// encoded is a message that the codec only has to copy.
+// encoded is a message that is already marshalled, so that the gRPC codec only has to copy it.
 type encoded []byte
 
 func (e encoded) SizeVT() int { return len(e) }
