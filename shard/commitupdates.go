@@ -32,8 +32,8 @@ type heldAppend struct {
 // applied the change.
 func (r *Replica) commitIsUrgent() bool { return r.splitting.proposed || r.changing() }
 
-// hold delays m if it is an append without entries, and reports whether it did. It also drops a held append that m
-// supersedes.
+// hold delays the message if it is an append without entries, and reports whether the message was delayed. It also
+// drops an earlier delayed append that the message supersedes.
 func (n *commitUpdates) hold(m Message) bool {
 	if m.Type != raftpb.MsgApp && m.Type != raftpb.MsgHeartbeat {
 		return false
@@ -66,7 +66,7 @@ func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
 	}
 }
 
-// release appends the deferred messages to sends once they are due.
+// release appends the delayed messages to the given slice if they are due, and returns the slice.
 func (n *commitUpdates) release(sends []Message) []Message {
 	if !n.due {
 		return sends

@@ -24,16 +24,16 @@ type Config struct {
 	// RunBytes bounds the total size of the entries that are applied together. A single entry may exceed it. Default
 	// 128 KiB.
 	RunBytes int
-	// Clock is the wall clock in ms since 1970; a leader reads it when elected. Elapsed is a
-	// monotonic clock in ms that advances the time from there. Default: Clock.
+	// Clock returns the wall clock in ms since 1970. A leader reads it when elected, and from then on advances the
+	// shard's time by the monotonic clock Elapsed, also in ms. Elapsed defaults to Clock.
 	Clock, Elapsed func() uint64
 	// Latest is the highest shard time that the clocks of other stores allow. Default: no bound.
 	Latest func() uint64
 	// Newest is the highest feature level that the replica supports. Default: that
 	// of this build. Tests set a lower one to act as an earlier release (L1).
 	Newest level.Level
-	// Quickest remembers which followers respond first. All replicas of a worker share it. Without it, each read
-	// round goes to all followers.
+	// Quickest remembers which followers respond first. All replicas of a worker share one QuickestStores. If the
+	// field is nil, each read round goes to all followers.
 	Quickest *QuickestStores
 	// StoreConditions returns what is known to be wrong with another store. It may be nil.
 	StoreConditions func(ident.StoreID) fitness.Conditions

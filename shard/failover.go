@@ -20,13 +20,14 @@ import (
 // All followers see a crash at the same moment. To avoid a split vote they agree on an order:
 // the longest log first, then by rank.
 
-// suspicion records that the replica suspects its leader of having crashed. Otherwise it is the zero value. The
+// suspicion records that the replica suspects its leader of having crashed. The zero value means no suspicion. The
 // suspicion ends with a message from the leader, with a new term, or after an election timeout without a result.
 // Raft's own election timer keeps running meanwhile.
 type suspicion struct {
 	leader ident.PeerID
 	term   uint64
-	// Ticks until the replica campaigns, and until it gives up. Both count only while it may vote.
+	// waitTicks is the time until the replica campaigns, and leftTicks is the time until the suspicion ends. Both
+	// count down only while the replica is allowed to vote.
 	waitTicks, leftTicks int
 }
 
@@ -73,8 +74,9 @@ func (r *Replica) maySucceed() bool {
 	return r.conf.Votes(r.id) && !r.fitness.declines() && !r.departure.begun
 }
 
-// preempts reports whether the replica ignores a pre-vote request because it is the better candidate and campaigns
-// itself. Otherwise two simultaneous candidates would grant each other's pre-votes, and could split the vote.
+// preempts reports whether the replica ignores a pre-vote request. It does so if it is a better candidate than the
+// sender, and campaigns itself. Without this rule, two simultaneous candidates would grant each other's pre-votes,
+// and could split the vote.
 func (r *Replica) preempts(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgPreVote || !r.suspects() || m.Term != r.suspicion.term+1 || !r.maySucceed() {
 		return false
@@ -96,7 +98,7 @@ func (r *Replica) preCandidate() bool {
 
 // precedes reports whether the replica is a better candidate than the sender of a pre-vote.
 func (r *Replica) precedes(m *raftpb.Message) bool {
-	index, _ := r.log.LastIndex() // a log always knows its end
+	index, _ := r.log.LastIndex() // LastIndex cannot fail
 	term, _ := r.log.Term(index)
 	return cmp.Or(
 		cmp.Compare(term, m.LogTerm),

@@ -8,8 +8,8 @@ func (r *Replica) firstEntryPending() bool {
 	return r.leaderTerm != 0 && r.firstEntryTerm != r.leaderTerm
 }
 
-// proposeFirstEntry puts the leader's ID into the log, with the first writes of its term or in
-// an empty entry. If raft drops it, later writes carry the ID.
+// proposeFirstEntry puts the leader's replica ID into the log. The ID goes with the first writes of the term, or into
+// an empty entry if no writes are queued. If Raft drops that proposal, later writes carry the ID.
 func (r *Replica) proposeFirstEntry() {
 	if !r.firstEntryPending() {
 		return

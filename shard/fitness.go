@@ -24,14 +24,14 @@ type Fitness struct {
 	leaderlessTicks int
 	// followers has the conditions that followers have reported to this leader, if any.
 	followers map[ident.PeerID]fitness.Conditions
-	// waitTicks is for how many more ticks the leader's last hintWait applies.
+	// waitTicks is the number of ticks for which the last hintWait from the leader remains in force.
 	waitTicks int
 }
 
 // The hints are part of the protocol between stores.
 const (
-	hintDeclines = 1 << iota // the follower would ignore a transfer
-	hintFrozen               // it applies nothing
+	hintDeclines = 1 << iota // the follower would ignore a leader transfer
+	hintFrozen               // the follower is frozen, and applies no entries
 	hintWait                 // the leader is catching up another member, so the follower should not freeze (R73)
 	hintLease                // the leader may have a lease (R81)
 )

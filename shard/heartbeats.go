@@ -9,12 +9,12 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// heartbeats omits the periodic heartbeat to a follower that has acknowledged an entry of the
-// last tick (R42). That append has reset the follower's timer, and its response has shown that
-// nothing is lost, so a follower goes at most one tick longer without a message.
+// heartbeats omits the periodic heartbeat to a follower that has acknowledged an entry which was appended since the
+// last tick (R42). That append has reset the follower's election timer, and the response has shown that nothing is
+// lost. A follower thus goes at most one tick longer without a message.
 //
-// It is not enough that an append was sent, which may be lost, or that a response has arrived, which may have
-// waited long for a disk. The heartbeats of a read round are never omitted.
+// It is not enough that an append was sent, because the append may be lost. Nor is it enough that any response has
+// arrived, because the response may have waited long for a disk. The heartbeats of a read round are never omitted.
 type heartbeats struct {
 	current []uint64 // the followers that need no heartbeat at this tick
 	ticks   int
@@ -32,7 +32,8 @@ func (r *Replica) reviewFollowers() {
 	h := &r.heartbeats
 	h.current = h.current[:0]
 	if !r.Leads() {
-		r.commitUpdates.due = len(r.commitUpdates.held) > 0 // a removed leader sends no more heartbeats
+		// Send the delayed appends now. A removed leader sends no more heartbeats that could supersede them.
+		r.commitUpdates.due = len(r.commitUpdates.held) > 0
 		return
 	}
 	h.ticks++

@@ -23,7 +23,7 @@ func (r *Replica) follow(leader ident.PeerID) {
 	r.lead(r.node.BasicStatus().Term)
 }
 
-// lead starts or continues leading in term.
+// lead starts or continues leading in the given term.
 func (r *Replica) lead(term uint64) {
 	if term != r.leaderTerm {
 		r.writes.clock.begin()
@@ -74,9 +74,9 @@ func (r *Replica) notLeader() *kvpb.ErrorDetail {
 	}
 }
 
-// hint tells a router which replica leads. It asks Raft, because r.leader dates from the last Ready: an old leader
-// paired with a newer term would mislead routers until that term ends. During a transfer the hint names the
-// transferee, with term 0 because the transferee may lose the election.
+// hint tells a router which replica leads. It uses Raft's current status, because r.leader dates from the last Ready.
+// An old leader paired with the current term would mislead routers until that term ends. During a transfer the hint
+// names the transferee, with term 0 because the transferee may lose the election.
 func (r *Replica) hint(now *raft.BasicStatus) *kvpb.LeaderHint {
 	leader, term := ident.PeerID(now.Lead), now.Term
 	if leader == 0 || leader == r.id {

@@ -17,7 +17,7 @@ import (
 // etcd-raft's own lease is unsafe: its leader checks the quorum once per election timeout, so
 // it can outlast its quorum by up to two (P-12).
 
-// Instant is a reading of one store's clock, in ns. It means nothing to others.
+// Instant is a reading of one store's clock, in ns. Readings of different stores cannot be compared.
 type Instant int64
 
 // LeaseConfig says how a leader's time is measured.
@@ -27,7 +27,7 @@ type LeaseConfig struct {
 	// Tick is the least time between two ticks of any replica of the group, by
 	// its own store's clock.
 	Tick time.Duration
-	// Switch turns leases on and off while the replica runs. Without one, they are on.
+	// Switch turns leases on and off while the replica runs. If the field is nil, leases are on.
 	Switch *LeaseSwitch
 }
 
@@ -52,16 +52,18 @@ func (s *LeaseSwitch) Get() (honoured, used bool) { return s.honoured.Load(), s.
 
 // Lease is a leader's right to serve reads locally. Each term has its own.
 type Lease struct {
-	// Written by the worker, loaded by readers.
+	// until is the Instant at which the lease expires. The worker writes it, and readers load it.
 	until atomic.Int64
 	mode  *LeaseSwitch
 }
 
-// InUse reports whether the lease can hold at all, which saves reading the clock. The lease may be nil.
+// InUse reports whether the lease exists and leases are switched on. If not, the caller can skip reading the clock.
+// The receiver may be nil.
 func (l *Lease) InUse() bool { return l != nil && (l.mode == nil || l.mode.used.Load()) }
 
-// Holds reports whether no other leader can have been elected before now. Read the value
-// first, then the clock, then call Holds: the process may pause in between.
+// Holds reports whether the lease is valid at the given instant, so that no other leader can have been elected before
+// then. A reader must first read the key's value, then read the clock, and then call Holds. The order matters because
+// the process may pause between the steps.
 func (l *Lease) Holds(now Instant) bool { return l.InUse() && now < Instant(l.until.Load()) }
 
 // leasing is a replica's lease state.
@@ -73,8 +75,8 @@ type leasing struct {
 	current *Lease
 	// renew asks for a read round that extends the lease, even if no read is waiting.
 	renew bool
-	// announceTicks is for how many more ticks the leader announces its lease to followers. Each read round that can
-	// extend the lease resets it to lengthTicks, which is longer than a lease.
+	// announceTicks is the number of ticks for which the leader still announces its lease to followers. Each read
+	// round that can extend the lease resets the count to the field lengthTicks, which is longer than a lease.
 	announceTicks, lengthTicks int
 }
 
@@ -82,10 +84,11 @@ func newLeasing(c LeaseConfig, electionTicks int) leasing {
 	return leasing{now: c.Now, length: c.length(electionTicks), mode: c.Switch, lengthTicks: electionTicks + 1}
 }
 
-// honoured reports whether the replica must assume a lease that its leader has not announced.
+// honoured reports whether the replica must assume that its leader has a lease, even if the leader has announced
+// none.
 func (l *leasing) honoured() bool { return l.now != nil && (l.mode == nil || l.mode.honoured.Load()) }
 
-// begin creates the lease of a new term. The first confirmed round makes it valid.
+// begin creates the lease of a new term. The lease becomes valid with the first confirmed read round.
 func (l *leasing) begin() {
 	l.end()
 	if l.now != nil {
@@ -115,17 +118,17 @@ func (l *leasing) sending() Instant {
 
 func (l *leasing) tick() { l.announceTicks = max(l.announceTicks-1, 0) }
 
-// announce flags a message to tell the follower that a lease may depend on it. The follower then honours the lease
+// announce flags a message to tell the follower that the leader may have a lease. The follower then honours the lease
 // even if leases are switched off on its store, as can happen after a restore of etcd (R81). Appends carry the flag
-// too, because a voter that is added during a lease may see no read round.
+// as well as heartbeats, because a voter that is added during a lease may see no read round.
 func (l *leasing) announce(m *raftpb.Message) {
 	if l.announceTicks > 0 && isFromLeader(m) {
 		m.Vote |= hintLease
 	}
 }
 
-// extend renews the lease. A quorum must have confirmed a round of this term, and its commit
-// index, which covers an entry of this term, must be applied.
+// extend renews the lease from the time at which a read round was sent. A quorum must have confirmed that round in
+// this term. The round's commit index, which covers an entry of this term, must be applied.
 func (l *leasing) extend(sent Instant) {
 	if l.current != nil && sent != 0 {
 		l.current.until.Store(max(l.current.until.Load(), int64(sent+l.length)))

@@ -1,8 +1,8 @@
 package shard
 
-// KeepLease is called for reads that are served without passing through the replica. Like a Read, it keeps the
-// group awake, and has the lease renewed once half of it has passed. It returns the lease, which may not hold
-// yet, and its term. The lease is nil if the replica can have none.
+// KeepLease is called for reads that are served without passing through the replica. Like the method Read, it keeps
+// the group awake, and requests a renewal once half of the lease has passed. It returns the lease and the leader's
+// term. The lease may not be valid yet, and is nil if the replica cannot have a lease.
 func (r *Replica) KeepLease() (lease *Lease, term uint64) {
 	l := &r.lease
 	if !l.current.InUse() {

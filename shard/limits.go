@@ -8,9 +8,11 @@ const (
 
 // For catchup_pace.go. The times are for the store's tick of 50 ms.
 const (
-	// paceWindowTicks (10 s) covers several reads of the spill, even if hundreds of shards share its rate.
+	// paceWindowTicks (10 s) is the window over which a follower's catch-up is measured. It covers several reads of
+	// the spill, even if hundreds of shards share the spill's read rate.
 	paceWindowTicks = 200
-	// paceAfterWindows lets a burst of writes, or the cold start of a follower, pass without slowing writers.
+	// paceAfterWindows is the number of consecutive windows in which a lagging follower must fail to gain on the log
+	// before writers are slowed. The delay lets a burst of writes, or the cold start of a follower, pass.
 	paceAfterWindows = 3
 	// minPaceBytesPerTick (320 KiB/s) is the lowest rate to which writes are slowed, so that a shard with a slow
 	// follower stays usable.
@@ -69,7 +71,7 @@ const (
 	// refuse writes during the first timeout of the pause, because Raft's own timer for the transfer started late:
 	// only after the pending writes had finished.
 	transferPauseTimeouts = 4
-	// maxLag is how many entries a transfer target may lack. Writes are refused until it catches
-	// up, so this stays below maxInflight. Safety does not depend on the value.
+	// maxLag is how many entries the target of a leader transfer may lack. It is kept below maxInflight, because
+	// writes are refused until the target has caught up. Safety does not depend on the value.
 	maxLag = 128
 )

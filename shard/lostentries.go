@@ -9,10 +9,10 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// CheckAcknowledged returns an error if m proves that the log has lost entries which the replica
-// has acknowledged (R39d). A heartbeat commits only what its recipient has acknowledged in the
-// heartbeat's term. Such a message must not be passed to Step: Raft would panic (P-2), or commit
-// entries that the leader has overwritten.
+// CheckAcknowledged returns an error if m proves that the log has lost entries which the replica has acknowledged
+// (R39d). A heartbeat can prove that, because it commits only what its recipient has acknowledged in the heartbeat's
+// term. After an error, m must not be passed to Step: Raft would panic (P-2), or commit entries that the leader has
+// overwritten.
 func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error {
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
 		return nil
@@ -51,7 +51,8 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 		e := &m.Entries[min(hard.Commit-m.Index, uint64(len(m.Entries)))-1]
 		theirs = raftlog.Position{Index: e.Index, Term: e.Term}
 	}
-	// Terms never fall along a log.
+	// Terms never fall along a log. So the logs conflict if the leader has a higher term at or before this replica's
+	// commit index than this replica has at that index.
 	own, err := r.log.Term(hard.Commit)
 	if err != nil || theirs.Index > hard.Commit || theirs.Term <= own || m.Term < hard.Term || !r.heeds(generation, m) {
 		return false, nil

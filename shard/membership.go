@@ -13,9 +13,8 @@ import (
 // the replica then makes etcd-raft do the same, and asserts that both agree
 // (R37).
 
-// reconfigure passes applied changes to etcd-raft. It omits rejected changes, as raft
-// requires, and those applied during a snapshot install, because raft already has the
-// snapshot's configuration.
+// reconfigure passes applied membership changes to etcd-raft. It omits rejected changes, as Raft requires. It also
+// omits changes that were applied during a snapshot install, because Raft already has the snapshot's configuration.
 func (r *Replica) reconfigure(changes []fsm.Reconfiguration) {
 	for i := range changes {
 		c := &changes[i]
@@ -35,11 +34,11 @@ func (r *Replica) Joined() bool { return r.conf.Has(r.id) }
 // Configuration returns the membership that the replica has applied.
 func (r *Replica) Configuration() fsm.Configuration { return r.conf }
 
-// Join proposes to replace a store's former replica ID with the new ID newcomer. The store never uses the former ID
+// Join proposes to replace a store's former replica ID with the given new ID. The store never uses the former ID
 // again. On a follower Join does nothing: the joining store asks all members and retries.
 //
-// One joint change adds the new ID and removes the dead ID. The surviving majority commits it before the new replica
-// has any entry. A lagging voter is never worse than a dead voter (R7).
+// One joint change adds the new ID and removes the dead ID. The surviving majority commits that change before the new
+// replica has any entry. This is safe because a lagging voter is never worse than a dead voter (R7).
 func (r *Replica) Join(newcomer ident.PeerID) {
 	if r.leaderTerm == 0 || r.conf.Joint() || r.changeHold > 0 || r.conf.Left(newcomer) {
 		return
@@ -49,9 +48,9 @@ func (r *Replica) Join(newcomer ident.PeerID) {
 	}
 }
 
-// replacement returns the change that adds the replica ID newcomer and removes the member on the same store. The
-// change is empty if that store has no member. It is also empty unless newcomer is higher than that member's ID,
-// because a removed ID must never return (R7a).
+// replacement returns the change that adds the given replica ID and removes the member on the same store. The change
+// is empty if that store has no member. It is also empty unless the given ID is higher than that member's ID, because
+// a removed ID must never return (R7a).
 func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChangeSingle {
 	var changes []raftpb.ConfChangeSingle
 	kind := raftpb.ConfChangeAddLearnerNode
@@ -86,7 +85,7 @@ func (r *Replica) propose(change raftpb.ConfChangeV2) {
 }
 
 // maybeLeaveJoint proposes to leave a joint configuration in which the group is stuck. etcd-raft makes that proposal
-// itself only when it applies an entry, and drops it during a leadership transfer (P-8).
+// itself only when an entry is applied, and drops the proposal during a leadership transfer (P-8).
 func (r *Replica) maybeLeaveJoint() {
 	r.fenceHold = max(0, r.fenceHold-1)
 	if r.changeHold > 0 {

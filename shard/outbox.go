@@ -11,25 +11,25 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Outbox is the work that replicas hand to their store. Order matters: Frames are written
-// before any of Sends is sent and before the next Ready, and Replies go to Persisted once
-// Frames are persisted.
+// Outbox is the work that replicas hand to their store. Order matters. The store must write the log records in
+// Outbox.Frames before it sends any message in Outbox.Sends, and before the next Ready. Once those records are
+// persisted, the store passes Outbox.Replies to Replica.Persisted.
 type Outbox struct {
 	Frames []raftlog.Frame
 	Sends  []Message
-	// Replies acknowledge the contents of Frames.
+	// Replies acknowledge the log records in the field Frames.
 	Replies []Reply
 	// Votes must be synced to disk before VoteRecorded is called. Until then the replica holds
 	// back dependent messages.
 	Votes   []Vote
 	Applies []Apply
-	// Reads are confirmed and covered by the applied state.
+	// Reads are ready to be served: the leadership is confirmed for them, and the applied state is new enough.
 	Reads []*Read
 	// Snapshots are MsgSnap for followers that need compacted entries. The data is sent outside
 	// Raft; SnapshotSent reports the result.
 	Snapshots []Message
-	// Installs are staged snapshots to install after the replica's earlier Applies. Installed
-	// reports completion.
+	// Installs lists received snapshots to install. Each must wait for the entries that its replica has put into the
+	// field Applies before. The store calls Replica.Installed when an install is complete.
 	Installs []Install
 	// Discarded are staged snapshots that Raft ignored.
 	Discarded []*Staged
@@ -47,7 +47,7 @@ type Message struct {
 // log on disk after the sync (R31). Replies must be passed to Persisted in order.
 type Reply struct {
 	Replica  *Replica
-	node     *raft.RawNode // that produced the messages
+	node     *raft.RawNode // the Raft node that produced the messages
 	messages []raftpb.Message
 }
 

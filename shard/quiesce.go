@@ -13,11 +13,11 @@ import (
 // Missed ticks are not replayed, so votes and leases that rely on the election timeout stay
 // safe, and a failover by timeout takes up to one election timeout longer.
 
-// QuiescedState is the state in which a group may quiesce: all logs end at Index and are fully
-// applied.
+// QuiescedState is the state in which a group may quiesce: the logs of all live members end at the same index, and
+// are fully applied.
 type QuiescedState struct {
 	Term, Index uint64
-	// Dead are the stores of members that were unresponsive at that time.
+	// Dead lists the stores of the members that were unresponsive when the group quiesced.
 	Dead []ident.StoreID
 }
 
@@ -28,7 +28,7 @@ func (r *Replica) Wake() { r.idle = 0 }
 func (r *Replica) IdleTicks() int { return r.idle }
 
 // wakeOn resets the idle timer for every message except a follower's response to a heartbeat or an append. A vote
-// request must wake the leader, so that the candidate hears from it. A late response needs no action.
+// request must wake the leader, so that the candidate gets a heartbeat. A late response needs no action.
 func (r *Replica) wakeOn(t raftpb.MessageType) {
 	if t != raftpb.MsgHeartbeatResp && t != raftpb.MsgAppResp {
 		r.Wake()
@@ -42,7 +42,8 @@ func (r *Replica) TryQuiesce(afterTicks int, alive func(ident.StoreID) bool) (st
 	if r.leaderTerm == 0 || r.idle < afterTicks || r.departure.transferring() || r.conf.Joint() || r.changeHold > 0 || r.fenceHold > 0 || r.leased() {
 		return QuiescedState{}, nil, false
 	}
-	if r.departure.pauseTicks > 0 || r.catchUps.WritesMustWait() { // these end only with ticks
+	// Both of these waits end only after further ticks, and a quiesced replica gets no ticks.
+	if r.departure.pauseTicks > 0 || r.catchUps.WritesMustWait() {
 		return QuiescedState{}, nil, false
 	}
 	basic := r.node.BasicStatus()
@@ -80,8 +81,8 @@ func (r *Replica) MayQuiesce(generation uint32, from, to ident.PeerID, state *Qu
 	return true
 }
 
-// LeaderWakeUp returns a message that wakes this follower's leader, if it has one. It is a
-// rejected pre-vote, which a leader of any release otherwise ignores.
+// LeaderWakeUp returns a message that wakes this follower's leader. It reports false if there is no leader to wake.
+// The message is a rejected pre-vote, which has no other effect on a leader of any release.
 func (r *Replica) LeaderWakeUp() (raftpb.Message, bool) {
 	basic := r.node.BasicStatus()
 	m := raftpb.Message{Type: raftpb.MsgPreVoteResp, From: uint64(r.id), To: basic.Lead, Term: basic.Term, Reject: true}

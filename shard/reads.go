@@ -12,16 +12,16 @@ import (
 
 // Read requests a linearizable read. Like an fsm.Proposal, it has one owner at a time.
 type Read struct {
-	// Done is called if the read fails. Otherwise the read appears in Outbox.Reads,
-	// once all writes acknowledged before it was posted are applied.
+	// Done is called if the read fails. Otherwise the read appears in Outbox.Reads, once the replica has applied all
+	// writes that were acknowledged before the read was submitted.
 	Done  func(*Read)
 	Owner any
 
-	// Term is that of the leader when the read appeared in Outbox.Reads (R12b).
+	// Term is the leader's term at the time when the read appeared in Outbox.Reads (R12b).
 	Term uint64
 	View engine.View
 	// Lease, if not nil, must still hold after the value has been read. Otherwise the read is submitted again with
-	// Lapsed set, and a quorum confirms it in a read round.
+	// the field Lapsed set, and then waits for a quorum in a read round.
 	Lease   *Lease
 	Lapsed  bool
 	Failure *kvpb.ErrorDetail
@@ -32,12 +32,11 @@ func (r *Read) fail(f *kvpb.ErrorDetail) {
 	r.Done(r)
 }
 
-// reads are a replica's linearizable reads: queued until a round starts, in flight until a
-// quorum confirms it, then waiting until the confirmed index is applied (Raft thesis, section
-// 6.4).
+// reads holds a replica's linearizable reads (Raft thesis, section 6.4). A read is queued until a read round starts.
+// It is then in flight until a quorum confirms the round. Finally it waits until the confirmed index is applied.
 //
-// One round is in flight at a time. Reads that arrive meanwhile never join it:
-// it may have read the commit index before they began.
+// One round is in flight at a time. Reads that arrive meanwhile never join that round, because the round may have
+// taken its commit index before they began.
 type reads struct {
 	queued   []*Read
 	inFlight round
@@ -47,11 +46,11 @@ type reads struct {
 }
 
 type round struct {
-	number uint64 // 0: none
+	number uint64 // identifies the read round; 0 means no round
 	reads  []*Read
-	sent   Instant // no later than the send; 0 without leases
+	sent   Instant // the time just before the round was sent; 0 without leases
 	index  uint64
-	age    int // ticks
+	age    int // the ticks since the round began
 }
 
 func newReads(first uint64, timeout int) reads { return reads{next: first, timeout: timeout} }
@@ -60,7 +59,8 @@ func (q *reads) wantRound(leading uint64, renew bool) bool {
 	return leading != 0 && q.inFlight.number == 0 && (len(q.queued) > 0 || renew)
 }
 
-// tick gives up a round that raft lost. Its reads join the next one.
+// tick gives up the read round in flight after a timeout, because Raft may have lost it. The round's reads join the
+// next round.
 func (q *reads) tick() {
 	if q.inFlight.number == 0 {
 		return
@@ -111,7 +111,7 @@ func (r *Replica) readContext(number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(context, number)
 }
 
-// isInFlight reports whether a context is that of the round in flight.
+// isInFlight reports whether a ReadIndex context belongs to the read round in flight.
 func (q *reads) isInFlight(context []byte) bool {
 	return len(context) == 16 && binary.LittleEndian.Uint64(context[8:]) == q.inFlight.number
 }

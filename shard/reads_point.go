@@ -6,18 +6,20 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// ReadPoint is what a leader must have confirmed before it serves the reads that arrived earlier (R12a).
+// ReadPoint holds a leader's term and commit index at one moment. Once a majority has confirmed the term, the leader
+// may serve the reads that arrived before that moment (R12a).
 //
-// It stands for a ReadIndex round, but its store confirms it outside Raft, together with the read points
-// of other shards. A later leader needs the votes of a majority, and a replica's term never falls.
-// So if a majority is still in the read point's term, no later leader existed when the read point was taken.
+// A read point replaces a ReadIndex round. The store confirms it outside Raft, together with the read points of other
+// shards. A later leader needs the votes of a majority, and a replica's term never falls. So if a majority is still
+// in the read point's term, no later leader existed when the read point was taken.
 //
 // Confirming a read point changes no replica: no group wakes, no timer is reset, and no lease starts.
 type ReadPoint struct {
 	Term uint64
-	// Index was committed when the read point was taken. The reads wait until it is applied.
+	// Index is the commit index at which the read point was taken. The reads wait until that index is applied.
 	Index uint64
-	// Voters include the leader. A majority of them must be in Term. Do not change the list.
+	// Voters lists the voters, including the leader. A majority of them must still be in the read point's term. Do
+	// not change the list.
 	Voters []uint64
 }
 
@@ -34,7 +36,8 @@ func (r *Replica) ReadPoint() (ReadPoint, bool) {
 	return ReadPoint{Term: basic.Term, Index: basic.Commit, Voters: r.conf.Voters}, true
 }
 
-// Supports reports whether the replica is the voter that a read point names, and is in the read point's term.
+// Supports reports whether the replica can confirm a leader's ReadPoint. It can if it has the given generation,
+// replica ID and term, and Retire has not been called.
 func (r *Replica) Supports(generation uint32, voter ident.PeerID, term uint64) bool {
 	return !r.retired && generation == r.generation && voter == r.id && term == r.Term()
 }

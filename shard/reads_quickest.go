@@ -8,18 +8,19 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// In a group of three voters, one follower confirms a read round (R12c). The first round of a tick goes to both
-// followers. The others go only to the one that has responded first, which halves the messages of reads.
+// In a group of three voters, one follower is enough to confirm a read round (R12c). The first round of a tick goes
+// to both followers. Later rounds of that tick go only to the follower that responded first, which halves the
+// messages for reads.
 //
-// The heartbeat for the second follower is held, and sent at the next tick if the round is still open. Raft
-// tolerates late and lost messages, so none of this affects safety.
+// The heartbeat for the second follower is held, and sent at the next tick if the round is still open. Raft tolerates
+// late and lost messages, so none of this affects safety.
 //
-// It saves 18 % of the cluster's CPU time for the GETs of one client (median of 7 pairs, which ranged from 1 %
-// to 30 %). With 64 clients the gain is within the noise.
+// This saves 18 % of the cluster's CPU time for the GETs of one client (median of 7 pairs, which ranged from 1 % to
+// 30 %). With 64 clients the gain is within the noise.
 
-// QuickestStores remembers, for each pair of stores, which has answered a read round first in this tick. The replicas
-// of a worker share it, because read rounds that go to the same store leave in one message. The zero value is ready
-// for use.
+// QuickestStores remembers, for each pair of stores, which store has answered a read round first in this tick. The
+// replicas of a worker share one QuickestStores. They thus choose the same store, and their read rounds can leave in
+// one message. The zero value is ready for use.
 type QuickestStores struct{ ofPair map[storePair]ident.StoreID }
 
 // storePair has the lower ID first.
@@ -74,10 +75,11 @@ func (s *roundReceivers) begin(followers [2]ident.PeerID, quickest *QuickestStor
 	s.racing = true
 }
 
-// end drops what belongs to the last round.
+// end resets the state of the last read round. It keeps the list of followers, and which of them are silent.
 func (s *roundReceivers) end() { *s = roundReceivers{followers: s.followers, silent: s.silent} }
 
-// holds reports whether a message waits for the next tick.
+// holds reports whether a message is the heartbeat for the follower that this read round skips. If so, it keeps the
+// message until the next tick.
 func (s *roundReceivers) holds(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false
@@ -123,7 +125,7 @@ func (r *Replica) noteResponder(m *raftpb.Message) {
 	}
 }
 
-// askSecondFollower sends the held heartbeat once it is due.
+// askSecondFollower sends the heartbeat to the follower that a read round has skipped, once that heartbeat is due.
 func (r *Replica) askSecondFollower(out *Outbox) {
 	if s := &r.receivers; s.due {
 		held := s.held

@@ -17,23 +17,23 @@ func (r *Replica) HasWork() bool {
 		r.catchUps.hasLoadedEntries()
 }
 
-// Ready adds pending work to out. It adds none during a snapshot install, because all of
-// raft's output then depends on the snapshot.
+// Ready adds pending work to the Outbox. It adds none during a snapshot install, because all of Raft's output then
+// depends on the snapshot.
 //
-// It first passes the queued input to raft, so that one raft.Ready covers it all, and then
-// distributes raft's output. These orders are needed for safety:
+// Ready first passes the queued input to Raft, so that one raft.Ready covers all input, and then distributes Raft's
+// output. Safety needs this order of calls:
 //
-//   - decide and the handling of raft's output are in one call. Raft then has the snapshot's
-//     configuration, and Applied must already know not to pass it an older change.
-//   - releaseReads follows checkTerm. Stepping down drops the read rounds of an earlier term,
-//     which must not extend the lease of a later one.
+//   - r.decide and the handling of Raft's output are in one call of Ready. After r.decide, Raft may have the
+//     snapshot's configuration, and r.Applied must already know not to pass Raft an older change.
+//   - releaseReads follows checkTerm. Stepping down drops the read rounds of an earlier term, which must not extend
+//     the lease of a later term.
 //
-// These only save work or failures:
+// The following order only saves work or avoids failures:
 //
 //   - stepReplies precedes startRound, which waits until an entry of the term is committed.
 //   - proposeFirstEntry precedes proposeEntry, so that queued writes replace the empty entry.
 //   - readUnderLease precedes startRound, which would put all queued reads into a round.
-//   - bind precedes follow, so that a deposed leader still reports the outcomes of committed
+//   - The method bind precedes the method follow, so that a deposed leader still reports the outcomes of committed
 //     writes.
 //   - Commit updates are released after Raft's messages, which may supersede them.
 func (r *Replica) Ready(out *Outbox) {
@@ -131,7 +131,7 @@ func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	for _, m := range reply.messages {
 		switch {
 		case reply.node != r.node && m.To == uint64(r.id):
-			// Drop the message: the RawNode has been restarted without the entries that it acknowledges. If the
+			// Drop the message. It acknowledges entries that the RawNode lost when the node was restarted. If the
 			// entries were received again, those copies are not persisted yet.
 		case r.votes.waiting():
 			r.votes.behind = append(r.votes.behind, m)
@@ -166,7 +166,9 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 		r.lease.end() // the receiver of this message may be elected at once (R16)
 	}
 	if m.Type == raftpb.MsgHeartbeat {
-		message.Message.LogTerm, _ = r.log.Term(m.Commit) // Raft does not use the field; see CheckAcknowledged
+		// Add the term of the committed entry, which the follower tests in CheckAcknowledged. Raft does not use
+		// LogTerm in a heartbeat.
+		message.Message.LogTerm, _ = r.log.Term(m.Commit)
 	}
 	r.lease.announce(&message.Message)
 	if !r.commitIsUrgent() && r.commitUpdates.hold(message) {
@@ -179,7 +181,7 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 	out.Sends = append(out.Sends, message)
 }
 
-// stepReplies steps the replica's messages to itself.
+// stepReplies passes to Raft the messages that the replica has addressed to itself.
 func (r *Replica) stepReplies() {
 	for i := range r.replies {
 		_ = r.node.Step(r.replies[i])

@@ -9,20 +9,18 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// A replica that has applied its own removal applies and serves nothing after it (R23), but
-// it keeps voting and acknowledging. In etcd-raft a configuration takes effect when applied,
-// so replicas that have not learned of the commit still need a majority of the old voters to
-// elect a leader and to commit. The replica is discarded once all voters have applied the
-// change.
+// A replica that has applied its own removal applies no later entry and serves no request (R23), but it keeps voting
+// and acknowledging. In etcd-raft a configuration takes effect when applied, so replicas that have not learned of the
+// commit still need a majority of the old voters to elect a leader and to commit. The replica is discarded once all
+// voters have applied the change.
 //
-// A removed leader may have the longest log and would refuse every vote, so it truncates what
-// it appended after the change. That is safe: a voter leaves through a joint configuration,
-// and entries after its end need a majority of the new voters, which exclude this replica. Any
-// candidate with that end in its log has applied the beginning, so it needs the same majority.
+// A removed leader may have the longest log and would then refuse every vote, so it truncates what it appended after
+// the change. That is safe because a voter leaves through a joint configuration. Entries after the end of the joint
+// configuration need a majority of the new voters, which exclude this replica. Any candidate with that end in its log
+// has applied the beginning of the joint configuration, and so needs the same majority.
 //
-// A replica that campaigned and lost in that term truncates entries that it has acknowledged.
-// That is equally safe, but the leader's match index is too high until the leader applies the
-// change.
+// A removed replica that campaigned and lost in its current term truncates its log too, although it has acknowledged
+// those entries. That is equally safe, but the leader's match index is too high until the leader applies the change.
 
 // handleRemoval stops serving clients after the replica has applied its removal.
 func (r *Replica) handleRemoval(run *Apply) {
@@ -45,8 +43,8 @@ func (r *Replica) handleRemoval(run *Apply) {
 	invariant.NoError(r.startRaft(), "restart raft after removal")
 }
 
-// clampCommit caps a heartbeat's commit index at the end of a removed replica's truncated log.
-// Raft panics on a higher one.
+// clampCommit caps a heartbeat's commit index at the end of a removed replica's truncated log. Raft would panic on a
+// commit index beyond the end of the log.
 func (r *Replica) clampCommit(m *raftpb.Message) {
 	if !r.removed || m.Type != raftpb.MsgHeartbeat {
 		return

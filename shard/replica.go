@@ -61,8 +61,9 @@ type Replica struct {
 	changeHold, changeHoldTicks, fenceHold int
 	// confInLog is the index of the newest configuration change appended.
 	confInLog uint64
-	// removed says that the replica has left its group. logTruncated says that the removal has truncated the log,
-	// which the next Ready must persist. retired says that the replica ignores all input (see Retire).
+	// removed says that the replica has left its group. The field logTruncated says that the removal has truncated
+	// the log, and that the next Ready must persist the truncation. The field retired says that the replica ignores
+	// all input (see Retire).
 	removed, logTruncated, retired bool
 	config                         Config
 
@@ -93,10 +94,10 @@ type Replica struct {
 	// applicable is the index of the last entry that is committed and persisted, and so was passed on to be
 	// applied.
 	applicable uint64
-	// applied trails the commit index. Invariant: the machine has committed it to the engine, so
-	// every view includes it.
+	// applied is the applied index, which trails the commit index. Invariant: the machine has committed the effects
+	// up to this index to the engine, so every view includes them.
 	applied uint64
-	// durable trails applied: the index that survives a power failure.
+	// durable is the highest applied index that would survive a power failure. It trails the field applied.
 	durable uint64
 }
 
@@ -205,7 +206,8 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	if generation != r.generation || m.To != uint64(r.id) || !fromPeer(m.Type) {
 		return false
 	}
-	defer r.catchUps.noteResponse(&m) // also for the response of an empty follower, which Raft must not see
+	// This is deferred so that it also runs for the response of an empty follower, which is not passed to Raft.
+	defer r.catchUps.noteResponse(&m)
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
 		m.Type == raftpb.MsgTimeoutNow && r.fitness.declines() || r.preempts(&m) {
 		return true
@@ -236,9 +238,9 @@ func fromPeer(t raftpb.MessageType) bool {
 	return !raft.IsLocalMsg(t)
 }
 
-// isTermOnlyResponse recognizes a follower's response to a leader of an earlier term, which
-// only carries the new term. If this replica leads again by then, raft would treat it as a
-// match at index 0, below the log, and be stuck there for the term.
+// isTermOnlyResponse recognizes a follower's response to a message from an earlier term. Such a response carries only
+// the new term. If this replica leads again by then, Raft would take the response for a match at index 0, which is
+// below the start of the log. The follower's progress would then be stuck for the rest of the term.
 func (r *Replica) isTermOnlyResponse(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp && m.Index == 0 && !m.Reject &&
 		r.log.Base().Index > 0 && m.Term == r.node.BasicStatus().Term
@@ -255,7 +257,7 @@ func (r *Replica) Propose(p *fsm.Proposal) {
 	r.writes.queued = append(r.writes.queued, p)
 }
 
-// Read queues a read. All reads queued when a round starts share it.
+// Read queues a linearizable read. All reads that are queued when a read round starts share that round.
 func (r *Replica) Read(q *Read) {
 	if r.leaderTerm == 0 {
 		q.fail(r.notLeader())
@@ -282,8 +284,8 @@ func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 		r.handleRemoval(run)
 		return
 	}
-	// Notify raft now: the log may be compacted before the next Ready, and a candidate scans all
-	// entries that raft considers unapplied.
+	// Notify Raft now, not in the next Ready. A candidate scans all entries that Raft considers unapplied, and the
+	// log may be compacted past those entries before the next Ready.
 	for _, m := range run.reply {
 		m.Entries = run.Entries // the run may be only part of what raft handed out
 		_ = r.node.Step(m)

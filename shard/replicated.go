@@ -2,15 +2,14 @@ package shard
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// replicated tracks the index that the logs of all members have reached, so that a healthy
-// group need not retain old entries. The leader sends it in fields that Raft does not use: the
-// Index of heartbeats and the RejectHint of appends. It is a hint: too high a value costs a
-// snapshot, and zero frees nothing.
+// replicated tracks the index that the logs of all members have reached, so that a healthy group need not retain old
+// entries. The leader sends this index in fields that Raft does not use: Index in heartbeats and RejectHint in
+// appends. The value is only a hint. Too high a value costs a snapshot, and zero frees no entries.
 type replicated struct {
 	index uint64
-	// earlier holds the last distinct values that index had when this replica synced its state, oldest first. They
-	// matter because a member that loses its log resumes from its own last sync, and needs the entries since then
-	// again. While a member is down, the values do not advance.
+	// earlier holds the last distinct values that the field index had when this replica synced its state, oldest
+	// first. They matter because a member that loses its log resumes from its own last sync, and needs the entries
+	// since then again. While a member is down, the values do not advance.
 	earlier [4]uint64
 }
 
@@ -30,7 +29,7 @@ func (p *replicated) receive(m *raftpb.Message) {
 	switch {
 	case m.Type == raftpb.MsgHeartbeat:
 		p.index = m.Index
-	case m.Type == raftpb.MsgApp && m.RejectHint != 0: // leaders of earlier releases send none
+	case m.Type == raftpb.MsgApp && m.RejectHint != 0: // leaders of earlier releases leave RejectHint zero
 		p.index = m.RejectHint
 	}
 }

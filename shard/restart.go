@@ -12,8 +12,8 @@ func (r *Replica) CanRestart() bool {
 }
 
 // Restart returns a new Replica with r's ID, log and vote, as a restart of the process would (R30). The state must be
-// durable at the given position, which must not be below r's applied position. The caller calls r.Retire, and
-// persists the new replica's Image before any of its messages is sent.
+// durable at the given position, which must not be below r's applied position. The caller must call r.Retire. It must
+// also persist the frame from the new replica's method Image before it sends any message of that replica.
 func (r *Replica) Restart(applied raftlog.Position, conf fsm.Configuration) (*Replica, error) {
 	image := r.log.Image()
 	log, err := raftlog.Restore(raftlog.Persisted{

@@ -1,9 +1,9 @@
 package shard
 
-// Durable reports that the applied state up to index survives a power failure.
+// Durable tells the replica that its applied state up to the given index now survives a power failure.
 func (r *Replica) Durable(index uint64) { r.durable = max(r.durable, index) }
 
-// Compact drops the oldest entries until the log fits the byte limit given in keep. It retains entries that are not
+// Compact drops the oldest entries until the log fits into the given number of bytes. It retains entries that are not
 // durably applied (R28) or that a snapshot in transit has reserved (R26).
 func (r *Replica) Compact(keep int) { r.spill.compactTo(keep, r.expendable()) }
 
@@ -11,7 +11,7 @@ func (r *Replica) Compact(keep int) { r.spill.compactTo(keep, r.expendable()) }
 func (r *Replica) CompactUnreserved(keep int) { r.spill.compactTo(keep, r.durable) }
 
 // Shed is like Compact, but drops no entry after the given index. It reports true if the log is still over the byte
-// limit, and syncing the state would let it drop more entries.
+// limit, and more entries could be dropped after a sync of the applied state.
 func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
 	r.spill.compactTo(keep, min(index, r.expendable()))
 	return r.log.Bytes() > keep && r.expendable() == r.durable && r.durable < min(index, r.applied)

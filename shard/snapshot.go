@@ -50,7 +50,7 @@ type outgoingSnapshots []outgoingSnapshot
 type outgoingSnapshot struct {
 	to    ident.PeerID
 	index uint64 // the snapshot's index at the time when Raft requested it
-	grace int    // ticks for which the log stays reserved, or inProgress
+	grace int    // the ticks for which the log stays reserved, or the constant inProgress
 }
 
 const inProgress = -1
@@ -73,8 +73,9 @@ func (t *outgoingSnapshots) inProgressTo(to ident.PeerID) bool {
 	return slices.ContainsFunc(*t, func(s outgoingSnapshot) bool { return s.to == to && s.grace == inProgress })
 }
 
-// end releases the log entries that were reserved for a follower's snapshot. After a success it waits for a grace
-// period. After a failure it releases them at once, because the next snapshot will be taken at a later index.
+// end releases the log entries that were reserved for a follower's snapshot. If the snapshot has arrived, the entries
+// stay for a grace period. After a failure they are released at once, because the next snapshot will be taken at a
+// later index.
 func (t *outgoingSnapshots) end(to ident.PeerID, arrived bool) {
 	for i := range *t {
 		if (*t)[i].to == to {
@@ -131,16 +132,17 @@ func (r *Replica) SnapshotSent(to ident.PeerID, arrived bool) {
 
 // incomingSnapshot is the snapshot that this replica is receiving.
 type incomingSnapshot struct {
-	staged *Staged // waits for raft's decision
-	// held is the append that Raft has issued for the accepted snapshot. It waits until the install is done.
+	staged *Staged // a received snapshot that Raft has yet to accept or ignore
+	// held is the log append that Raft has issued for the accepted snapshot. The append is delayed until the snapshot
+	// is installed.
 	held       *raftpb.Message
 	installing *Staged
 }
 
 func (c *incomingSnapshot) switching() bool { return c.held != nil }
 
-// Offer returns the MsgSnap that initializes a replica which has not run yet. Raft is not
-// involved, but the log is reserved so that the newcomer can catch up.
+// Offer returns the MsgSnap that initializes a replica which has not run yet. Raft is not involved. Offer also
+// reserves the log entries after the snapshot, so that the new replica can catch up.
 func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
 	r.sending.begin(to, r.applied)
 	return raftpb.Message{
@@ -149,9 +151,11 @@ func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
 	}
 }
 
-// Restore offers raft a staged snapshot. The next Ready returns it in Installs or Discarded.
-// Restore reports false if the snapshot is for another replica, is not ahead of this one, or
-// has a higher term than its message, which means that the sender no longer led.
+// Restore offers Raft a fully received snapshot. The next Ready returns the snapshot in Outbox.Installs or
+// Outbox.Discarded.
+//
+// Restore reports false if the snapshot is for another replica, or is not ahead of this replica. It also reports
+// false if the snapshot has a higher term than its message, which means that the sender no longer led.
 func (r *Replica) Restore(s *Staged) bool {
 	m := &s.Message
 	switch {
@@ -175,13 +179,12 @@ func (r *Replica) decide() {
 // Switching reports whether a snapshot is being installed.
 func (r *Replica) Switching() bool { return r.receiving.switching() }
 
-// ReservesLog reports whether an outgoing snapshot keeps the entries that follow it in memory,
-// because they cannot be spilled.
+// ReservesLog reports whether the log entries after an outgoing snapshot must stay in memory, because they cannot be
+// spilled.
 func (r *Replica) ReservesLog() bool { return len(r.sending) > 0 && !r.spill.accepts() }
 
-// Reached makes raft respond to a snapshot that this replica has already caught up with.
-// Nothing is installed, but a leader that missed an earlier response would otherwise offer it
-// forever.
+// Reached makes Raft respond to a snapshot whose index this replica has already applied. Nothing is installed.
+// Without the response, a leader that missed an earlier response would offer the snapshot forever.
 func (r *Replica) Reached(generation uint32, m raftpb.Message) {
 	if generation != r.generation || m.To != uint64(r.id) || m.Type != raftpb.MsgSnap || m.Snapshot == nil ||
 		m.Snapshot.Metadata.Index > r.applied || r.receiving.switching() {
@@ -190,7 +193,8 @@ func (r *Replica) Reached(generation uint32, m raftpb.Message) {
 	_ = r.node.Step(m)
 }
 
-// discard returns a snapshot that raft ignored, because it is stale or the log has caught up.
+// discard moves a snapshot that Raft has ignored to out.Discarded. Raft ignores a snapshot if the snapshot is stale
+// or the log has caught up.
 func (r *Replica) discard(out *Outbox) {
 	if s := r.receiving.staged; s != nil {
 		r.receiving.staged = nil
@@ -198,7 +202,7 @@ func (r *Replica) discard(out *Outbox) {
 	}
 }
 
-// install requests the install, and holds back raft's append until it is done.
+// install asks the store to install the received snapshot. It delays Raft's log append m until the install is done.
 func (r *Replica) install(m *raftpb.Message, out *Outbox) {
 	s := r.receiving.staged
 	invariant.True(s != nil && s.Message.Snapshot.Metadata.Index == m.Snapshot.Metadata.Index,

@@ -5,12 +5,12 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Spill is a replica's cache of committed entries that have left memory (R43). Its methods only
-// queue work for the store. It may lose entries at any time, which costs a snapshot.
+// Spill is a replica's cache of committed entries that have left memory (R43). Its methods only queue work for the
+// store. A Spill may lose entries at any time. A follower that needs them then gets a snapshot.
 type Spill interface {
 	// Append adds the entries that have just left memory.
 	Append(raftlog.Slice)
-	// Trim says that no member needs the entries up to index.
+	// Trim says that no member needs the entries up to the given index.
 	Trim(index uint64)
 	// Read asks for some entries that follow an index. The store answers each call, in a later
 	// turn, with CatchUps.SendSpilled.
@@ -21,11 +21,11 @@ type Spill interface {
 // time a lagging member comes back.
 type Spilling struct {
 	replica *Replica
-	files   Spill // nil if the store has none
+	files   Spill // nil if the store does not spill entries
 	// holding says that entries were appended since the spill was last emptied.
 	holding bool
-	// abandoned says that the lagging member needs a snapshot anyway, so that further entries are of
-	// no use. That ends when a snapshot begins, or when the replicated index passes abandonedAt.
+	// abandoned says that the lagging member needs a snapshot anyway, so spilling further entries is useless. The
+	// flag is cleared when a snapshot begins, or when all members have passed the index in the field abandonedAt.
 	abandoned   bool
 	abandonedAt uint64
 }
@@ -38,7 +38,8 @@ func (s *Spilling) accepts() bool { return s.files != nil && !s.abandoned }
 // Use gives the replica a Spill, in which it keeps the entries that a lagging member needs.
 func (s *Spilling) Use(files Spill) { s.files = files }
 
-// compactTo is the only way in which entries leave memory, apart from a snapshot.
+// compactTo calls raftlog.Log.CompactTo, and spills the dropped entries if a member still needs them. Apart from a
+// snapshot install, this is the only way in which entries leave memory.
 func (s *Spilling) compactTo(keep int, floor uint64) {
 	r := s.replica
 	before := r.log.All()
@@ -50,11 +51,11 @@ func (s *Spilling) compactTo(keep int, floor uint64) {
 	}
 }
 
-// memberNeeds reports whether a member may still ask for the entry at index.
+// memberNeeds reports whether a member may still ask for the entry at the given index.
 //
-// That can include an entry which all members have acknowledged lately, because a member that has lost power resumes
-// from its last sync. A healthy group must not spill such an entry. It therefore counts as needed only if the slowest
-// member lacks most of the log after it.
+// A member may ask even for an entry that all members have acknowledged lately, because after a power failure it
+// resumes from its last sync. But a healthy group must not spill. Such an entry therefore counts as needed only if
+// the slowest member lacks most of the log after that entry.
 func (s *Spilling) memberNeeds(index uint64) bool {
 	r := s.replica
 	matched := min(r.replicated.index, r.sending.reserved(), r.log.Last().Index)

@@ -51,7 +51,7 @@ func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) e
 	return nil
 }
 
-// Ended reports whether the replica has applied the end of its shard (S12).
+// Ended reports whether the replica has applied the entry with which a split ends its shard (S12).
 func (r *Replica) Ended() bool { return r.conf.End != nil }
 
 // ElectEarly makes the child of a split elect its first leader without waiting for a timeout (S15). Its voters start

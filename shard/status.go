@@ -14,7 +14,7 @@ import (
 type Status struct {
 	Identity
 	Term    uint64
-	Leader  ident.PeerID // 0 if it knows none
+	Leader  ident.PeerID // 0 if the replica knows no leader
 	Commit  uint64
 	Applied uint64
 	// LastIndex is the index of the last entry in the log.
@@ -23,12 +23,13 @@ type Status struct {
 	Durable  uint64
 	LogBytes int
 	Conf     fsm.Configuration
-	// Changing: the log holds a change of the members that is not applied.
+	// Changing says that the log holds a membership change that is not applied yet.
 	Changing bool
-	// ConfInLog is the index of the newest change that the log holds or held.
-	// Stores report it only for placement drivers of the releases 0.1 and 0.2.
+	// ConfInLog is the index of the newest membership change that was appended to the log. Stores report it only for
+	// placement drivers of the releases 0.1 and 0.2.
 	ConfInLog uint64
-	// Removed says that the replica has left the group. Retired says that it ignores all input, and no longer votes.
+	// Removed says that the replica has left the group. Retired says that the replica ignores all input, and no
+	// longer votes.
 	Removed, Retired bool
 	// Followers are the other members, as this leader knows them.
 	Followers []Follower
@@ -39,7 +40,7 @@ type Status struct {
 // Follower is the replication progress of another member.
 type Follower struct {
 	Peer ident.PeerID
-	// Match is the last index that it is known to have in its log.
+	// Match is the last index that the follower is known to have in its log.
 	Match uint64
 	// Active says that the leader has heard from the follower lately.
 	Active bool

@@ -23,8 +23,8 @@ type SyncLag struct {
 	synced map[uint64]uint64
 }
 
-// answeredWrites is a group of answered entries that ends at index. firstMs is when the first of them was answered,
-// on the clock Config.Elapsed.
+// answeredWrites is a group of consecutive entries whose clients have been answered. The field index is the group's
+// last log index. The field firstMs is when its first entry was answered, on the clock Config.Elapsed.
 type answeredWrites struct{ index, firstMs uint64 }
 
 const (
@@ -38,7 +38,7 @@ const (
 // SyncLag returns the replica's measure of its followers' syncs.
 func (r *Replica) SyncLag() *SyncLag { return &r.syncLag }
 
-// Answered notes that the replica's clients are getting the results of the entries up to index.
+// Answered notes that the replica's clients are getting the results of the entries up to the given index.
 func (l *SyncLag) Answered(index uint64) {
 	now := l.replica.writes.clock.elapsed()
 	if n := len(l.answered); n > 0 && now < l.answered[n-1].firstMs+answeredStepMs {
@@ -53,8 +53,8 @@ func (l *SyncLag) Answered(index uint64) {
 	l.answered = append(l.answered, answeredWrites{index, now})
 }
 
-// Exceeds reports whether the replica leads, and a majority has not synced a write that it answered over
-// limitMs ago.
+// Exceeds reports whether the replica leads and has an overdue write. A write is overdue if it was answered more than
+// limitMs milliseconds ago, and no majority has synced it yet.
 func (l *SyncLag) Exceeds(limitMs, nowMs uint64) bool {
 	overdue := func() bool { return len(l.answered) > 0 && l.answered[0].firstMs+limitMs < nowMs }
 	if !overdue() || !l.replica.Leads() {
@@ -64,7 +64,7 @@ func (l *SyncLag) Exceeds(limitMs, nowMs uint64) bool {
 	return overdue()
 }
 
-// Pending reports whether the replica leads, and a majority has not synced all that it has answered.
+// Pending reports whether the replica leads, and has answered a write that no majority has synced yet.
 func (l *SyncLag) Pending() bool {
 	if len(l.answered) == 0 || !l.replica.Leads() {
 		return false
@@ -91,8 +91,8 @@ func isResponseToLeader(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
 }
 
-// send puts the follower's durable index into a response to its leader. It adds one, because zero stands for a
-// release that reports no index.
+// send puts the follower's durable index into a response to its leader. The message carries the index plus 1, because
+// 0 means that the follower runs an earlier release, which reports no index.
 func (l *SyncLag) send(m *raftpb.Message) {
 	if isResponseToLeader(m) {
 		m.Commit = l.replica.durable + 1

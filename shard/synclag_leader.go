@@ -5,10 +5,10 @@ import "go.etcd.io/raft/v3/raftpb"
 // leaderSyncs tells followers up to which index their leader has synced. The leader may have acknowledged the writes
 // up to that index to clients (R64). The index travels in the RejectHint of heartbeats, which Raft does not use.
 type leaderSyncs struct {
-	// sent is the index in this replica's last heartbeat.
+	// sent is the synced index that this replica announced in its last heartbeat.
 	sent uint64
-	// received is the highest synced index that any leader has reported. taken is the value that TakeLeaderSynced
-	// last returned.
+	// received is the highest synced index that any leader has reported. The field taken is the value that
+	// TakeLeaderSynced last returned.
 	received, taken uint64
 }
 

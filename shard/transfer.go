@@ -11,18 +11,19 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// departure is the state of a leadership transfer. A replica whose store is stopping transfers
-// so that its group need not wait for an election timeout. It first lets pending writes
-// finish, because stepping down would make their outcome unknown. A requested transfer works
-// the same way, with a target and a time limit.
+// departure is the state of a leadership transfer. A replica whose store is stopping transfers its leadership, so
+// that the group need not wait for an election timeout. The replica first lets pending writes finish, because
+// stepping down would make their outcome unknown. A requested transfer works the same way, with a target and a time
+// limit.
 //
-// Writes are refused during an attempt, and the placement driver repeats its instruction with each
-// report. So a repetition does not extend an attempt, and a failed one is followed by a pause.
+// Writes are refused during an attempt, and the placement driver repeats its instruction with each report. To keep
+// writes from being refused forever, a repeated instruction does not extend an attempt, and a failed attempt is
+// followed by a pause.
 type departure struct {
 	begun      bool
-	target     ident.PeerID // 0: any voter
+	target     ident.PeerID // the requested next leader; 0 for any voter
 	ticks      int          // ticks until the requested transfer is given up
-	pauseTicks int          // left until the next transfer may be requested
+	pauseTicks int          // ticks until the next transfer may be requested
 	transferee ident.PeerID // the voter last asked to lead
 }
 
@@ -41,8 +42,8 @@ func (d *departure) tick(electionTicks int) {
 	}
 }
 
-// Transfer tries for one election timeout to make a voter the leader. It does nothing if the
-// configuration is joint (P-8) or its index is not confIndex. The error is for diagnosis only.
+// Transfer tries for one election timeout to make a voter the leader. It does nothing if the configuration is joint
+// (P-8), or if the configuration's index differs from the argument confIndex. The error is for diagnosis only.
 func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 	switch {
 	case r.departure.ticks > 0:
@@ -65,8 +66,8 @@ func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 	return nil
 }
 
-// caughtUp reports whether a follower is active and within maxLag. A heartbeat from its store
-// is not enough: messages to it may still be lost.
+// caughtUp reports whether a follower has responded lately and lacks at most maxLag entries. A heartbeat from the
+// follower's store is not enough, because messages to the follower may still be lost.
 func (r *Replica) caughtUp(follower ident.PeerID) bool {
 	last, err := r.log.LastIndex()
 	near := false
@@ -82,9 +83,9 @@ func (r *Replica) Departing() bool {
 	return r.departure.begun && r.leaderTerm != 0 && r.chooseTransferee() != 0
 }
 
-// maybeTransfer asks a voter to take over the leadership. If Raft aborts that transfer after an election timeout, it
-// asks another voter. It does nothing while the configuration is joint, because Raft would not leave a joint
-// configuration during a transfer (P-8).
+// maybeTransfer asks a voter to take over the leadership. If Raft aborts that transfer after an election timeout, the
+// next call asks another voter. maybeTransfer does nothing while the configuration is joint, because Raft would not
+// leave a joint configuration during a transfer (P-8).
 func (r *Replica) maybeTransfer() {
 	if !r.departure.transferring() || r.leaderTerm == 0 || r.conf.Joint() || r.writes.open() {
 		return
@@ -98,8 +99,8 @@ func (r *Replica) maybeTransfer() {
 	}
 }
 
-// transferee is the voter that was asked to lead, or will be once pending writes finish; 0
-// without a transfer.
+// transferee returns the voter that was asked to lead, or that will be asked once the pending writes finish. It
+// returns 0 if there is no transfer.
 func (r *Replica) transferee() ident.PeerID {
 	if r.departure.transferee == 0 && r.leaderTerm != 0 && r.departure.transferring() {
 		return r.chooseTransferee()

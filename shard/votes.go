@@ -6,14 +6,14 @@ import "go.etcd.io/raft/v3/raftpb"
 // granted while a leader's lease may rely on this replica (R17).
 type votes struct {
 	recorded raftpb.HardState
-	pending  raftpb.HardState // being recorded
+	pending  raftpb.HardState // the vote that is being synced to disk
 	// behind holds the messages that wait until the vote is synced, in order.
 	behind []raftpb.Message
 	// held is the number of ticks for which a restarted replica still refuses all votes, because the previous process
 	// may have confirmed a lease (P-13).
 	held int
 	// promised counts the remaining ticks in which only the target of a transfer gets a vote. Each append or
-	// heartbeat from the leader resets it to the value of silence.
+	// heartbeat from the leader resets the count to the field silence, which is the election timeout.
 	promised, silence int
 	// leased is how many of the ticks in the field promised protect a lease that the leader has announced (R81).
 	leased int
@@ -54,7 +54,7 @@ func (v *votes) tick() {
 	v.leased = max(v.leased-1, 0)
 }
 
-// withheld reports whether a lease may still rely on this replica.
+// withheld reports whether the replica refuses to vote, because a leader's lease may still rely on that refusal.
 func (v *votes) withheld() bool { return v.held > 0 || v.promised > 0 }
 
 // heard handles a message from the current leader. The replica renews its promise not to vote, and stops suspecting

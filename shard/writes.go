@@ -14,7 +14,7 @@ import (
 // pending until the entry is committed or the leadership is lost.
 type writes struct {
 	queued []*fsm.Proposal
-	// pending are the proposed, uncommitted entries, at most maxRounds.
+	// pending lists the entries that are proposed but not committed. The field maxRounds bounds their number.
 	pending   []inLog
 	next      uint64
 	maxRounds int
@@ -25,7 +25,7 @@ type writes struct {
 }
 
 // inLog holds the proposals of one log entry. The entry is identified by the first proposal ID in its header, because
-// its index is not certain until it is committed.
+// the entry's index is not certain before the commit.
 type inLog struct {
 	first     uint64
 	proposals []*fsm.Proposal
@@ -41,7 +41,8 @@ func (w *writes) wantEntry(leading uint64) bool {
 	return leading != 0 && len(w.queued) > 0 && len(w.pending) < w.maxRounds && !w.paused
 }
 
-// nextBatch dequeues the proposals of the next entry, and those past their deadline.
+// nextBatch dequeues the proposals for the next entry. It returns separately the dequeued proposals whose deadline
+// has passed.
 func (w *writes) nextBatch() (proposals, late []*fsm.Proposal, bytes int) {
 	proposals = make([]*fsm.Proposal, 0, min(len(w.queued), command.MaxCommands))
 	now := w.clock.elapsed()
@@ -72,7 +73,8 @@ func (w *writes) nextBatch() (proposals, late []*fsm.Proposal, bytes int) {
 	return proposals, late, bytes
 }
 
-// abandon fails all writes: proposed ones as unknown, queued ones as refused.
+// abandon fails all writes. A write that was already proposed gets the first error, because its outcome is unknown. A
+// write that is still queued gets the second error, a refusal.
 func (w *writes) abandon(uncertain, refused *kvpb.ErrorDetail) {
 	for _, e := range w.pending {
 		for _, p := range e.proposals {
@@ -113,8 +115,8 @@ func (r *Replica) proposeEntry() {
 	}
 }
 
-// bind splits committed entries into runs, the units in which they are applied, and attaches this replica's proposals
-// to them.
+// bind splits committed entries into runs, the units in which entries are applied. It attaches this replica's
+// proposals to the runs that carry them.
 func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	for rest := m.Entries; len(rest) > 0; {
 		n := r.lengthOfRun(rest)

@@ -2,9 +2,9 @@ package command
 
 import "fmt"
 
-// HeldUntil returns the shard time until which a FeedSet makes the shard keep its change history for a backup (B8).
-// It returns zero for any other command, and for a FeedSet whose Number is 0 or 1, which only turns recording off or
-// on.
+// HeldUntil returns the shard time until which a FeedSet command makes the shard keep its change history for a backup
+// (B8). It returns zero for any other command. It also returns zero if c.Number is 0 or 1, because such a FeedSet
+// only turns recording off or on.
 func (c *Command) HeldUntil() uint64 {
 	if c.Kind != FeedSet || c.Number <= 1 {
 		return 0

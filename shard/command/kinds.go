@@ -17,8 +17,8 @@ const (
 	// Increment adds Number to the decimal integer under Key; an absent key
 	// counts as 0.
 	Increment
-	// RaiseFence invalidates membership changes with a lower Fence. It
-	// has no key.
+	// RaiseFence raises the shard's fence to Command.Fence, which invalidates the membership changes that carry a
+	// lower fence. The command has no key.
 	RaiseFence
 	// IncrementFloat adds the decimal number in Value; an absent key counts as 0.
 	IncrementFloat
@@ -26,11 +26,13 @@ const (
 	Append
 	// SetRange writes Value into the value of Key at offset Number.
 	SetRange
-	// Expire sets the Expiry of Key, if When allows.
+	// Expire sets the expiry of the key to Command.Expiry, if the condition in Command.When holds.
 	Expire
-	// Batch does Writes in their order: with Atomic all of them or none.
+	// Batch applies the commands in Command.Writes in order. If Command.Atomic is set, it applies all of them or
+	// none.
 	Batch
-	// DeleteRange removes the first keys in the range [Key, Value), at most Number of them. An empty bound is open.
+	// DeleteRange removes the first keys in the range [Command.Key, Command.Value). It removes at most Command.Number
+	// keys. An empty bound leaves that end of the range open.
 	DeleteRange
 	// Reap removes the record under Key if it has expired and still has the version in the Condition. A leader
 	// proposes it for the records that it finds in the index of expiries.
@@ -39,28 +41,30 @@ const (
 	Tick
 	// RaiseLevel raises the shard's feature level to Number (L3). It has no key.
 	RaiseLevel
-	// SetBit sets bit Number of the key's value if Value is "1", and clears it
-	// otherwise. Bit 0 is the highest of the first byte; a short value grows with
-	// zeros. The outcome has the old bit.
+	// SetBit sets the bit at offset Command.Number of the key's value if Command.Value is "1", and otherwise clears
+	// the bit. Bit 0 is the highest bit of the first byte. A value that is too short is padded with zeros. The
+	// outcome reports the old bit.
 	SetBit
 	// Txn runs one of two branches, depending on its comparisons (T1). See Parts.
 	Txn
-	// Compare tests Condition on Key, inside a Txn.
+	// Compare is a comparison inside a Txn. It tests Command.Condition on the key.
 	Compare
-	// Read returns the record of Key, inside a Txn; its value only with ReturnPrevious.
+	// Read returns the key's record inside a Txn. The value is included only if Command.ReturnPrevious is set.
 	Read
-	// Mark is the entry at which the stores copy a shard that is being split (S7). It has no key, and its Value
-	// describes the split. The command is rejected if the shard's fence is above Fence, or if the index of the
-	// shard's configuration differs from Number.
+	// Mark is the entry at which the stores copy a shard that is being split (S7). It has no key, and Command.Value
+	// describes the split. The command is rejected if the shard's fence is above Command.Fence, or if the log index
+	// of the shard's Raft configuration differs from Command.Number.
 	Mark
-	// EndShard ends a shard, whose children begin with its state (S12). It is rejected like Mark.
+	// EndShard ends a shard that is being split. The child shards begin with the state at this entry (S12). The
+	// command is rejected under the same conditions as Mark.
 	EndShard
 	// FeedSet starts to record changes if Number is 1, and stops if it is 0 (F3). Any other Number is a time until
 	// which the shard must keep its change history; see HeldUntil. The command has no key.
 	FeedSet
-	// FeedTrim deletes the oldest records of the history, those below Number (F4).
+	// FeedTrim deletes the oldest records of the shard's change history, which are those below Command.Number (F4).
 	FeedTrim
-	// LargeTxn is a Txn with higher limits, such as MaxTxnOps (X16). It may be Quiet.
+	// LargeTxn is a Txn with higher limits, such as MaxTxnOps (X16). It may set Command.Quiet, which omits the
+	// results of its writes.
 	LargeTxn
 	// TxnPrepare stores one shard's part of a transaction over several shards, and locks its keys (X3). Its Writes
 	// are as in a Txn.
@@ -68,42 +72,44 @@ const (
 	// TxnDecide commits or aborts an attempt at a transaction. It runs in the deciding shard, the home, and a
 	// commit also executes that shard's part (X4).
 	TxnDecide
-	// TxnFinish executes or drops a prepared part (X5).
+	// TxnFinish executes or drops the part of a transaction that TxnPrepare has stored in this shard (X5).
 	TxnFinish
-	// TxnAbort returns the decision on an attempt, and aborts it if there is none (X7). Its Session
-	// is that of the TxnDecide, and is only looked up.
+	// TxnAbort returns the decision on an attempt at a transaction. If there is no decision yet, it aborts the
+	// attempt (X7). The command carries the same Session as the attempt's TxnDecide, and only reads that session.
 	TxnAbort
-	// TxnForget deletes decisions to commit (X8).
+	// TxnForget deletes the stored commit decisions of transactions (X8).
 	TxnForget
-	// Collection runs the op in Value on the collection under Key (C6). Number is the checksum that
-	// its reply must have, or zero.
+	// Collection runs the op that is encoded in Command.Value on the key's collection (C6). If Command.Number is not
+	// zero, the op's reply must have that checksum.
 	Collection
-	// CollectionRead is Collection for an op that only reads, inside a Txn.
+	// CollectionRead runs a read-only op on a collection, inside a Txn.
 	CollectionRead
-	// Reclaim deletes unreachable nodes. Value holds the keys of garbage records (C8). It has no key.
+	// Reclaim deletes the tree nodes of collections that no longer exist. Command.Value holds the keys of the garbage
+	// records that list these collections (C8). The command has no key of its own.
 	Reclaim
-	// SetMode gives the shard the Mode in Value, and raises its version to at least Number (B12). Without a
-	// Value it only reports the mode. It has no key.
+	// SetMode gives the shard the Mode that is encoded in Command.Value, and raises the shard's version to at least
+	// Command.Number (B12). If the value is empty, the command only reports the current mode. It has no key.
 	SetMode
-	// CompareRange tests the live records from Key to Value, both included, inside a LargeTxn. Their count must
-	// equal Number, and their versions must add up to the version in the Condition (X30).
+	// CompareRange is a comparison inside a LargeTxn. It tests the live records from Command.Key to Command.Value,
+	// both included. Their count must equal Command.Number, and their versions must add up to the version in
+	// Command.Condition (X30).
 	CompareRange
-	// Verify is the entry at which the stores hash a range of the shard (R49). Value describes the range to
-	// them. It has no key, and changes no record.
+	// Verify is the entry at which each store computes a hash of a range of the shard's data (R49). Command.Value
+	// describes the range. The command has no key, and changes no record.
 	Verify
-	// Count builds the counters of a shard whose data is older than its counters (R55). Each Count command adds the
-	// next records, about Number bytes of them. It has no key.
+	// Count builds the key counters of a shard that held data before it had counters (R55). Each Count command counts
+	// the next records, up to about Command.Number bytes. It has no key.
 	Count
-	// Evict removes Key from a cache, if it has the version of the Condition (R58).
+	// Evict removes a key from a cache, if the key still has the version in Command.Condition (R58).
 	Evict
 )
 
 // kinds defines each Kind for the codec, validation, feature levels and routers.
 var kinds = [math.MaxUint8 + 1]struct {
-	level    level.Level // that introduced the kind; zero if there is no such kind
-	name     string      // see Kind.Name
+	level    level.Level // level is the feature level that introduced the kind. It is zero if there is no such kind.
+	name     string      // the label in metrics and logs; empty unless the kind is a client's write of one key
 	operands operands
-	rewrites bool // may store the whole old value again
+	rewrites bool // set if the command may write the key's whole old value again
 	// perByte is nonzero if Number is a position in the value. It is the number of positions in one byte, such as 8
 	// for a bit offset.
 	perByte int64
@@ -161,10 +167,11 @@ const (
 	stepAndWrites
 )
 
-// HasBranches reports whether the Writes of the kind are comparisons and two branches. See Parts.
+// HasBranches reports whether the field Writes of such a command holds comparisons and two branches, which
+// Command.Parts separates.
 func (k Kind) HasBranches() bool { return k == Txn || kinds[k].operands == stepAndWrites }
 
-// maxWrites bounds the Writes of the kind.
+// maxWrites returns the largest allowed length of Command.Writes for this kind.
 func (k Kind) maxWrites() int {
 	switch {
 	case k == LargeTxn:
@@ -175,7 +182,7 @@ func (k Kind) maxWrites() int {
 	return MaxBatch
 }
 
-// Name labels a client's write of one key in metrics and logs. Other kinds have none.
+// Name returns the kind's label in metrics and logs. It is empty unless the kind is a client's write of one key.
 func (k Kind) Name() string { return kinds[k].name }
 
 // IsWrite reports whether the kind is a client's write of one key.
@@ -184,7 +191,7 @@ func (k Kind) IsWrite() bool { return kinds[k].name != "" }
 // IsRemoval reports whether the kind removes a key that the shard's leader has chosen.
 func (k Kind) IsRemoval() bool { return k == Reap || k == Evict }
 
-// RewritesString reports whether the kind is a write that may store the string under its key again.
+// RewritesString reports whether the kind is a write that may store its key's whole string again, as Append does.
 func (k Kind) RewritesString() bool { return kinds[k].rewrites && k.IsWrite() && k != Collection }
 
 // IsRead reports whether the kind is an operation of a Txn that only reads.
@@ -203,7 +210,7 @@ func Kinds() (all []Kind) {
 	return all
 }
 
-// Names lists every Name.
+// Names returns the names of all kinds that have a name.
 func Names() (names []string) {
 	for k := range kinds {
 		if name := kinds[k].name; name != "" {
@@ -216,8 +223,8 @@ func Names() (names []string) {
 // Level is the feature level that introduced the kind, or zero if it is unknown.
 func (k Kind) Level() level.Level { return kinds[k].level }
 
-// Offset is the byte at which a command with this Number writes; zero if its
-// Number is not a position.
+// Offset converts a Command.Number to the byte offset in the value at which the command writes. It returns zero for
+// kinds whose Number is not a position.
 func (k Kind) Offset(number int64) int64 {
 	if perByte := kinds[k].perByte; perByte > 0 {
 		return number / perByte

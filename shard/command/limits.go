@@ -4,7 +4,7 @@ package command
 const (
 	// MaxReclaim bounds both the garbage records that one Reclaim names and the nodes that it deletes (C8).
 	MaxReclaim = 256
-	// maxReclaimBytes bounds the keys in a Reclaim, whose layout belongs to package keys.
+	// maxReclaimBytes bounds the total size of the keys in a Reclaim command. Package keys defines their layout.
 	maxReclaimBytes = 32 * MaxReclaim
 )
 
@@ -21,9 +21,9 @@ const (
 	MaxBatchBytes = 8 << 20
 	// MaxTxnReturned bounds the value bytes that a Txn returns.
 	MaxTxnReturned = 8 << 20
-	// MaxOutput bounds the value bytes that a Batch or Txn writes, together with the work of its
-	// ops (C11). Once an entry reaches it, its remaining MayAmplify commands are refused and
-	// must be retried.
+	// MaxOutput bounds the sum of the value bytes that a Batch or Txn writes and the work of its ops (C11). It also
+	// applies to a whole log entry. Once an entry reaches the limit, those of its remaining commands for which
+	// MayAmplify is true are refused and must be retried.
 	MaxOutput = 128 << 20
 	// MaxOutcome bounds the outcome that a session keeps for a retry (T4, C12).
 	MaxOutcome = 64 << 10
@@ -31,8 +31,8 @@ const (
 	MaxDeletes = 1024
 	// MaxTime bounds times and durations, in ms, so that sums do not overflow.
 	MaxTime = 1 << 62
-	// Limits of one entry: it closes at whichever is reached first. A larger
-	// single command stands alone.
+	// MaxCommands and MaxEntryBytes are the limits of one log entry. An entry takes no more commands once it reaches
+	// either limit. A command that is larger than MaxEntryBytes gets an entry of its own.
 	MaxCommands   = 1024
 	MaxEntryBytes = 1 << 20
 )
@@ -57,8 +57,8 @@ const (
 	MaxWideWork = 2 * MaxOutput
 	// MaxRangeRecords bounds the records in all ranges that a LargeTxn compares.
 	MaxRangeRecords = 256 << 10
-	// MaxTxnRead bounds the value bytes that one branch reads, and so how long it occupies an applier.
-	// A Txn cannot exceed it.
+	// MaxTxnRead bounds the value bytes that one branch of a transaction reads, and thus how long the branch occupies
+	// an applier. A plain Txn has too few operations to exceed this limit.
 	MaxTxnRead uint64 = MaxBatch * MaxValue
 	// MaxForget bounds the decisions that one TxnForget deletes.
 	MaxForget = 4096

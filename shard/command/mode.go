@@ -24,12 +24,13 @@ type Mode struct {
 	// Epoch orders the modes of a shard. A shard accepts a new mode only if its Epoch is higher than that of the
 	// current mode.
 	Epoch uint64
-	// Note is where a standby keeps its progress, beside the data that it describes.
+	// Note holds the replication progress of a standby cluster. The progress is thus stored in the same shard as the
+	// replicated data.
 	Note string
 }
 
 // MayFollow reports whether a shard may change from the old mode to m. A promoted standby never becomes a standby
-// again, because clients may have written to it. It is recognised by a mode that has a Note but is not of the kind
+// again, because clients may have written to it. The mode of a promoted standby has a Note, but is not of the kind
 // Standby.
 func (m Mode) MayFollow(old Mode) bool {
 	promoted := old.Kind != Standby && old.Note != ""

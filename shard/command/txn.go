@@ -60,8 +60,8 @@ func (c *Command) checkTxn() error {
 	return CheckTxn(len(c.Writes), c.Kind.maxWrites(), size)
 }
 
-// checkRanges allows ranges only as the last comparisons of a LargeTxn. A transaction over several shards would
-// have to lock them, and only keys can be locked.
+// checkRanges allows comparisons of ranges only as the last comparisons of a LargeTxn. A transaction over several
+// shards cannot compare ranges: it would have to lock them, and only single keys can be locked.
 func (c *Command) checkRanges(compares []Command) error {
 	records := int64(0)
 	for i := range compares {

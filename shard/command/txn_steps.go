@@ -16,7 +16,8 @@ type TxnID [16]byte
 // String writes the ID in hexadecimal.
 func (id TxnID) String() string { return hex.EncodeToString(id[:]) }
 
-// Attempt is all that is needed to learn whether an attempt has committed (X1).
+// Attempt identifies one attempt at a transaction over shards. It holds all that is needed to find out whether the
+// attempt has committed (X1).
 type Attempt struct {
 	ID TxnID
 	// Home is a hash in the range of the shard that decides whether the attempt commits. That shard is called the
@@ -27,10 +28,10 @@ type Attempt struct {
 	Limit uint64
 }
 
-// Step holds the operands of a step of a transaction over shards (X2). Each group of fields
-// belongs to the kind that it names.
+// Step holds the operands of the commands that make up a transaction over shards, such as TxnPrepare (X2). The
+// comment on each group of fields says which kind of command uses the group.
 type Step struct {
-	Attempt // all but TxnForget
+	Attempt // used by every step except TxnForget
 
 	// The operands of TxnFinish.
 	Hash   partition.Hash // the hash by which the step was routed
@@ -40,7 +41,7 @@ type Step struct {
 	Else bool
 
 	// The operands of TxnDecide.
-	Participants           []partition.Hash // one hash of each other part
+	Participants           []partition.Hash // Participants has one hash for each of the transaction's other shards.
 	ThenOthers, ElseOthers Others
 
 	// The operand of TxnForget.
@@ -50,15 +51,15 @@ type Step struct {
 // Others describes what one branch of a transaction does in all shards except the deciding one.
 type Others struct {
 	Refused bool
-	// HasOps is set if one of these parts writes to a collection (C12).
+	// HasOps is set if the branch writes to a collection in one of the other shards (C12).
 	HasOps        bool
 	ReturnedBytes uint32
-	// Results is stored with the outcome, and only routers read it. If it is empty, no outcome is
-	// stored.
+	// Results holds the encoded results from the other shards. It is stored with the transaction's outcome, and only
+	// routers read it. If Results is empty, no outcome is stored.
 	Results []byte
 }
 
-// OthersOf returns what a branch of a TxnDecide does in the other parts.
+// OthersOf returns what one branch of a TxnDecide does in the other shards. The argument selects the else branch.
 func (s *Step) OthersOf(otherwise bool) *Others {
 	if otherwise {
 		return &s.ElseOthers
@@ -78,7 +79,7 @@ func (c *Command) Hashes() (hashes []partition.Hash) {
 		for _, a := range c.Step.Forget {
 			hashes = append(hashes, a.Home)
 		}
-	default: // only keys
+	default: // the other kinds have no hashes besides those of their keys
 	}
 	return hashes
 }
@@ -98,7 +99,8 @@ func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	}
 }
 
-// PartMayAmplify reports whether an operation of a part may write or return far more bytes than it carries.
+// PartMayAmplify reports whether an operation in either branch of c may write or return far more bytes than the
+// operation itself has.
 func (c *Command) PartMayAmplify() bool {
 	_, then, otherwise := c.Parts()
 	for _, branch := range [...][]Command{then, otherwise} {
@@ -111,7 +113,7 @@ func (c *Command) PartMayAmplify() bool {
 	return false
 }
 
-// checkStep checks a LargeTxn or a step.
+// checkStep validates a LargeTxn, or a step of a transaction over shards, such as TxnPrepare.
 func (c *Command) checkStep() error {
 	switch {
 	case len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded:

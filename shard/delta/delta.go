@@ -13,12 +13,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Span is a range of hashes with one position in each of two cuts. One goroutine reads its pages in order.
+// Span is a range of hashes whose changes between two cuts (snapshots of the cluster) must be read. In each cut, the
+// whole range has a single position in the change history. One goroutine reads the pages of changes in order.
 type Span struct {
 	// Next is the request for the next page, or nil after the last.
 	Next *kvpb.CutPosition
 
-	since uint64 // the version in the earlier cut
+	since uint64 // the version that the range had in the earlier snapshot
 	edits map[string]*edits
 }
 
@@ -32,8 +33,9 @@ type edits struct {
 // runs, the whole collection is read instead.
 const maxRuns = 256 << 10
 
-// Spans returns the ranges that were written between two cuts. Positions belong to hashes, not to shards,
-// so the children of a split go on from the position of their parent.
+// Spans returns the hash ranges that were written between two cuts (snapshots of the cluster). A position in the
+// change history belongs to a range of hashes, not to a shard. The children of a split therefore continue from their
+// parent's position.
 func Spans(earlier, later []*kvpb.CutPosition) (spans []*Span, err error) {
 	if err := errors.Join(Check(earlier), Check(later)); err != nil {
 		return nil, err
@@ -71,8 +73,8 @@ func Check(positions []*kvpb.CutPosition) error {
 	return nil
 }
 
-// Accept processes the response to the request in Next. If the edits of a collection lead without a gap from the
-// earlier cut to a record in the page, it attaches them to that record as its Edit.
+// Accept processes the response to the request s.Next. It sets the field Edit of a collection's record in the page if
+// the edits received so far lead without a gap from the earlier snapshot to that record's version.
 func (s *Span) Accept(page *kvpb.CutChangesResponse) error {
 	if page.Reached != nil && page.Reached.Version <= s.Next.Position.Version {
 		return errors.New("a page of changes has not advanced")

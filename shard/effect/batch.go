@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// MaxPreviousBytes bounds the values of former records in the response to one batch; beyond it
-// they are left out.
+// MaxPreviousBytes bounds the total size of the previous values in the response to one batch. Values beyond the limit
+// are left out.
 const MaxPreviousBytes = 8 << 20
 
 // batch applies writes in order; each sees the earlier ones. An atomic batch is rolled back

@@ -8,17 +8,17 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// OpChange is what an op on a collection changes besides the head.
+// OpChange is what an op changes in a collection besides the head, which is the record under the collection's key.
 type OpChange struct {
-	// Encoded is the op, and Code its code.
+	// Encoded is the op in its encoded form. Code says which op it is.
 	Encoded []byte
 	Code    collection.Code
 	// NowMs is the value of Store.Now when the op ran.
 	NowMs uint64
-	// Created is set if the head is that of a new collection, which replaces whatever the key held.
+	// Created is set if the op has created a new collection, which replaces whatever the key held.
 	Created bool
 	Reply   collection.Reply
-	// Changes are empty if the op deletes the collection.
+	// Changes holds the changes to the collection's tree nodes. It is empty if the op deletes the collection.
 	tree.Changes
 	// Edit says which elements have changed; see collection.Result.
 	Edit []byte
@@ -28,11 +28,11 @@ type OpChange struct {
 	Work int
 }
 
-// writeOp executes a Collection whose condition holds, and completes its outcome (C6). stored is the
-// key's record; before is the same, or nil if it has expired.
+// writeOp executes a Collection command whose condition holds, and completes its outcome (C6). The arguments stored
+// and before are both the key's current record, except that before is nil if the record has expired.
 //
-// Every change gives the head a new version, even one that leaves its bytes as they are. That version
-// thus stands for the whole collection: in comparisons, for readers of nodes, and in the history.
+// Every change gives the collection's head record a new version, even if the head's bytes stay the same. That version
+// thus stands for the whole collection: in comparisons, for readers of nodes, and in the change history.
 func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out *Outcome) error {
 	op, invalid := collection.ParseOp(c.Value)
 	if invalid != nil || e.lacksOp(c, &op) {
@@ -78,7 +78,8 @@ func (o *Outcome) takeReply(c *command.Command, result *collection.Result) bool 
 	return true
 }
 
-// changeOf turns the result of an op that has changed something into the change of its key.
+// changeOf converts the result of an op into the Change to write for the command's key. The op must have changed
+// something.
 func changeOf(c *command.Command, result *collection.Result, before *keys.Record) Change {
 	change := Change{Key: c.Key, Kind: c.Kind, Deleted: result.Effect == collection.Deleted}
 	change.Op = &OpChange{
@@ -94,7 +95,8 @@ func changeOf(c *command.Command, result *collection.Result, before *keys.Record
 	return change
 }
 
-// readOp executes a CollectionRead. Its reply, which may be an error, takes the place of a value.
+// readOp executes a CollectionRead. It returns the op's reply, which may be an error reply, in
+// Outcome.Previous.Value.
 func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	op, invalid := collection.ParseOp(c.Value)
 	if invalid != nil || op.Code.Writes() || e.lacksOp(c, &op) {
@@ -116,8 +118,9 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	return out, nil
 }
 
-// runOp runs an op on a live record, or on nil. Whether the record has expired was decided by the store's time,
-// never by the op's: an op with an older time would otherwise revive an expired key (C5).
+// runOp runs an op on a live record, or on nil for an absent key. The caller decides whether the record has expired
+// by the store's time, never by the time in the op. Otherwise an op with an older time would revive an expired key
+// (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
 	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, NoFieldExpiry: e.Store.Level() < level.FieldExpiry}
 	if r != nil {
@@ -132,7 +135,8 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 	return result, err
 }
 
-// needsValue reports whether a write needs the value that it replaces, which a collection lacks (C23).
+// needsValue reports whether a write needs the key's current string value. Such a write cannot run on a key that
+// holds a collection (C23).
 func needsValue(c *command.Command) bool {
 	switch c.Kind {
 	case command.Put, command.Delete, command.Expire, command.Collection:
@@ -142,8 +146,8 @@ func needsValue(c *command.Command) bool {
 	}
 }
 
-// visible returns a record, which may be nil, in the form in which a failed condition reports it. The head of a
-// collection loses its body.
+// visible returns a record, which may be nil, in the form in which a failed condition reports it. For a collection,
+// that form has only the type, version and expiry.
 func visible(r *keys.Record) *keys.Record {
 	if !r.IsHead() {
 		return r

@@ -10,19 +10,21 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Store holds the records on which an Evaluator works. It assigns versions and knows the time.
-// An error ends the command, and the Evaluator returns it unchanged.
+// Store holds the records on which an Evaluator works. It assigns versions and knows the time. If a method fails, the
+// Evaluator ends the command and returns the error unchanged.
 type Store interface {
-	// Get returns the newest record of a key, or nil. Only an Editor may change it later.
-	// Commands treat an expired record as absent.
+	// Get returns the newest record of a key, or nil. The returned record must not change afterwards, except through
+	// an Editor. Commands treat an expired record as absent.
 	Get(key []byte) (r *keys.Record, expired bool, err error)
-	// Nodes returns the nodes of the collection whose head Get has returned for a key, for the encoded
-	// op that is about to run. The result is used only until the next call of the Store.
+	// Nodes returns the tree nodes of the collection under a key. The argument head is the record that Get has
+	// returned for the key, and op is the encoded op that is about to run. The result is used only until the next
+	// call of the Store.
 	Nodes(key []byte, head *keys.Record, op []byte) collection.Nodes
 	// AllowsBlindWrites reports whether Write may be called for a key without an earlier Get. If so, a plain put does
 	// not read the key.
 	AllowsBlindWrites(key []byte) bool
-	// Write stores a change and returns its version, or zero if versions come only with a commit.
+	// Write stores a change and returns its version. A Store that assigns versions only at a later commit returns
+	// zero.
 	Write(Change) (version uint64, err error)
 	// Version returns the version of the newest write.
 	Version() uint64
@@ -35,11 +37,12 @@ type Store interface {
 	Rollback() error
 }
 
-// Editor lets Append, SetRange and SetBit change a string in place, so that many of them share one copy of it.
+// Editor lets Append, SetRange and SetBit change a string in place, so that a series of these commands needs only one
+// copy of the string.
 type Editor interface {
-	// Edit returns the value that Store.Get has just returned for a key, zero-padded to at least end bytes. The
-	// caller overwrites the bytes from start to end, and passes the value to Store.Write. Edit returns nil if the
-	// value is shared, and the caller then passes a copy.
+	// Edit returns the value that Store.Get has just returned for a key, padded with zeros so that value[start:end]
+	// exists. The caller overwrites those bytes, and passes the value to Store.Write. Edit returns nil if the value
+	// is shared. The caller must then write to a copy.
 	Edit(key []byte, start, end int) []byte
 }
 
@@ -48,7 +51,8 @@ type Change struct {
 	Key     []byte
 	Record  keys.Record // Record has no version yet. If it is the head of a new collection, it has no ID yet either.
 	Deleted bool
-	// Replaced is what Get returned, even if it has expired; nil in a blind write.
+	// Replaced is the record that Store.Get returned for the key, even if the record has expired. It is nil if the
+	// key was written without being read.
 	Replaced *keys.Record
 	// Kind and Expiry are those of the command.
 	Kind   command.Kind
@@ -67,7 +71,7 @@ type Evaluator struct {
 	Editor Editor
 	// RangesHold tests comparisons of ranges. Only the state machine sets it.
 	RangesHold func(ranges []command.Command) (bool, error)
-	// WantsEdits asks for OpChange.Edit.
+	// WantsEdits makes ops report the changed elements in OpChange.Edit.
 	WantsEdits bool
 	// StopsAtExpiredFields makes the read of a hash with expired fields fail with ErrExpiredFields.
 	// Otherwise commands see the fields that are stored.
@@ -75,8 +79,8 @@ type Evaluator struct {
 	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
 	// were rolled back.
 	Work int
-	// Copied is the part of Work that comes from string values. Created is by how much these strings have grown
-	// beyond the bytes that the commands carried. No outcome depends on either.
+	// Copied is the part of the field Work that comes from string values. Created is the number of bytes by which
+	// these strings have grown beyond the bytes that the commands carried. No outcome depends on either field.
 	Copied, Created int
 	// OpRefusal is why the last op was refused, or zero. It is needed because the outcome of a read-only op holds
 	// only the error's text.
@@ -101,10 +105,11 @@ func (e *Evaluator) Apply(c *command.Command) (Outcome, error) {
 	}
 }
 
-// overworked reports whether a batch or a transaction has exceeded its limit, given Work at its start.
+// overworked reports whether a batch or a transaction has done more work than command.MaxOutput allows. The argument
+// is the value that e.Work had when the batch or transaction began.
 func (e *Evaluator) overworked(workBefore int) bool { return e.Work-workBefore > command.MaxOutput }
 
-// one runs a command of one key.
+// one runs a command that reads or writes a single key.
 func (e *Evaluator) one(c *command.Command) (Outcome, error) {
 	switch {
 	case c.Kind.IsWrite():
@@ -119,15 +124,15 @@ func (e *Evaluator) one(c *command.Command) (Outcome, error) {
 	return Outcome{Refusal: Unsupported}, nil
 }
 
-// write tests the condition of a client's write, and changes the key if it holds.
+// write tests the condition of a client's write, and changes the key if the condition holds.
 func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	var stored *keys.Record
 	var expired bool
 	switch {
 	case c.Reads():
 		stored, expired, err = e.get(c.Key)
-	// This read is not added to bytesRead. Whether it is needed may change between a transaction's prepare and its
-	// finish, and both must count the same.
+	// This read is not added to e.bytesRead. The result of AllowsBlindWrites may change between a transaction's
+	// prepare and its finish, but both steps must count the same number of bytes.
 	case !e.Store.AllowsBlindWrites(c.Key):
 		stored, expired, err = e.Store.Get(c.Key)
 	}
@@ -166,8 +171,8 @@ func (e *Evaluator) namesOwnVersion(c *command.Condition) bool {
 	return c.Guard == command.IfVersion && e.firstOwnVersion != 0 && c.Version >= e.firstOwnVersion
 }
 
-// holds tests a condition on a live record, or on nil for an absent key. A record without a
-// version is not committed yet, so it has none of the versions that a client has seen.
+// holds tests a condition on a live record, or on nil for an absent key. A record with version zero is not committed
+// yet, and matches no condition on the version.
 func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 	switch c.Guard {
 	case command.Unguarded:
@@ -184,8 +189,8 @@ func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 	return false, false
 }
 
-// change executes a write whose condition holds, and completes its outcome. stored is the key's
-// record; before is the same, or nil if it has expired.
+// change executes a write whose condition holds, and completes its outcome. The arguments stored and before are both
+// the key's current record, except that before is nil if the record has expired.
 func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out *Outcome) (err error) {
 	now := e.Store.Now()
 	next, action := e.operate(c, before, now, out)
@@ -215,7 +220,8 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	return err
 }
 
-// count adds the work of a command that stores a string. before may be nil.
+// count adds the work of a command that stores a string to the evaluator's counters. The argument before is the
+// previous record, or nil.
 func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
 	copied := len(next.Value)
 	if e.Editor != nil && before != nil && len(before.Value) > 0 && copied > 0 && &before.Value[0] == &next.Value[0] {
@@ -233,8 +239,8 @@ func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
 	e.Created += max(0, len(next.Value)-given)
 }
 
-// read executes a Read. It returns the head of a collection like any value, and package write decides what the
-// response shows of it.
+// read executes a Read or a CollectionRead. A Read returns the head record of a collection like any other record.
+// Package write decides how much of the head the response shows.
 func (e *Evaluator) read(c *command.Command) (Outcome, error) {
 	if c.Kind == command.CollectionRead {
 		return e.readOp(c)
@@ -272,8 +278,8 @@ func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, expired, err
 }
 
-// reap removes a record that has expired, if it is still the one that the leader found in the
-// expiry index. It removes expired fields whatever the version.
+// reap removes an expired record, if the record still has the version that the leader found in the expiry index. The
+// expired fields of a hash are removed whatever the hash's version.
 func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	stored, expired, err := e.Store.Get(c.Key)
 	if err == nil && stored != nil && stored.HasExpiredFields(e.Store.Now()) {
@@ -286,8 +292,8 @@ func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	return Outcome{Applied: true}, err
 }
 
-// evict removes a record if it still has the version that the leader chose for eviction. If the key was written
-// since, it is recently used, and may have lost its expiry.
+// evict removes a record if it still has the version that the leader chose for eviction. A key that was written since
+// then must stay: it is now recently used, and may no longer have an expiry.
 func (e *Evaluator) evict(c *command.Command) (Outcome, error) {
 	stored, _, err := e.Store.Get(c.Key)
 	if err != nil || stored == nil || stored.Version != c.Condition.Version {

@@ -13,15 +13,15 @@ type action uint8
 
 const (
 	reject  action = iota // the write is not applied
-	succeed               // it is applied, and there is nothing to do
-	keep                  // it is applied, and the record stays as it is
+	succeed               // the write counts as applied, but there is nothing to do
+	keep                  // the write counts as applied, and the record stays unchanged
 	remove
 	store
 )
 
-// operate computes the record that results from a write. before is the previous record, or nil for an absent
-// key. It sets the operation's own fields of out, or its Refusal. Without an Editor, the old value is never
-// modified.
+// operate computes the record that results from a write. The argument before is the previous record, or nil for an
+// absent key. operate stores the operation's result or its refusal in *out. It modifies the old value only if the
+// Evaluator has an Editor.
 func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
 	var r keys.Record
 	exists := before != nil
@@ -73,7 +73,7 @@ func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64,
 	return r, store
 }
 
-// expire replaces the expiry of a record, if the command's When allows it.
+// expire replaces the expiry of a record, if the condition c.When holds.
 func expire(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
 	if before == nil {
 		return keys.Record{}, reject

@@ -18,24 +18,25 @@ type Outcome struct {
 	// Else says that a comparison of a Txn did not hold.
 	Else bool
 
-	// Each field of this group belongs to the kinds that it names. See Result.
-	OldBit    uint8             // SetBit
-	Type      collection.Type   // Read, CollectionRead: of the record
+	// Each field of this group is used only by the kinds of command that its comment names. The method Result packs
+	// the fields of one kind.
+	OldBit    uint8             // SetBit: the bit before the write
+	Type      collection.Type   // Read, CollectionRead: the type of the record
 	OpRefused collection.Reason // Collection: why its reply is an error
-	// Length is the length of the value after an Append, a SetRange or a read. For Reclaim it counts the garbage
-	// records that are finished.
+	// Length is the length of the value after an Append, a SetRange or a read. For Reclaim it is the number of
+	// garbage records whose nodes are now all deleted.
 	Length   uint32
-	Deleted  uint32 // DeleteRange: the live keys that it removed; Reclaim: the nodes
-	FailedOp uint32 // Txn: the index of the operation that rolled it back
+	Deleted  uint32 // DeleteRange: the number of live keys removed; Reclaim: the number of nodes removed
+	FailedOp uint32 // Txn: the index of the operation that caused the rollback
 	// FailedHash is the hash of the key whose comparison has failed, for a LargeTxn or one shard's part of a
 	// transaction (X18).
 	FailedHash partition.Hash
-	Sum        int64  // Increment
-	FloatSum   string // IncrementFloat
+	Sum        int64  // Increment: the new value
+	FloatSum   string // IncrementFloat: the new value
 	// Reply is the collection.Reply of a Collection command, unless the command came with a checksum of its reply.
 	// For SetMode it is the encoded mode.
 	Reply     string
-	ResumeKey string // DeleteRange: where the rest begins; empty at the end
+	ResumeKey string // DeleteRange: the key at which to continue; empty if the range is done
 	Time      uint64 // Txn: the time from which the TTLs of its reads count
 
 	// Version and Expiry are those of the record after the command; an Expiry of 0 means never.
@@ -52,11 +53,11 @@ type Outcome struct {
 	Step *StepOutcome
 }
 
-// AnyKind stands for an operation on one key whose kind is not known, in Result and SetResult.
+// AnyKind is passed to Result and SetResult for a single-key operation of unknown kind.
 const AnyKind command.Kind = 0
 
-// Result returns the fields that belong to a kind as one number and one text, which is how
-// sessions store them and how messages carry them.
+// Result packs the fields that the given kind of command uses into one number and one text. Sessions store results in
+// this form, and messages carry them in it.
 func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 	switch kind {
 	case command.SetBit:
@@ -114,7 +115,7 @@ func (o *Outcome) Operations(c *command.Command) []command.Command {
 	return c.Branch(o.Else)
 }
 
-// OmitValue drops the value of Previous. BytesReturned stays the same.
+// OmitValue drops o.Previous.Value. The method BytesReturned still counts the dropped bytes.
 func (o *Outcome) OmitValue() {
 	if o.Previous == nil || len(o.Previous.Value) == 0 {
 		return
@@ -124,7 +125,8 @@ func (o *Outcome) OmitValue() {
 	o.Previous = &was
 }
 
-// BytesReturned is the size of the previous values, omitted or not, and the replies in the outcome.
+// BytesReturned returns the total size of the replies and previous values in the outcome. It includes the values that
+// OmitValue has dropped.
 func (o *Outcome) BytesReturned() (bytes int) {
 	bytes = len(o.Reply) + int(o.Omitted)
 	if o.Previous != nil {
@@ -146,14 +148,14 @@ type Refusal uint8
 const (
 	NotInteger Refusal = iota + 1
 	NotNumber
-	Overflow // the sum leaves the range
+	Overflow // the result of an increment is out of range
 	TooLarge // the value would exceed MaxValue
 	// SessionExpired: an earlier attempt may have been applied; this one was not.
 	SessionExpired
 	// BatchTooLarge: the batch would write more than MaxOutput bytes of values.
 	BatchTooLarge
-	// EntryBudgetExceeded: earlier commands of the entry used up MaxOutput, or the room for
-	// outcomes (C12). This one had no effect and may be retried.
+	// EntryBudgetExceeded: earlier commands of the log entry have reached MaxOutput, or the limit on stored outcomes
+	// (C12). This command had no effect and may be retried.
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel
@@ -161,27 +163,29 @@ const (
 	TxnTooLarge
 	// Unsupported: the evaluator does not know the kind of the command, or of one of its conditions.
 	Unsupported
-	// ShardEnded: the command follows the end of a shard that has split.
+	// ShardEnded: the shard has split, and the command comes after the EndShard entry in its log.
 	ShardEnded
 	// Locked: a prepared transaction has locked a key of the command. The command was not executed and may be retried
 	// (X6). Outcome.Step has the lock.
 	Locked
-	// TxnsFull: the shard holds as many parts or decisions as it may (X3).
+	// TxnsFull: the shard has reached its limit on prepared transactions or on stored commit decisions (X3).
 	TxnsFull
-	// PartGone: the TxnPrepare is a late duplicate, whose part has been finished (X10).
+	// PartGone: the TxnPrepare is a late duplicate. This shard has already finished its part of the transaction
+	// (X10).
 	PartGone
 	// WrongType: the write needs a string, and the key holds a collection (C23).
 	WrongType
-	// InvalidOp: the op on a collection is malformed or breaks a limit, or it writes in a read (C5).
+	// InvalidOp: the op on a collection is malformed, exceeds a limit, or is a write inside a CollectionRead (C5).
 	InvalidOp
-	// ReplyDiffers: the reply of an op does not have the checksum that came with it (C15).
+	// ReplyDiffers: the reply of an op does not have the checksum that the command expects (C15).
 	ReplyDiffers
-	// ResultNotKept: the command writes a collection, and its outcome is too large for a session. It
+	// ResultNotKept: the command writes a collection, and its outcome is too large to store in a session. The command
 	// was rolled back (C12).
 	ResultNotKept
 	// ReadOnly and Standby: the shard's mode allows no client to write (B12).
 	ReadOnly
 	Standby
-	// StaleStandby: the write is a standby's, and the shard has another mode or epoch (B13).
+	// StaleStandby: the write replicates data to a standby cluster, but the shard is not in standby mode, or its mode
+	// has a different epoch than the write (B13).
 	StaleStandby
 )

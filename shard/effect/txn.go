@@ -48,7 +48,8 @@ func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 	return !known || c.Condition.Guard == command.Unguarded || c.Kind == command.CompareRange && e.RangesHold == nil
 }
 
-// Compare tests the comparisons of a transaction or a part. It sets only Else and FailedHash.
+// Compare tests the comparisons of a transaction, or of one shard's part of a transaction. It sets only the fields
+// Else and FailedHash of the outcome.
 func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 	compares, _, _ := c.Parts()
 	for i := range compares {
@@ -113,11 +114,12 @@ func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int)
 		case ops[i].Kind.IsRead():
 			result, err = e.read(&ops[i])
 		case i == int(out.FailedOp) && result.Refusal == 0:
-			result.Reply, result.OpRefused = out.Writes[i].Reply, out.Writes[i].OpRefused // an error, if any
+			// If the failed operation has a reply, it is an error reply. Keep it.
+			result.Reply, result.OpRefused = out.Writes[i].Reply, out.Writes[i].OpRefused
 			result.Previous, err = e.live(ops[i].Key)
 			result.Existed, result.Previous = result.Previous != nil, visible(result.Previous)
 			if ops[i].Condition.Guard == command.Unguarded && !ops[i].ReturnPrevious {
-				result.Previous = nil // the client may lack the right to read it
+				result.Previous = nil // the client may lack the right to read the record
 			}
 		}
 		if err != nil {

@@ -17,15 +17,17 @@ import (
 // another shard.
 const FailedElsewhere = math.MaxUint32
 
-// StepOutcome is the outcome of a step of a transaction over shards, or of a command that has met a lock.
+// StepOutcome is the outcome of a step of a transaction over shards, or of a command that a lock has blocked.
 type StepOutcome struct {
 	// Lock is the lock that has blocked the command.
 	Lock *Lock
 
-	// Then and Otherwise say what a prepared part will do. Then is nil if a comparison has failed.
+	// Then and Otherwise are the outcomes that the two branches of a prepared transaction will have in this shard.
+	// The field Then is nil if a comparison has failed.
 	Then, Otherwise *Branch
 
-	// The other fields answer a TxnDecide or TxnAbort, as those of kvpb.TxnDecision do.
+	// The remaining fields are the result of a TxnDecide or TxnAbort. They correspond to the fields of
+	// kvpb.TxnDecision.
 	Committed, Else bool
 	Participants    []partition.Hash
 	SessionExpired  bool
@@ -33,23 +35,24 @@ type StepOutcome struct {
 	// that produced it, or zero if the transaction ran in one shard.
 	Result   *Outcome
 	ResultOf command.TxnID
-	// Others is what was stored of the other parts' results.
+	// Others holds the results from the transaction's other shards, as the deciding shard has stored them.
 	Others []byte
 }
 
-// Lock is a prepared part's hold on a key.
+// Lock is the lock that a prepared transaction holds on a key.
 type Lock struct {
 	command.Attempt
 	PreparedMs uint64
 	Key        []byte
-	Hash       partition.Hash // of Key
+	Hash       partition.Hash // the hash of the locked key
 }
 
-// Branch is the outcome that one branch of a part will have. Its writes have no versions yet.
+// Branch is the outcome that one branch of a prepared transaction will have in this shard. Its writes have no
+// versions yet.
 type Branch struct {
 	Outcome
-	// Unchanged holds the results that the reads return if another part rolls the branch back, by their index in
-	// Writes. It omits the reads whose results are the same in both cases.
+	// Unchanged holds the results that the branch's reads return if another shard causes a rollback. Its keys are
+	// indexes into Outcome.Writes. It omits the reads whose results are the same with and without a rollback.
 	Unchanged map[int]Outcome
 }
 
@@ -63,7 +66,8 @@ func (b *Branch) bytesReturned() (bytes int) {
 	return bytes + b.BytesReturned()
 }
 
-// Prepare tests the comparisons of a part, and makes a dry run of its branches. It changes nothing (X3).
+// Prepare tests the comparisons in this shard's part of a transaction, and makes a dry run of the branches. It
+// changes nothing (X3).
 func (e *Evaluator) Prepare(c *command.Command) (Outcome, error) {
 	out, err := e.Compare(c)
 	if err != nil {
@@ -91,8 +95,8 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	}
 	returned, ops := 0, out.Operations(c)
 	for i := range ops {
-		// The writes of a dry run have no versions. So a read that returned a version saw none of them, and is the
-		// same after a rollback.
+		// The writes of a dry run have no versions. A read that returned a version therefore did not see such a
+		// write, and has the same result after a rollback.
 		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 {
 			continue
 		}
@@ -163,7 +167,7 @@ func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.
 	return e.rollBack(ops, out, workBefore)
 }
 
-// silence removes the results of writes from the outcome of a quiet command (X16).
+// silence removes the results of writes from the outcome if c.Quiet is set (X16).
 func (o *Outcome) silence(c *command.Command) {
 	if !c.Quiet {
 		return
@@ -178,7 +182,7 @@ func (o *Outcome) silence(c *command.Command) {
 	o.Writes = reads
 }
 
-// onlyReads returns the operations of a quiet branch that have results.
+// onlyReads returns the reads among the operations. Only they have results if Command.Quiet is set.
 func onlyReads(ops []command.Command) []command.Command {
 	return slices.Collect(func(yield func(command.Command) bool) {
 		for i := range ops {
@@ -194,7 +198,7 @@ func onlyReads(ops []command.Command) []command.Command {
 type trial struct {
 	Store
 	written map[string]*keys.Record      // nil for a deleted key
-	nodes   map[string]map[uint64][]byte // by key and number
+	nodes   map[string]map[uint64][]byte // the written tree nodes, by collection key and node number
 }
 
 func (t *trial) Get(key []byte) (r *keys.Record, expired bool, err error) {

@@ -8,40 +8,41 @@ package engine
 
 import "errors"
 
-// Space names one ordered key space. Serial numbers are never reused, not even
-// after the space was dropped.
+// Space is the serial number of one ordered key space. A number is never reused, even after its space was dropped.
 type Space uint32
 
 // Local always exists. It holds the store's own data, as opposed to a shard's.
 const Local Space = 0
 
-// ErrNoSpace says that a space was never created or has been dropped. A batch
-// that names one is refused whole, before anything is written.
+// ErrNoSpace says that a space was never created or has been dropped. A batch that writes to such a space is refused
+// as a whole, before anything is written.
 var ErrNoSpace = errors.New("engine: no such space")
 
-// ErrSpaceLimit says that the engine holds as many spaces as it may.
+// ErrSpaceLimit says that the engine has reached its limit on the number of spaces.
 var ErrSpaceLimit = errors.New("engine: too many spaces")
 
 // ErrNotSorted says that an import was given keys out of order.
 var ErrNotSorted = errors.New("engine: keys to import are not in ascending order")
 
-// ErrDamaged says that a read has met stored data that is corrupt or unreadable. It concerns
-// only the space that was read, which can still be dropped. A failed write never wraps it.
+// ErrDamaged says that a read has found stored data that is corrupt or unreadable. The damage concerns only the space
+// that was read, and that space can still be dropped. The error of a write never wraps ErrDamaged.
 var ErrDamaged = errors.New("engine: the stored data is damaged")
 
-// ErrNotCached says that View.GetCached has not read a key. It says nothing about the key.
+// ErrNotCached says that View.GetCached could not read a key from memory. The key may or may not exist.
 var ErrNotCached = errors.New("engine: the key is not cached")
 
-// ErrUnusable says that damage concerns the whole engine: it cannot be opened, or Local cannot be read.
+// ErrUnusable says that damage concerns the whole engine: the engine cannot be opened, or the space Local cannot be
+// read.
 var ErrUnusable = errors.New("engine: the database is damaged")
 
-// ErrClosed says that the engine, or the engine behind a view or an iterator,
-// was closed or died in a staged crash.
+// ErrClosed says that the engine was closed, or has ended in a simulated crash. The engine's views and iterators
+// return this error too.
 var ErrClosed = errors.New("engine: closed")
 
-// Engine is safe for concurrent use. ErrNoSpace and ErrSpaceLimit refuse a
-// write before it begins. Any other error of a write leaves its outcome open,
-// and the engine refuses all further writes.
+// Engine is an ordered key-value store with many key spaces. It is safe for concurrent use.
+//
+// A write that fails with ErrNoSpace or ErrSpaceLimit has had no effect. After any other error, the outcome of the
+// write is unknown, and the engine refuses all further writes.
 type Engine interface {
 	// CreateSpace creates an empty space. The creation is only as durable as a Commit without sync. If any later
 	// batch survives a crash, so does the space.
@@ -55,7 +56,7 @@ type Engine interface {
 
 	// View pins a space for reading.
 	View(Space) (View, error)
-	// Snapshot fixes the present content of a space.
+	// Snapshot takes a snapshot of the current content of a space.
 	Snapshot(Space) (Snapshot, error)
 
 	// Import starts building a space atomically: see Importer.
@@ -63,18 +64,19 @@ type Engine interface {
 
 	// NewBatch returns an empty batch. Release it after use.
 	NewBatch() Batch
-	// Commit applies the batch to all its spaces at once: a reader, and a
-	// restart after any crash, sees all of it or nothing. Batches are recovered
-	// in the order of their commits, without gaps. With sync the batch and all
-	// before it are durable on return and not visible earlier; without, it
-	// survives the death of the process but perhaps not that of the machine.
+	// Commit applies the batch atomically to all its spaces. Readers see the whole batch or none of it, and so does a
+	// restart after any crash. Batches are recovered in the order of their commits, without gaps.
+	//
+	// If the argument sync is true, this batch and all earlier batches are durable on return, and this batch is not
+	// visible before it is durable. Otherwise the batch survives a crash of the process, but perhaps not a crash of
+	// the machine.
 	Commit(b Batch, sync bool) error
 	// Sync makes durable every batch committed before the call.
 	Sync() error
 	// Sequence returns a number that grows with each committed batch, also across restarts.
 	Sequence() uint64
-	// SyncedSequence returns a Sequence that is known to be durable, or zero. No crash takes the
-	// engine below it. It never waits for the disk.
+	// SyncedSequence returns a result of Sequence up to which all batches are known to be durable, or zero. After any
+	// crash, Sequence returns at least that number. SyncedSequence never waits for the disk.
 	SyncedSequence() uint64
 
 	Journal
@@ -87,12 +89,12 @@ type Engine interface {
 // Importer builds a new space from a sorted stream. Until Finish the space is invisible and a
 // crash discards it. Not safe for concurrent use.
 type Importer interface {
-	// Add takes the next key, greater than the one before. Both are copied in.
+	// Add copies a key and its value into the new space. The key must be greater than the previous key.
 	Add(key, value []byte) error
-	// Finish creates the space; durable on return. It is exempt from the space limit, since it
-	// replaces another space.
+	// Finish creates the space, which is durable on return. The limit on the number of spaces does not apply, because
+	// an imported space replaces another space.
 	Finish() (Space, error)
-	// Abort gives up what was added. After Finish it has no effect.
+	// Abort discards the added keys. After Finish it has no effect.
 	Abort()
 }
 
@@ -101,26 +103,26 @@ type Importer interface {
 type Batch interface {
 	Put(s Space, key, value []byte)
 	Delete(s Space, key []byte)
-	// Journal adds a journal record, which is the concatenation of the parts. The batch must also have writes. If the
-	// record contains the values of puts, add it after those puts, because it then takes less space.
+	// Journal adds a journal record, which is the concatenation of the given parts. The batch must also have writes.
+	// If the record contains values that the batch puts, call Journal after those puts, so that the record takes less
+	// disk space.
 	Journal(key JournalKey, parts [][]byte)
-	// Len is the number of writes, Size their bytes.
+	// Len returns the number of writes, and Size returns their total size in bytes.
 	Len() int
 	Size() int
 	Reset()
 	Release()
 }
 
-// View reads one space. It is safe for concurrent use, counts its holders, and
-// stays valid until the last of them released it, even if the space is dropped
-// meanwhile.
+// View reads one space. It is safe for concurrent use. A View is reference-counted, and stays valid until its last
+// Release, even if the space is dropped meanwhile.
 type View interface {
 	Space() Space
 	// Get returns the newest committed value, as a copy that the caller owns.
 	Get(key []byte) (value []byte, ok bool, err error)
-	// GetMany calls found for each key in order with its newest committed value, which is valid
-	// only during that call. The keys are not read from one snapshot. A key that cannot be read
-	// fails alone: found is not called for it, and the first such error is returned.
+	// GetMany passes the newest committed value of each key to the callback, in the order of the keys. A value is
+	// valid only during that call. The keys are not read from one snapshot. If a key cannot be read, GetMany skips
+	// the callback for that key and continues. It returns the first such error.
 	GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error
 	// GetCached is like GetMany, but never reads from the disk. It may fail for any key with ErrNotCached.
 	GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error
@@ -129,19 +131,20 @@ type View interface {
 	Iterate(lower, upper []byte) (Iterator, error)
 	// Export iterates over a snapshot of the whole space without filling the cache.
 	Export() (Iterator, error)
-	// CheckFiles reads from the disk, bypassing all caches, each file of the space whose first key is within the
-	// bounds, and tests its checksums. That includes overwritten and deleted values. It may take seconds.
+	// CheckFiles verifies the checksums of those files of the space whose first key is within the bounds. It reads
+	// the files from the disk, bypassing all caches, and includes overwritten and deleted values. The call may take
+	// seconds.
 	CheckFiles(lower, upper []byte) error
 	// Size estimates what the space holds now.
 	Size() Size
-	// Retain adds a holder; every holder releases once.
+	// Retain adds a reference to the view. Each reference needs one call of Release.
 	Retain()
 	Release()
 }
 
-// Snapshot reads one space as it was at one moment, even if the space is dropped meanwhile. Unlike
-// an iterator it may be held for hours: it costs disk space, but no memory. It is safe for concurrent
-// use, and counts its holders as a View does.
+// Snapshot reads one space as it was at one moment, even if the space is dropped meanwhile. Unlike an iterator, a
+// Snapshot may be held for hours, because it costs disk space but no memory. It is safe for concurrent use, and is
+// reference-counted like a View.
 type Snapshot interface {
 	// Iterate returns an iterator over lower <= key < upper. Close it before the last Release.
 	Iterate(lower, upper []byte) (Iterator, error)
@@ -156,9 +159,9 @@ type Size struct {
 	Bytes uint64 // the compressed bytes on disk plus the bytes in memory
 }
 
-// Iterator walks a snapshot of a space. It starts unpositioned: call First, Last or a Seek
-// before Key. Every move returns Valid; Next and Prev leave an invalid iterator invalid. It
-// holds its view until Close. Not safe for concurrent use.
+// Iterator walks a snapshot of a space. It starts unpositioned: call First, Last or a Seek method before Key. Every
+// method that moves the iterator reports whether the new position is valid. Next and Prev leave an invalid iterator
+// invalid. The iterator holds a reference to its view until Close. It is not safe for concurrent use.
 type Iterator interface {
 	First() bool
 	Last() bool

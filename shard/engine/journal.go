@@ -1,8 +1,8 @@
 package engine
 
-// The journal holds records that recent batches have written beside their keys. A shard uses it for the log
-// entries that it has applied (R60). A record is as durable as its batch, but belongs to no space, and the
-// engine forgets it after a while.
+// The journal holds records that recent batches have written in addition to their keys. A shard uses the journal for
+// the log entries that the shard has applied (R60). A record is as durable as its batch, but belongs to no space. The
+// engine discards old records.
 
 // JournalStream names one series of records.
 type JournalStream struct {
@@ -24,10 +24,10 @@ func (k JournalKey) Covers(s JournalStream, index uint64) bool {
 
 // Journal reads the records that Batch.Journal has written.
 type Journal interface {
-	// ReadJournal returns a record that covers index, and perhaps some that continue it without a gap.
-	// It returns none if that record is forgotten or damaged. It may take seconds.
+	// ReadJournal returns a record that covers the given index, and perhaps further records that follow without a
+	// gap. It returns nothing if the record for the index was discarded or is damaged. The call may take seconds.
 	ReadJournal(s JournalStream, index uint64) ([][]byte, error)
-	// HoldJournal says that the records from before the engine was opened are still needed. The effect
-	// lasts for at least 10 s. It never waits.
+	// HoldJournal tells the engine to keep the journal records from before it was opened, for at least another 10 s.
+	// The call never blocks.
 	HoldJournal()
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// writeCollection applies a change that stores a collection's head, replaces a head, or does both (C6, C8). All such
-// changes go through it: ops, Put, Delete, Expire, Reap and range deletions, even if the head has expired. The only
-// exception is the deletion of a rename's source key, whose nodes remain in use.
+// writeCollection applies a change in which the new record, the replaced record or both are the head of a collection
+// (C6, C8). It handles all such changes: ops, Put, Delete, Expire, Reap and range deletions, even if the head has
+// expired. The only exception is the deletion of a rename's source key, whose nodes remain in use.
 func (m *Machine) writeCollection(c *effect.Change) error {
 	m.state.Sequence++
 	version := m.state.Version()
@@ -34,7 +34,7 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 		m.stageNodes(c.Key, w.record.Collection, c.Op)
 	}
 	if c.Op != nil && c.Deleted {
-		w.record.Type = c.Replaced.Type // for the history
+		w.record.Type = c.Replaced.Type // the change history records the type of the deleted collection
 	}
 	if m.evaluator.WantsEdits {
 		w.cause.edit = editOf(c)
@@ -43,7 +43,8 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 	return nil
 }
 
-// editOf returns what the history records of a change to a large collection, or nil (B10).
+// editOf returns the description of the changed elements that the change history stores for a write to a large
+// collection (B10). It returns nil if there is none.
 func editOf(c *effect.Change) *headEdit {
 	switch {
 	case c.Op != nil && c.Op.Edit != nil:
@@ -70,12 +71,14 @@ func (m *Machine) stageNodes(key []byte, id uint64, op *effect.OpChange) {
 	m.discard(key, id, op.Garbage)
 }
 
-// evaluateOps is Evaluator.Apply for a command that may have ops which write.
+// evaluateOps runs a command that may write to collections. It calls Evaluator.Apply, and rolls the command back if
+// that call fails or a session could not store the outcome.
 func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	records{m}.Savepoint()
 	out, err := m.evaluator.Apply(c)
 	if err != nil {
-		return effect.Outcome{}, cmp.Or(records{m}.Rollback(), err) // see ErrExpiredFields
+		// Roll back, because after ErrExpiredFields the caller runs the command again.
+		return effect.Outcome{}, cmp.Or(records{m}.Rollback(), err)
 	}
 	if why := m.unkept(c, &out); why != 0 {
 		return effect.Outcome{Refusal: why}, records{m}.Rollback()
@@ -101,8 +104,8 @@ func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal
 	return 0
 }
 
-// Written yields the user keys that the open batch has written, in order, each with its new version or
-// zero if it was removed. The keys are valid until Committed.
+// Written yields the user keys that the open batch has written, in order. Each key comes with its new version, or
+// with zero if the key was removed. The keys are valid until Machine.Committed is called.
 func (m *Machine) Written() iter.Seq2[[]byte, uint64] {
 	return func(yield func([]byte, uint64) bool) {
 		for i := range m.overlay.written {

@@ -8,28 +8,30 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Cache keeps the heads that the machines of one applier have written, and the nodes that their ops have
-// used (C26). Every op reads what it rewrites, and a read from the engine costs about as much as the op.
-// A machine without a cache, or whose records have left it, has the same results. With the cache and some
-// smaller changes, an HSET takes 92 us of CPU instead of 123 (miruload collections).
+// Cache holds collection data for the state machines of one applier: the head records that they have written, and the
+// tree nodes that their ops have used (C26). Every op reads what it rewrites, and a read from the engine costs about
+// as much as the op itself. The cache never affects results. With the cache and some smaller changes, an HSET takes
+// 92 us of CPU instead of 123 (miruload collections).
 //
-// The oldest record is evicted first. The records of a closed machine are never found again, and are evicted in
-// the same way.
+// The oldest record is evicted first. The records of a closed machine are never found again, and are evicted in the
+// same way.
 //
-// Invariant: a record that is not gone equals what the engine holds after the machine's last Flush.
+// Invariant: unless its field gone is set, a cached record equals what the engine holds after the machine's last
+// Flush.
 type Cache struct {
 	limit, bytes   int
 	byHash         map[uint64]*cached
 	oldest, newest *cached
 	users          uint64
-	scratch        []byte // see scratchFor
+	scratch        []byte // the buffer in which all machines of the applier encode large values
 }
 
-// cached is a head, or a node as the value of a record. Its bytes are shared and never change.
+// cached is one entry of a Cache. It holds either a collection's head record, or a tree node in record.Value. The
+// bytes are shared and never change.
 type cached struct {
-	hash   uint64 // of user and key
+	hash   uint64 // the hash of the fields user and key
 	user   uint64
-	key    []byte // in the engine
+	key    []byte // the record's key in the engine
 	record keys.Record
 	// gone is set once the record is invalidated. The entry stays for reuse, because a key such as an emptied queue
 	// is soon written again.
@@ -39,7 +41,7 @@ type cached struct {
 
 func (c *cached) size() int { return cachedOverhead + len(c.key) + cap(c.record.Value) }
 
-// NewCache returns a cache for heads and nodes. limit is its size in bytes.
+// NewCache returns a cache of the given size in bytes, for the heads and tree nodes of collections.
 func NewCache(limit int) *Cache { return &Cache{limit: limit, byHash: map[uint64]*cached{}} }
 
 // Bytes is the memory in use.
@@ -73,7 +75,7 @@ func (c *Cache) shrink() {
 	}
 }
 
-// cacheUser is one machine's part of a Cache. The zero value keeps nothing.
+// cacheUser gives one state machine access to a shared Cache. The zero value caches nothing.
 type cacheUser struct {
 	cache *Cache
 	// number identifies the machine in the cache. It is zero until the first record is kept, so that a shard with

@@ -11,13 +11,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Deleting a collection, or a long range of one, takes constant time: the write only lists the subtrees
-// that it has cut off in a garbage record (C8). The leader finds these records and proposes Reclaim, which
-// deletes a bounded number of nodes. All replicas thus delete the same nodes at the same entry.
+// Deleting a collection, or a long range of its elements, takes constant time. The write only cuts off subtrees, and
+// lists them in a garbage record (C8). The leader finds these records and proposes Reclaim, which deletes a bounded
+// number of nodes. All replicas thus delete the same nodes at the same entry.
 //
-// No head leads to garbage, so Reclaim needs no lock, takes no version and is no change for watches.
+// No collection refers to garbage nodes any more. Reclaim therefore needs no lock, consumes no version and is not
+// reported to watches.
 
-// discard lists subtrees of a collection as garbage, under the version of the newest write.
+// discard lists subtrees of a collection in a garbage record, under the version of the newest write. If the subtrees
+// are only a few nodes that cannot have children, it deletes them at once instead.
 func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
 	if len(numbers) == 0 {
 		return
@@ -71,8 +73,9 @@ func (m *Machine) reclaim(c *command.Command) (effect.Outcome, error) {
 	return out, nil
 }
 
-// reclaimRecord deletes nodes of one record until their count reaches the limit, and stores the rest of the
-// list. It goes depth first, so the list grows by no more than the children along one path.
+// reclaimRecord deletes the subtrees that one garbage record lists, until *deleted reaches command.MaxReclaim. It
+// stores the remaining subtrees in the record. The deletion goes depth first, so the list grows by no more than the
+// children along one path.
 func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, err error) {
 	value, found, err := m.readTree(key, false)
 	if err != nil || !found {
@@ -103,8 +106,9 @@ func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, e
 	return true, nil
 }
 
-// deleteNode deletes an unreachable node and returns its children. It adds the node's share of the collection's
-// NodeSum to *counted. A missing node is not an error that stops the store, because no client could ask for its data.
+// deleteNode deletes an unreachable node and returns its children. It adds to *counted the bytes that the node
+// contributed to the collection's size (keys.NodeSum). A missing node is not an error, because no client can ask for
+// its data any more.
 func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *uint64) (children []uint64, err error) {
 	key := keys.NodeKey(hash, id, number)
 	var data []byte
@@ -117,7 +121,7 @@ func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *ui
 		return nil, err
 	}
 	if m.counters.cursor.HasPassed(key) {
-		bytes, _ := collection.NodeBytes(number, data) // Children reports a malformed node
+		bytes, _ := collection.NodeBytes(number, data) // tree.Children below reports a malformed node
 		*counted += bytes
 	}
 	return tree.Children(data)

@@ -10,26 +10,26 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// trees is the part of the overlay for the nodes and the garbage of collections (C6).
+// trees holds the open batch's changes to the tree nodes and garbage records of collections (C6).
 //
-// These records take no version of their own and are no changes for watches, so they stay apart from
-// the writes of user keys. Each change remembers the one that it replaces: a rollback then only cuts
-// off the end of the list, and a batch writes a node once, however many of its ops have changed it.
+// These records consume no version and are not reported to watches, so they are kept apart from the writes of user
+// keys. Each change points to the previous change of the same key. A rollback therefore only cuts off the end of the
+// list. A batch writes each node once, however many ops have changed the node.
 //
 // Invariants:
 //
-//   - Every stored node is reachable from exactly one head, expired or not, or from one garbage record.
-//     A head and its changes to nodes and garbage are therefore staged, rolled back and committed together.
-//   - No node has a version above that of the head which leads to it (C7).
-//   - hadNodes is true if any node is stored (C9).
+//   - Every stored node is reachable from exactly one head, expired or not, or from one garbage record. A head and
+//     its changes to nodes and garbage are therefore staged, rolled back and committed together.
+//   - No node has a higher version than the head of its collection (C7).
+//   - The field hadNodes is true if any node is stored (C9).
 type trees struct {
 	changes []treeChange
-	newest  map[keys.TreeKey]int // the last position of each key in changes
-	bytes   int                  // of the data in changes
+	newest  map[keys.TreeKey]int // for each key, the index of its last entry in the field changes
+	bytes   int                  // the total size of the changes' keys and data
 
 	hadNodes       bool
 	hadNodesStored bool
-	newGarbage     bool // see TakeGarbage
+	newGarbage     bool // set if a garbage record was flushed since the last call of TakeGarbage
 }
 
 // treeChange writes or deletes a node or a garbage record.
@@ -38,8 +38,8 @@ type treeChange struct {
 	deleted bool
 	// data is a node without its version, or the whole value of a garbage record.
 	data            []byte
-	number, version uint64 // of a node
-	// before is the 1-based position of the change that this one replaces.
+	number, version uint64 // the node's number and version; unused for a garbage record
+	// before is the 1-based position in trees.changes of the previous change to the same key, or 0 if there is none.
 	before int
 }
 
@@ -79,8 +79,8 @@ func (t *trees) clear() {
 	t.bytes = 0
 }
 
-// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data. If keep is true, a
-// node that is read from the engine is also cached.
+// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data. If the argument
+// keep is true, a node that is read from the engine is also cached.
 func (m *Machine) readTree(key keys.TreeKey, keep bool) (data []byte, found bool, err error) {
 	if at, changed := m.trees.newest[key]; changed {
 		c := &m.trees.changes[at]
@@ -141,8 +141,8 @@ func (m *Machine) loadTrees() (err error) {
 	return err
 }
 
-// nodesOf reads the nodes of one collection for an op. The applier is the only writer, so it needs no
-// check of their versions.
+// nodesOf reads the nodes of one collection for an op. It need not check the versions of the nodes, because it runs
+// on the applier, which is their only writer.
 type nodesOf struct {
 	m   *Machine
 	key []byte

@@ -13,14 +13,15 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Configuration is the group's membership, the index of the entry that set it, and the state
-// needed to reject stale changes.
+// Configuration holds the group's membership, the index of the entry that set the membership, and the state needed to
+// reject stale membership changes.
 type Configuration struct {
 	Index uint64
 	raftpb.ConfState
-	// Fence is the highest applied fence. Changes with a lower one are rejected.
+	// Fence is the highest applied fence. Membership changes that carry a lower fence are rejected.
 	Fence command.Fence
-	// Departed holds the highest removed ID of each store, ascending.
+	// Departed holds, for each store, the highest replica ID that was removed from the group. The IDs are in
+	// ascending order.
 	Departed []ident.PeerID
 	// End is set once the shard has ended in a split. Its members never change after that.
 	End *End
@@ -49,8 +50,8 @@ func (c *Configuration) Members() []ident.PeerID {
 	return slices.Compact(members)
 }
 
-// After computes the result of a change entry. Every replica computes the same. If the change is
-// stale, Machine skips it; any other error is a fault.
+// After returns the configuration that results from a membership change entry. Every replica computes the same
+// result. A stale change returns a rejectedChange error, and the Machine skips the entry. Any other error is a fault.
 func (c *Configuration) After(e *raftpb.Entry) (Reconfiguration, error) {
 	var change raftpb.ConfChangeV2
 	if e.Type != raftpb.EntryConfChangeV2 {
@@ -100,7 +101,7 @@ func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raft
 
 // Reconfiguration is a change that the machine has applied.
 type Reconfiguration struct {
-	Change *raftpb.ConfChangeV2 // nil: only the fence rose, or the shard ended
+	Change *raftpb.ConfChangeV2 // nil if only the fence has risen, or if the shard has ended in a split
 	Conf   Configuration
 }
 

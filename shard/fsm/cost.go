@@ -6,11 +6,11 @@ type Cost struct {
 	// Work is the command's share of effect.Evaluator.Work (C11), but with the bytes of string values divided by
 	// copyDiscount.
 	Work uint32
-	// CreatedBytes is what strings have grown by, beyond the values in the command.
+	// CreatedBytes is the number of bytes by which strings have grown, beyond the bytes that the command carried.
 	CreatedBytes uint32
 }
 
-// beginCost starts to measure a command. Pass its result to cost.
+// beginCost starts to measure the cost of a command. Pass its result to Machine.cost.
 func (m *Machine) beginCost() (workBefore int) {
 	m.evaluator.Copied, m.evaluator.Created = 0, 0
 	return m.evaluator.Work
@@ -23,7 +23,7 @@ func (m *Machine) cost(workBefore int) Cost {
 }
 
 // Pauser lets other state machines work while one machine applies a long run of entries, even in the middle of an op.
-// Pause must not use the machine that calls it. An error from Pause ends the run.
+// The method Pause must not use the calling machine. An error from Pause ends the run.
 type Pauser interface{ Pause() error }
 
 // pauses decides when a run of entries calls its Pauser.
@@ -35,7 +35,8 @@ type pauses struct {
 	atRecords bool
 }
 
-// count notes a node or a record that has been read, and pauses if that is due.
+// count adds the size of a node or record that has been read. It calls the Pauser once p.everyBytes bytes have been
+// read since the last pause.
 func (p *pauses) count(node []byte) error {
 	p.readBytes += max(len(node), minNodeBytes)
 	if p.readBytes < p.everyBytes || p.pauser == nil {

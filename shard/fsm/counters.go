@@ -11,16 +11,17 @@ import (
 
 // counters counts the keys and bytes of each database of each namespace (R54).
 //
-// The space has one record for each namespace with keys in this shard, and none for any other. So the
-// records are never more than the keys, and a removed namespace leaves nothing behind. Only those in use
-// are in memory.
+// The space has one record of counters for each namespace with keys in this shard, and none for any other namespace.
+// So there are never more such records than keys, and a removed namespace leaves nothing behind. Only the records in
+// use are in memory.
 //
-// Invariants:
+// The field cursor says how far the shard's data has been counted. Invariants:
 //
-//   - A counter is the sum of keys.AmountOf its user keys below the cursor, and of its NodeSums.
-//   - A collection has a NodeSum exactly if its key is counted and it has ever had a node.
-//   - A NodeSum has the bytes of the collection's stored nodes below the cursor. A trim does not read
-//     the subtrees that it cuts off (C8), so their bytes stay until Reclaim deletes them.
+//   - A counter is the sum of keys.AmountOf over its user keys below the cursor, plus the NodeSums of its
+//     collections.
+//   - A collection has a keys.NodeSum record exactly if its key is counted and it has ever had a node.
+//   - A NodeSum holds the size of the collection's stored nodes below the cursor. A trim does not read the subtrees
+//     that it cuts off (C8), so their bytes stay counted until Reclaim deletes them.
 //
 // counters_write.go maintains these invariants during writes, counters_cursor.go while the cursor advances, and
 // split_counters.go in the children of a split.
@@ -32,14 +33,15 @@ type counters struct {
 	changes []counterChange
 }
 
-// namespaceCounters is the record of one namespace, with the changes of the open batch.
+// namespaceCounters holds the counters of one namespace, including the changes of the open batch.
 type namespaceCounters struct {
 	keys.Counters
-	key     []byte // in the engine
+	key     []byte // the engine key under which the counters are stored
 	changed bool
 }
 
-// counterChange is what has been added to a counter, for keys with one hash.
+// counterChange records an amount that was added to one database's counter, and the hash of the keys that caused the
+// change.
 type counterChange struct {
 	namespace *namespaceCounters
 	database  int
@@ -119,8 +121,9 @@ func (c *counters) shrink() {
 // applied a run of entries.
 func (m *Machine) IsCounted() bool { return m.counters.cursor == keys.CountedAll }
 
-// ReadCounters answers a request for counters from a view. It may run on any goroutine. It first checks the stored
-// cursor to see that the counters are complete, and complete counters never become incomplete again.
+// ReadCounters answers a request for counters from a view. It may run on any goroutine. It returns counters only if
+// the stored cursor says that all data is counted. That check stays valid during the following reads, because
+// complete counters never become incomplete again.
 func ReadCounters(view engine.View, r *kvpb.CountersRequest) (*kvpb.CountersResponse, error) {
 	cursor, err := readCursor(view)
 	if err != nil || cursor != keys.CountedAll {

@@ -18,7 +18,7 @@ import (
 //
 // Only records that exist decide where a step ends, so all replicas end it at the same key (R38).
 
-// advance applies a Count. Its budget is in bytes.
+// advance applies a Count command. The argument budget is about how many bytes of records to count.
 func (t counting) advance(budget int) error {
 	for _, r := range keyspace.NamespaceRanges() {
 		lower, upper := keys.DataBounds(r.Start, r.End)
@@ -30,11 +30,11 @@ func (t counting) advance(budget int) error {
 	return t.advanceOver(lower, upper, &budget, t.countNode)
 }
 
-// countFunc counts the record under an engine key. It returns the record's cost, which is zero if the
-// open batch has deleted it, and the key at which the count goes on.
+// countFunc counts the record under an engine key. It returns the bytes to charge to the Count command's budget, and
+// the key at which counting continues. The charge is zero if the open batch has deleted the record.
 type countFunc func(key []byte) (cost int, next []byte, err error)
 
-// advanceOver moves the cursor to the end of a range, or until the budget is used up.
+// advanceOver counts the records of a range and moves the cursor past them. It stops early when *budget is used up.
 func (t counting) advanceOver(lower, upper []byte, budget *int, count countFunc) error {
 	cursor := &t.m.counters.cursor
 	if *budget <= 0 || *cursor >= keys.Cursor(upper) {
@@ -83,8 +83,8 @@ func (t counting) countKey(engineKey []byte) (cost int, next []byte, err error) 
 	return cost, next, err
 }
 
-// countNode is the countFunc for nodes. If the node's collection is not counted, it skips all further nodes of
-// that collection.
+// countNode is the countFunc for tree nodes. If the node's collection is not counted, countNode skips all further
+// nodes of that collection.
 func (t counting) countNode(engineKey []byte) (cost int, next []byte, err error) {
 	node, _ := keys.ParseTreeKey(engineKey)
 	size, cost, err := t.readNodeBytes(node)
@@ -111,11 +111,11 @@ func (t counting) readNodeBytes(node keys.TreeKey) (size uint64, cost int, err e
 	return size, max(len(data), minCountedBytes), err
 }
 
-// measure returns the bytes of the NodeSum for a collection that is renamed to a counted key. It reads all of the
-// collection's nodes that lie below the cursor.
+// measure computes the keys.NodeSum of a collection that is renamed from an uncounted key to a counted key. It reads
+// all of the collection's nodes that lie below the counting cursor.
 //
 // That read is rare. No node is below the cursor until all keys are counted. After that, measure is called only for a
-// rename from the root into a namespace, which no client of a cluster with namespaces can ask for.
+// rename from outside all namespaces into a namespace, which no client of a cluster with namespaces can ask for.
 func (t counting) measure(sum keys.TreeKey) (total uint64, err error) {
 	upper := []byte(min(t.m.counters.cursor, keys.Cursor(endOfNodes(sum))))
 	if bytes.Compare(upper, sum[:]) <= 0 {
@@ -142,17 +142,18 @@ func (t counting) measure(sum keys.TreeKey) (total uint64, err error) {
 
 func keyAfter(key []byte) []byte { return slices.Concat(key, []byte{0}) }
 
-// endOfNodes is the first key after those of a collection's nodes.
+// endOfNodes returns the first engine key after all nodes of a collection. The argument is the key of the
+// collection's NodeSum.
 func endOfNodes(sum keys.TreeKey) []byte { return kvpb.PrefixEnd(sum[:keys.TreeKeyBytes-8]) }
 
-// keyWalk finds the engine keys of a range that the engine has or the open batch has written, in order.
-// The batch may have deleted their records.
+// keyWalk iterates in order over the engine keys of a range. It merges the keys in the engine with those that the
+// open batch has written. It also returns keys that the batch has deleted.
 type keyWalk struct {
 	stored  engine.Iterator
-	written [][]byte // sorted
+	written [][]byte // the keys that the open batch has written, sorted
 }
 
-// walkKeys begins a walk over user keys or nodes. The caller closes its iterator.
+// walkKeys begins a walk over user keys or nodes. The caller must close the iterator keyWalk.stored.
 func (m *Machine) walkKeys(lower, upper []byte) (*keyWalk, error) {
 	it, err := m.view.Iterate(lower, upper)
 	if err != nil {
@@ -175,7 +176,7 @@ func (m *Machine) walkKeys(lower, upper []byte) (*keyWalk, error) {
 	return w, nil
 }
 
-// seek returns the first key that is not below from, or nil. Its argument must not decrease between calls.
+// seek returns the first key at or after the given key, or nil. The argument must not decrease between calls.
 func (w *keyWalk) seek(from []byte) []byte {
 	it := w.stored
 	isBehind := func() bool { return it.Valid() && bytes.Compare(it.Key(), from) < 0 }

@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// counting is the part of the machine that changes its counters. It stages NodeSums like nodes, so they
-// are rolled back, cached and divided by a split as nodes are.
+// counting groups the methods of the machine that change its counters. It stages the keys.NodeSum records of
+// collections like tree nodes. Rollbacks, the cache and splits therefore treat both alike.
 type counting struct{ m *Machine }
 
-// write counts a change that is about to be staged.
+// write updates the counters for a change that is about to be added to the open batch.
 func (t counting) write(c *effect.Change) error {
 	if c.Op != nil && c.Op.From != nil && hadNodes(&c.Record) {
 		if err := t.rename(c); err != nil {

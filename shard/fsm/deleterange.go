@@ -12,8 +12,9 @@ import (
 // deleteRange removes the first keys of a range. It reads both the engine and the uncommitted writes in the overlay,
 // so the result does not depend on where a replica ends its batches.
 //
-// Expired records are removed but not counted. The deletion stops before a locked key, even if the key is absent
-// here: on all other shards, the transaction that creates the key may be visible already (X6).
+// Expired records are removed but not counted. The deletion stops before a locked key, even if the key does not exist
+// yet. The transaction that holds the lock may create that key, and its writes may already be visible on all other
+// shards (X6).
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit := int(c.Number)
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)
@@ -79,7 +80,7 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 		if !r.IsHead() { // a head keeps its value, which names the nodes that become garbage (C8)
 			omitted, r.Value = len(r.Value), nil
 		}
-		r.Value = bytes.Clone(r.Value) // it is invalid once the iterator moves
+		r.Value = bytes.Clone(r.Value) // the iterator's buffer is invalid once the iterator moves
 		found = append(found, foundRecord{bytes.Clone(key), r, omitted})
 		stored++
 	}

@@ -13,7 +13,7 @@ func Evict(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Evict, Key: key, Condition: command.Condition{Guard: command.IfVersion, Version: version}}
 }
 
-// CachedKey is a key as eviction sees it.
+// CachedKey describes a key of a cache namespace, as a candidate for eviction.
 type CachedKey struct {
 	Key    []byte
 	Record keys.Record
@@ -23,8 +23,8 @@ type CachedKey struct {
 	Locked bool
 }
 
-// VisitCache calls visit for the keys with a prefix that lie in [from, to), until it returns false. A nil bound is
-// open. The argument of visit is valid only during the call. No batch of the machine may be open.
+// VisitCache passes to the callback each key that has the prefix and lies in [from, to), until the callback returns
+// false. A nil bound is open. The CachedKey is valid only during the callback. The machine must have no open batch.
 func (m *Machine) VisitCache(prefix, from, to []byte, visit func(*CachedKey) bool) error {
 	if from == nil {
 		from = prefix
@@ -54,7 +54,8 @@ func (m *Machine) VisitCache(prefix, from, to []byte, visit func(*CachedKey) boo
 	return it.Err()
 }
 
-// countedBytes is what a key adds to the counters of its namespace, with the nodes of its collection.
+// countedBytes returns the bytes that a key adds to the counters of its namespace. For a collection, that includes
+// the tree nodes.
 func countedBytes(view engine.View, key []byte, r *keys.Record) (uint64, error) {
 	amount, err := keys.AmountOf(key, r)
 	if err != nil || !hadNodes(r) {

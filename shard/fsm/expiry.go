@@ -12,15 +12,14 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Expiry depends on the applied state alone (R34): a record's expiry is compared with the
-// shard's time, the highest time of any applied entry. A clock only decides when an entry is
-// proposed.
+// Expiry depends on the applied state alone (R34): a record's expiry is compared with the shard's time, which is the
+// highest time of any applied entry. A clock only decides when an entry is proposed.
 //
-// The space keeps an index, in order of time, of all records that will expire (keys.Expiry).
-// A hash is listed at the time of its first field, if that is earlier.
-// The leader scans the index and proposes a Reap for each expired record.
+// The space keeps an index, in order of time, of all records that will expire (keys.Expiry). If a field of a hash
+// expires before the hash itself, the hash is listed under the earliest expiry of its fields. The leader scans the
+// index and proposes a Reap for each expired record.
 
-// expiries is the in-memory summary of the index.
+// expiries is the in-memory summary of the expiry index.
 type expiries struct {
 	// indexed is the number of entries in the expiry index, the current batch included. While it is 0, a Put need not
 	// look for an old index entry to remove.
@@ -41,7 +40,7 @@ func (e *expiries) count(w *write) {
 	}
 }
 
-// flushExpiry keeps the index in step with a record.
+// flushExpiry updates the expiry index for one write.
 func (m *Machine) flushExpiry(b engine.Batch, w *write) {
 	if w.former != 0 {
 		m.key = keys.AppendExpiry(m.key[:0], w.former, w.key)
@@ -57,7 +56,7 @@ func (m *Machine) flushExpiry(b engine.Batch, w *write) {
 	m.expiry.due = min(m.expiry.due, due)
 }
 
-// flushExpiryCount writes the number of entries if it has changed.
+// flushExpiryCount writes the number of entries in the expiry index, if that number has changed.
 func (m *Machine) flushExpiryCount(b engine.Batch) {
 	if m.expiry.indexed == m.expiry.stored {
 		return
@@ -91,7 +90,8 @@ func loadExpiryCount(view engine.View) (uint64, error) {
 	return binary.LittleEndian.Uint64(value), nil
 }
 
-// Expiries is the number of records that will expire. The machine must have applied a run.
+// Expiries returns the number of records that will expire. It may be called only after the machine has applied a run
+// of entries.
 func (m *Machine) Expiries() uint64 { return m.expiry.indexed }
 
 // NoneDue says that no record will ever expire.

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// A field of a hash expires by a write: a Reap removes it and gives the hash a new version (C29). So the version
-// still stands for all that any client has seen of the hash, and an expired field cannot return. The leader
-// proposes these Reaps as it does those of keys. A command that meets expired fields before then removes them
-// itself.
+// A field of a hash expires by a write: a Reap command removes the field and gives the hash a new version (C29). One
+// version of a hash therefore always has the same content for all clients, and an expired field cannot return. The
+// leader proposes Reaps for expired fields as it does for expired keys. A command that finds expired fields before
+// their Reap removes them itself.
 
-// evaluate runs a command so that it sees no expired fields of hashes. If the first try meets one, evaluate
-// removes the expired fields and runs the command again.
+// evaluate runs a command so that the command sees no expired fields of hashes. If the first try finds an expired
+// field, evaluate removes the expired fields and runs the command again.
 func (m *Machine) evaluate(c *command.Command) (effect.Outcome, error) {
 	m.evaluator.StopsAtExpiredFields = true
 	out, err := m.evaluateAsStored(c)
@@ -37,13 +37,13 @@ func (m *Machine) evaluateAsStored(c *command.Command) (effect.Outcome, error) {
 	}
 }
 
-// reapFieldsOf removes the expired fields of the hashes that a command uses, and reports false if some remain.
-// The command must have met no lock, and so none of these hashes has one (findLocks).
+// reapFieldsOf removes the expired fields of the hashes that a command uses, and reports false if some remain. The
+// caller must have checked that no lock blocks the command, which implies that none of these hashes is locked
+// (findLocks).
 //
-// A comparison of a hash's version removes no fields, and neither does the commit of a script or another
-// optimistic transaction. The version still matches only if no client has seen a field expire, so the command
-// can count as earlier than the expiry. A script would otherwise never commit on a hash whose fields expire all
-// the time.
+// A comparison of a hash's version removes no fields, and neither does the commit of a script or another optimistic
+// transaction. The version still matches only if no client has seen a field expire, so the command can count as
+// earlier than the expiry. A script would otherwise never commit on a hash whose fields expire all the time.
 func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	parts := c.Writes
 	if c.Kind.IsWrite() {
@@ -69,7 +69,9 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	if len(reaps) == 0 {
 		return true, nil
 	}
-	if m.evaluator.Work >= command.MaxOutput { // exceedsEntryBudget lets a plain Delete or Increment pass
+	// Check the entry's limit on work here, because exceedsEntryBudget does not check it for a plain Delete or
+	// Increment.
+	if m.evaluator.Work >= command.MaxOutput {
 		return false, nil
 	}
 	out, err := m.evaluator.Apply(&command.Command{Kind: command.Batch, Writes: reaps})

@@ -9,38 +9,38 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// feed records a shard's changes for watches, while FeedSet has switched it on (F2, F3).
+// feed records a shard's changes for watches, while a FeedSet command has switched recording on (F2, F3).
 //
-// The history is a sequence of records with consecutive numbers, so that it is written, read and
-// trimmed without an iterator. The changes of an entry join the newest record, the tail, unless
-// that is full. A follower applies dozens of entries in a batch, and so writes a few records
-// instead of one for each entry; every replica later deletes as few.
+// The history is a sequence of records with consecutive numbers, so that it is written, read and trimmed without an
+// iterator. The newest record is called the tail. The changes of an entry are appended to the tail, unless the tail
+// is full. A follower applies dozens of entries in a batch, and so writes a few records instead of one for each
+// entry. Every replica also has fewer records to delete later.
 //
 // Invariants:
 //
-//   - Where a record ends depends on the entries alone. A batch that ends within the tail writes
-//     it as far as it has grown, and the next batch writes it again.
+//   - Where a record ends depends on the entries alone. A batch writes the tail as far as the tail has grown, and the
+//     next batch writes the longer tail again.
 //   - The versions within a record are consecutive.
-//   - While the shard records, every change above Floor is in the records from First on. Only the
-//     tail can still change, and it is not trimmed.
+//   - While the shard records, every change above History.Floor is in the records from History.First on. Only the
+//     tail can still change, and the tail is not trimmed.
 type feed struct {
 	History
 	tail historyRecord // the newest record, with the number Next-1; empty if there is none
 
-	// What the next Flush writes and deletes.
-	closed        []byte // the records before the tail, encoded one after another
+	// The following fields say what the next Flush must write and delete.
+	closed        []byte // the full records that are not yet flushed, encoded one after another
 	closedEnds    []int  // the offset in f.closed at which each record ends
 	tailChanged   bool
 	trimmed       uint64 // the number of records just before First that are to be deleted
 	boundsChanged bool
 
-	unpublished bool // see TakeHistory
+	unpublished bool // set if the history has changed since the last call of TakeHistory
 }
 
 // History says which changes a shard has stored.
 type History struct {
 	Recording bool
-	// The records have the numbers from First up to, but without, Next.
+	// The stored records have the numbers in the range [First, Next).
 	First, Next uint64
 	// Floor is the version after which no change is missing, and Version is the shard's version. Both are current
 	// only while the shard records changes.
@@ -56,7 +56,7 @@ type History struct {
 // Bytes is the size of the stored changes.
 func (h *History) Bytes() uint64 { return h.recordedBytes - h.trimmedBytes }
 
-// IsHeld reports whether a backup needs the history at a time of the shard.
+// IsHeld reports whether a backup still needs the history at the given time on the shard's clock.
 func (h *History) IsHeld(nowMs uint64) bool { return nowMs < h.HeldUntilMs }
 
 // hasRecorded reports whether recording was ever switched on.
@@ -125,8 +125,8 @@ func (f *feed) add(c *keys.Change, version, time uint64) {
 	f.tailChanged = true
 }
 
-// reuse empties a buffer. It drops one that is far larger than usual, because a store has
-// hundreds of machines.
+// reuse empties a buffer for reuse. It returns nil if the buffer is far larger than usual, because each of a store's
+// hundreds of state machines could otherwise keep such a buffer.
 func reuse(b []byte, usualBytes int) []byte {
 	if cap(b) > 8*usualBytes {
 		return nil
@@ -134,7 +134,8 @@ func reuse(b []byte, usualBytes int) []byte {
 	return b[:0]
 }
 
-// setFeed applies FeedSet. A backup's hold on the history can only be extended, and keeps the recording on.
+// setFeed applies a FeedSet command. The time until which a backup holds the history can only be extended. Recording
+// stays on until that time.
 func (m *Machine) setFeed(c *command.Command) {
 	f := &m.feed
 	if until := c.HeldUntil(); until > f.HeldUntilMs {
@@ -178,7 +179,8 @@ func (m *Machine) trim(below uint64) error {
 	return nil
 }
 
-// historyRecord returns a record that exists, even if the current batch holds it.
+// historyRecord returns the history record with the given number, even if the record is not flushed yet. The record
+// must exist.
 func (m *Machine) historyRecord(number uint64) (historyRecord, error) {
 	f := &m.feed
 	if number == f.Next-1 {
@@ -190,7 +192,7 @@ func (m *Machine) historyRecord(number uint64) (historyRecord, error) {
 	return readHistoryRecord(m.view, number)
 }
 
-// firstClosed is the number of the first record in closed.
+// firstClosed returns the number of the first record in f.closed.
 func (f *feed) firstClosed() uint64 { return f.Next - 1 - uint64(len(f.closedEnds)) }
 
 func (f *feed) closedRecord(i int) []byte {
@@ -278,15 +280,15 @@ func (m *Machine) History() History {
 
 // Trim says what to trim from a history.
 type Trim struct {
-	// Below is the operand of FeedTrim. It is zero if nothing is to be trimmed.
+	// Below is the record number to pass in a FeedTrim command. It is zero if nothing is to be trimmed.
 	Below uint64
 	// OldestMs is the shard's time at the first record that stays.
 	OldestMs uint64
 }
 
-// PlanTrim finds the history records to trim: those closed before the time beforeMs, and the oldest ones while the
-// history is larger than keepBytes. If the shard no longer records changes, it selects all records. It must not be
-// called while a batch is open.
+// PlanTrim finds the history records to trim. It selects the records whose last change is older than the argument
+// beforeMs. It selects further old records until the history fits into keepBytes bytes. If the shard no longer
+// records changes, all records qualify. PlanTrim must not be called while a batch is open.
 func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
 	if err := m.Load(); err != nil {
 		return Trim{}, err

@@ -15,12 +15,12 @@ import (
 // ErrNoRoom says that the caller of ReadChanged did not grant the bytes for even the first record of a page.
 var ErrNoRoom = errors.New("there is no room for the page")
 
-// getter reads single values of a shard's space. The caller owns what it returns.
+// getter reads single values of a shard's space. The caller owns the returned bytes.
 type getter interface {
 	Get(key []byte) (value []byte, ok bool, err error)
 }
 
-// seeker is the getter of a snapshot.
+// seeker implements getter with an iterator, because a snapshot has no Get method.
 type seeker struct{ engine.Iterator }
 
 func (s seeker) Get(key []byte) ([]byte, bool, error) {
@@ -30,7 +30,7 @@ func (s seeker) Get(key []byte) ([]byte, bool, error) {
 	return bytes.Clone(s.Value()), true, nil
 }
 
-// Pinned is a shard at one moment.
+// Pinned holds a snapshot of a shard, with the shard's change history and time at the same moment.
 type Pinned struct {
 	Snapshot engine.Snapshot
 	History  History
@@ -38,9 +38,10 @@ type Pinned struct {
 	TimeMs uint64
 }
 
-// ReadChanged returns a page of the records that were written after a version (B9): the history names the keys,
-// and the snapshot has their state. A record is returned only with its last change, so that a key which is
-// written all the time is sent once. room must grant the bytes of each record.
+// ReadChanged returns a page of the records that were written after the version q.After (B9). The change history
+// names the keys, and the snapshot supplies their records. A record is returned only for its key's last change, so
+// that a key which is written all the time is sent once. The callback room is asked for the bytes of each record, and
+// the page ends when the callback refuses.
 func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
 	if !p.History.Recording || q.After < p.History.Floor {
 		return nil, ErrHistoryGone
@@ -136,8 +137,8 @@ func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, erro
 	return record, nil
 }
 
-// composeEdits combines the edits in the changes into one edit for each collection. If a collection has a change
-// without an edit, the combining starts over at its next edit.
+// composeEdits combines the edits in the changes into one edit for each collection. If one of a collection's changes
+// has no edit, the collection's next edit starts a new combination, and its earlier edits are dropped.
 func composeEdits(changes []versionedChange) ([]*kvpb.CollectionEdit, error) {
 	type composed struct {
 		message *kvpb.CollectionEdit

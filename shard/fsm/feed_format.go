@@ -22,7 +22,7 @@ const (
 
 // historyRecord holds changes with consecutive versions.
 type historyRecord struct {
-	first, last   uint64 // versions
+	first, last   uint64 // the versions of the first and the last change
 	time          uint64 // the shard's time at the last change
 	recordedBytes uint64 // the total size of all changes recorded up to the last change
 	changes       []byte
@@ -79,7 +79,8 @@ func (h *History) encodeBounds() []byte {
 	return b
 }
 
-// readBounds returns the stored bounds as a history without records.
+// readBounds reads the stored bounds of the change history. The returned History does not yet count the stored
+// records.
 func readBounds(view engine.View) (History, error) {
 	b, ok, err := view.Get(keys.HistoryBounds)
 	if err != nil || !ok {

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// ErrHistoryGone says that a change after a position is no longer stored.
+// ErrHistoryGone says that the shard no longer stores all changes after the requested version.
 var ErrHistoryGone = errors.New("the history is gone")
 
 // PageQuery asks for the changes after a version.
@@ -18,7 +18,7 @@ type PageQuery struct {
 	Hashes     partition.Range
 	MaxBytes   int
 	Hint       uint64 // the number of the record at which the previous page ended
-	Generation uint32 // of the replica
+	Generation uint32 // the generation of the replica that serves the page
 }
 
 // QueryOf translates a request into a query for a replica of the given generation. r.After must be set.
@@ -33,8 +33,8 @@ func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	return q
 }
 
-// ReadPage reads changes from a view that is at least as new as h. It returns none above
-// h.Version, so it may run on any goroutine while the machine goes on recording and trimming.
+// ReadPage reads a page of changes from a view, which must be at least as new as the History h. It returns no change
+// above h.Version. It may therefore run on any goroutine while the machine goes on recording and trimming.
 func ReadPage(view engine.View, h History, q PageQuery) (*kvpb.FeedPageResponse, error) {
 	for h.Recording && q.After >= h.Floor {
 		page, err := readPage(view, &h, &q)
@@ -77,8 +77,8 @@ func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, er
 	return out, err
 }
 
-// findRecord returns the record at which a page begins: no earlier record has a change above q.After. It tries
-// q.Hint, and then a binary search. The number is h.Next if there is no such change at all.
+// findRecord returns the history record at which a page begins, and its number. No earlier record has a change above
+// q.After. It tries q.Hint first, and then does a binary search. The number is h.Next if no change is above q.After.
 func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, error) {
 	if h.First <= q.Hint && q.Hint < h.Next {
 		r, err := readHistoryRecord(view, q.Hint)
@@ -103,8 +103,8 @@ func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, e
 	return low, found, nil
 }
 
-// copyChanges adds the changes of a record to the page, until that is full or has the change of
-// version upTo. It returns the version of the last change that it looked at.
+// copyChanges adds the changes of a history record to the page. It stops when the page is full, or after the version
+// given as upTo. It returns the version of the last change that it looked at.
 func copyChanges(page *keys.Page, r *historyRecord, q *PageQuery, upTo uint64) (version uint64, err error) {
 	var c keys.Change
 	version = r.first - 1

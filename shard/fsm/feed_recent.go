@@ -5,11 +5,12 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// recent is a leader's copy of its newest changes. Routers that keep up ask only for these changes, so their
-// pages need neither the engine nor a reader. It holds larger values than the history does.
+// recent is a leader's in-memory copy of its newest changes. Routers that keep up ask only for these changes, so
+// their pages need neither the engine nor a reader goroutine. The copy includes larger values than the stored history
+// does.
 //
-// The versions are consecutive from the start of older to the end of newer. A buffer is only
-// appended to and never reused, so a copy of recent stays valid while the machine goes on.
+// The fields older and newer are two buffers, and the versions are consecutive across both. A buffer is only appended
+// to and never reused, so a copy of this struct stays valid while the machine goes on.
 type recent struct {
 	older, newer historyRecord
 }
@@ -39,7 +40,8 @@ func (h *History) HasRecent(after uint64) bool {
 	return h.Recording && h.recent.newer.last == h.Version && max(h.Floor+1, oldest.first) <= after+1 && after < h.Version
 }
 
-// RecentPage is ReadPage for a query for which HasRecent holds. It takes microseconds.
+// RecentPage returns a page as ReadPage does, but from memory, which takes microseconds. HasRecent must be true for
+// q.After.
 func (h *History) RecentPage(q PageQuery) (*kvpb.FeedPageResponse, error) {
 	var page keys.Page
 	reached := q.After

@@ -14,18 +14,23 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A machine writes the entries that it has applied to the engine's journal, in the batch with their
-// effects (R60). So a state that survives a power failure comes with the entries that led to it, and
-// a recovery sends those instead of the state.
+// A machine writes the entries that it has applied to the engine's journal, in the same batch as their effects (R60).
+// A state that survives a power failure thus comes with the entries that led to it. A recovery can send these entries
+// instead of the whole state.
 //
-// A record holds one Excerpt: u8 format; uvarints for the index, term and time of the state that it continues,
-// the count and IDs of its voters, the count of its entries, and the term, type and length of each; their data.
-// The first record of a generation also covers all lower indexes, so that index 0 finds it.
+// A journal record holds one Excerpt. All numbers except the format are uvarints:
+//   - the format, as u8
+//   - the index, term and time of the state before the entries
+//   - the number of voters, and their IDs
+//   - the number of entries, and the term, type and length of each entry
+//   - the data of the entries
+//
+// The first record of a generation also covers all lower indexes, so that a lookup of index 0 finds that record.
 const journalFormat = 1
 
 // Excerpt is a series of committed entries of one generation.
 type Excerpt struct {
-	// After and Time are the position and time of the state that the entries continue.
+	// After and Time are the shard's applied position and time just before the first of the entries.
 	After raftlog.Position
 	Time  uint64
 	// Voters are the voters with which the generation began. They are set only if Entries starts with the
@@ -37,8 +42,8 @@ type Excerpt struct {
 // journal collects the entries that a machine has applied since its last Flush.
 type journal struct {
 	pending Excerpt
-	head    []byte   // scratch
-	parts   [][]byte // scratch
+	head    []byte   // a reused buffer for the header of a record
+	parts   [][]byte // a reused list of the parts of a record
 }
 
 // add notes an entry that is about to be applied to a state.
@@ -90,7 +95,7 @@ func appendUvarints(b []byte, values ...uint64) []byte {
 	return b
 }
 
-// streamOf returns the stream with the entry at a position.
+// streamOf returns the journal stream that holds the entry at the given position.
 func streamOf(shard ident.ShardID, at raftlog.Position) engine.JournalStream {
 	return engine.JournalStream{Shard: uint64(shard), Generation: ident.GenerationOf(at.Term)}
 }
@@ -129,7 +134,7 @@ func parseExcerpt(record []byte) (Excerpt, error) {
 
 var errMalformedJournal = errors.New("a record of the journal is malformed")
 
-// end is the position after the entries.
+// end returns the position of the last entry, or x.After if there are no entries.
 func (x *Excerpt) end() raftlog.Position {
 	if len(x.Entries) == 0 {
 		return x.After
@@ -138,7 +143,7 @@ func (x *Excerpt) end() raftlog.Position {
 	return raftlog.Position{Index: last.Index, Term: last.Term}
 }
 
-// skipTo drops the entries up to index, and advances After and Time to match.
+// skipTo drops the entries up to and including the given index, and advances x.After and x.Time to match.
 func (x *Excerpt) skipTo(index uint64) {
 	for len(x.Entries) > 0 && x.After.Index < index {
 		e := &x.Entries[0]
@@ -149,11 +154,12 @@ func (x *Excerpt) skipTo(index uint64) {
 	}
 }
 
-// Join checks that the entries continue the state s and lead towards goal (R61). It returns the state and
-// configuration to apply them to. These differ from s and c if the entries begin a later generation.
+// Join checks that the entries continue the state s and lead towards the position goal (R61). It returns the state
+// and configuration to which the entries must be applied. These differ from s and c if the entries begin a later
+// generation.
 //
-// Join compares the time too, because index and term identify an entry only within one history. A cluster that
-// was restored from copies of its directories uses them again, but at another time.
+// Join compares the shard's time too, because index and term alone do not always identify an entry. A cluster that
+// was restored from copies of its directories uses the same indexes and terms again, but at another time.
 func (x *Excerpt) Join(s State, c Configuration, goal raftlog.Position) (State, Configuration, error) {
 	end, generation := x.end(), ident.GenerationOf(x.end().Term)
 	switch {

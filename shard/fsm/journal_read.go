@@ -6,8 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// ReadExcerpt returns the next entries on the way from one position to a later one, or none if the journal
-// lacks them. It exceeds maxBytes only with a single entry.
+// ReadExcerpt reads from the journal the entries that follow the first given position, up to the second position at
+// most. It returns no entries if the journal lacks them. The result is larger than maxBytes only if it is a single
+// entry.
 func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position, maxBytes int) (Excerpt, error) {
 	goal, err := nextGoal(j, shard, after, goal)
 	if err != nil {
@@ -29,11 +30,12 @@ func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Posi
 	return x, nil
 }
 
-// nextGoal returns the position up to which to read next: goal, or the end of an earlier generation that lies
-// between after and goal. It returns zero if the journal cannot tell.
+// nextGoal returns the position up to which to read next. That is the argument goal, unless an earlier generation
+// ends between the two given positions. In that case it is the first such end. nextGoal returns zero if the journal
+// cannot tell.
 //
-// A journal may have entries that a recovery has left out. So the way is found backwards: the first
-// record of each generation says where the one before it ended.
+// A journal may have entries that a recovery has left out. The search therefore goes backwards: the first record of
+// each generation says where the previous generation ended.
 func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position) (raftlog.Position, error) {
 	for ident.GenerationOf(goal.Term) > ident.GenerationOf(after.Term) {
 		records, err := j.ReadJournal(streamOf(shard, goal), 0)
@@ -52,8 +54,8 @@ func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Positio
 	return goal, nil
 }
 
-// extend appends the entries that the excerpt next has and x lacks. It stops after the index given as last, or when
-// roomBytes is used up. It reports whether more entries may follow.
+// extend appends to x those entries of the given excerpt that x lacks. It stops after the given index, or when
+// *roomBytes is used up. It reports whether more entries may follow.
 func (x *Excerpt) extend(next Excerpt, last uint64, roomBytes *int) bool {
 	next.skipTo(x.end().Index)
 	if next.After != x.end() || len(next.Entries) == 0 {

@@ -4,7 +4,7 @@ import "github.com/miruvor/miruvor/shard/command"
 
 // For collection_cache.go.
 const (
-	// cachedOverhead is the memory of a record beside its key and value.
+	// cachedOverhead is the memory that a cached record takes in addition to its key and value.
 	cachedOverhead = 160
 	// A value larger than 1/maxShare of the cache's limit is not cached, because it would displace too many other
 	// values.
@@ -21,8 +21,8 @@ const (
 
 // For collection_trees.go.
 const (
-	// usualTreeChanges bounds the memory that stays allocated between batches, because a store has
-	// hundreds of machines.
+	// usualTreeChanges bounds the capacity of trees.changes that stays allocated between batches. The bound matters
+	// because a store has hundreds of state machines.
 	usualTreeChanges = 1024
 )
 
@@ -30,7 +30,8 @@ const (
 const (
 	// copyDiscount is the approximate factor by which copying a byte is faster than reading and decoding it in an op.
 	copyDiscount = 16
-	// minNodeBytes is the minimum cost of reading a node, because even a short node takes a read.
+	// minNodeBytes is the least number of bytes that is charged for reading a node, because each read has a fixed
+	// cost.
 	minNodeBytes = 1 << 10
 )
 
@@ -41,8 +42,9 @@ const (
 	// minCountedBytes is the least that a record takes from the budget of a Count. Changing it needs a new feature
 	// level.
 	minCountedBytes = 2 << 10
-	// maxTalliedNamespaces bounds the counters that the copy of a split holds in memory. A cluster has at most
-	// 1,000 namespaces, but clients of gRPC can write any prefix. Further ones cost a second pass.
+	// maxTalliedNamespaces bounds the namespaces whose counters are held in memory while a split copies a shard.
+	// Further namespaces need a second pass. A cluster has at most 1,000 namespaces, but gRPC clients can write keys
+	// with the prefix of any namespace.
 	maxTalliedNamespaces = 2 << 10
 )
 
@@ -54,7 +56,7 @@ const (
 
 // For feed_recent.go.
 const (
-	// recentBytes is the size of each of the two buffers of recent.
+	// recentBytes is the size of each of the two buffers in which a leader keeps its newest changes.
 	recentBytes = 8 << 10
 )
 
@@ -65,9 +67,9 @@ const (
 
 // For run.go.
 const (
-	// MaxEffects bounds the estimated output of an entry, and is the overlay size that forces a
-	// commit. A command of a few bytes can write megabytes, on every replica and again after each
-	// restart.
+	// MaxEffects bounds the estimated bytes that one entry writes. A machine whose uncommitted writes reach this size
+	// must also commit them. The bound is needed because a command of a few bytes can write megabytes, on every
+	// replica and again after each restart.
 	MaxEffects = 16 << 20
 )
 
@@ -77,8 +79,9 @@ const (
 	SessionRetention = 10 * 60 * 1000
 	// MaxOutcomeBytes bounds one stored outcome. If an outcome is larger, only the write's sequence number is stored.
 	MaxOutcomeBytes = command.MaxOutcome
-	// maxSlotBytes bounds the stored outcomes of one log entry. Beyond it, only sequence numbers are stored. The
-	// outcomes share one record, and each record of a snapshot must fit into a message.
+	// maxSlotBytes bounds the stored outcomes of one log entry. For writes beyond the limit, only the sequence
+	// numbers are stored. The limit exists because the outcomes share one record, and each record of a snapshot must
+	// fit into a message.
 	maxSlotBytes = 4 << 20
 )
 
@@ -108,15 +111,16 @@ const (
 
 // For feed_page.go.
 const (
-	// maxPageBytes bounds the changes that a page reads, whether or not they are in its range.
+	// maxPageBytes bounds the bytes of changes that are read for one page, including changes outside the requested
+	// hash range.
 	maxPageBytes = 1 << 20
 )
 
 // For overlay.go.
 const (
-	// largeValueBytes is the size from which an overwritten value is dropped. A thousand smaller
-	// ones, as one entry may produce, are harmless.
+	// largeValueBytes is the size from which the overlay drops a value that a later write of the same batch
+	// overwrites. Keeping smaller values is harmless, even the thousand that one entry may produce.
 	largeValueBytes = 64 << 10
-	// usualWrites bounds the memory that stays allocated between batches, like usualTreeChanges.
+	// usualWrites bounds the capacity that a machine's lists of writes keep allocated between batches.
 	usualWrites = 4096
 )

@@ -69,15 +69,15 @@ type Machine struct {
 	evaluator     effect.Evaluator
 	savepoint     savepoint
 	bytesReturned int  // the size of the previous values in the current entry's outcomes
-	loaded        bool // Load has run
-	changed       bool // conf has changed since the last Flush
-	outcomeUnused bool // the current command has no proposal
-	// lastCommand says that the current command is the last of its entry, so no later command depends on the entry's
-	// budget.
+	loaded        bool // set once Machine.Load has run
+	changed       bool // set if the field conf has changed since the last Flush
+	outcomeUnused bool // set if no proposal waits for the outcome of the current command
+	// lastCommand says that the current command is the last of its entry. No later command then depends on how much
+	// of the entry's limit on work is used up.
 	lastCommand bool
-	nodes       nodesOf // scratch
-	key         []byte  // scratch
-	value       []byte  // scratch
+	nodes       nodesOf // a buffer that is reused for each op
+	key         []byte  // a reused buffer for engine keys
+	value       []byte  // a reused buffer for encoded values
 }
 
 // NewMachine returns the machine of a replica whose space holds state s and
@@ -110,14 +110,14 @@ func (m *Machine) Close() {
 	m.view.Release()
 }
 
-// Stop gives up what has not been committed, so that State and Configuration describe the space again. All
-// further work fails with cause. The open batch must hold nothing of this machine.
+// Stop discards what has not been committed, so that the methods State and Configuration describe the stored data
+// again. All further work fails with the given error. The open batch must hold no writes of this machine.
 func (m *Machine) Stop(cause error) {
 	m.state, m.conf = m.committedState, m.committedConf
 	m.stopped = cmp.Or(m.stopped, cause)
 }
 
-// Stopped returns the cause of Stop, or nil.
+// Stopped returns the error that was passed to Stop, or nil.
 func (m *Machine) Stopped() error { return m.stopped }
 
 // Apply executes the commands of a run and sets the outcomes of its proposals. Call Flush
@@ -166,7 +166,7 @@ func (m *Machine) Apply(run *Run) error {
 
 // Flush adds the data and metadata of all applied runs to the batch (R3).
 func (m *Machine) Flush(b engine.Batch) error {
-	m.txns.table.lastWrite.Store(m.state.Version()) // before a reader can see the batch (X12)
+	m.txns.table.lastWrite.Store(m.state.Version()) // Publish the version before a reader can see the batch (X12).
 	m.flushAll(b)
 	m.journal.flush(b, m.shard)
 	m.flushTrees(b)
@@ -193,8 +193,8 @@ func (m *Machine) Flush(b engine.Batch) error {
 	return nil
 }
 
-// Load reads what the machine keeps in memory, unless it has done so. It runs at the first use and not in
-// NewMachine, because only the applier may block on the engine.
+// Load reads from the engine the state that the machine keeps in memory. Further calls do nothing. Load runs at the
+// first use and not in NewMachine, because only the applier may block on the engine.
 func (m *Machine) Load() error {
 	if m.loaded || m.stopped != nil {
 		return m.stopped
@@ -326,8 +326,8 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	return nil
 }
 
-// apply executes a command. Those that concern the whole shard are handled here, and all others
-// by the evaluator, which refuses what it does not know.
+// apply executes a command. It handles the commands that concern the whole shard itself, and passes all other
+// commands to the evaluator. The evaluator refuses unknown kinds.
 func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
@@ -369,8 +369,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	return out, nil
 }
 
-// exceedsEntryBudget reports whether a command must wait for a later entry, because the earlier
-// ones of this entry have produced too much.
+// exceedsEntryBudget reports whether a command must be retried in a later entry, because the earlier commands of this
+// entry have reached command.MaxOutput.
 func (m *Machine) exceedsEntryBudget(c *command.Command) bool {
 	return m.evaluator.Work+m.bytesReturned >= command.MaxOutput && c.MayAmplify()
 }

@@ -32,8 +32,8 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	if out.Applied {
 		floor := uint64(c.Number)
 		if m.state.Mode.Kind == command.Standby && next.Kind != command.Standby {
-			// Skip ahead, as after a recovery: clients may know the versions of writes that never reached this standby
-			// (B14).
+			// Skip ahead in the versions, as after a recovery. Clients may know the versions of writes that never
+			// reached this standby, and those versions must not be reused (B14).
 			floor = max(floor+minGenerationGap, versionAt(m.state.Time))
 			// The sessions of the primary were not copied, so a retry could repeat a write that the standby has already
 			// received.
@@ -46,8 +46,9 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	return out, nil
 }
 
-// raiseVersion raises the shard's version to at least floor, by moving its version base. The history numbers the
-// writes of an entry consecutively, so the command must be alone in its entry.
+// raiseVersion raises the shard's version to at least the given value, by moving State.VersionBase. The command that
+// calls it must be alone in its entry, because the change history assumes that the writes of one entry have
+// consecutive versions.
 func (m *Machine) raiseVersion(floor uint64) {
 	if floor <= m.state.Version() {
 		return

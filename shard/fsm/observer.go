@@ -2,10 +2,11 @@ package fsm
 
 import "github.com/miruvor/miruvor/shard/effect"
 
-// Observer is a view that is shown each write of its machine. Only the simulator has one.
+// Observer is an optional interface of a machine's engine.View. The machine reports each write to it. Only the
+// simulator implements Observer.
 //
-// The simulator learns a shard's history from its batches. For collections that is not enough: a
-// batch has only the last head of a key, and nothing says which op has made it.
+// The simulator learns a shard's history from the engine batches. For collections that is not enough: a batch has
+// only the last head record of a key, and does not say which op wrote that head.
 type Observer interface {
 	// Observe is called before a write is staged. If the write is rolled back, a later write reuses its sequence
 	// number.

@@ -6,16 +6,16 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// overlay holds the writes of the current batch. Most batches are never read, so the index is
-// built on the first lookup.
+// overlay holds the writes of the current batch. Most batches are never read, so the index is built on the first
+// lookup.
 //
-// A read-modify-write replaces a large value or a head written earlier in the batch, so many small
-// changes to it cost one engine write.
+// If a read-modify-write overwrites a large value or a collection's head from the same batch, the earlier write is
+// dropped. Many small changes to one such key thus cost one engine write.
 type overlay struct {
 	written []write
-	mark    int            // where the writes of the current command begin
-	index   map[string]int // key -> its last position in written
-	indexed int            // how much of written the index covers
+	mark    int            // the position in the field written at which the current command's writes begin
+	index   map[string]int // for each key, its last position in the field written
+	indexed int            // the number of writes that the index covers so far
 	bytes   int            // the total size of the values
 }
 
@@ -29,12 +29,12 @@ type write struct {
 	droppedBytes uint32
 	// former is the expiry of the overwritten record, 0 if none.
 	former uint64
-	// before is the 1-based position of the write that this one replaces.
+	// before is the 1-based position in overlay.written of the previous write to the same key, or 0 if none is known.
 	before   int
 	replaced bool
 }
 
-// cause is what the history records of a write's command.
+// cause describes the command that made a write, for the change history.
 type cause struct {
 	kind        command.Kind
 	expiryGiven bool
@@ -42,8 +42,8 @@ type cause struct {
 	edit        *headEdit
 }
 
-// headEdit says which elements of a large collection a write has changed. Its field from is the version to which the
-// edit is relative.
+// headEdit says which elements of a large collection a write has changed. The edit is relative to the version
+// headEdit.from.
 type headEdit struct {
 	from uint64
 	runs []byte
@@ -59,7 +59,8 @@ func (o *overlay) add(w write) {
 	o.written = append(o.written, w)
 	o.bytes += len(w.record.Value)
 	if w.before > o.mark {
-		o.replace(len(o.written) - 1) // both are accepted or rolled back together
+		// Both writes belong to the current command, so they are accepted or rolled back together.
+		o.replace(len(o.written) - 1)
 	}
 }
 
@@ -73,7 +74,8 @@ func (o *overlay) accept() {
 	o.mark = len(o.written)
 }
 
-// replace drops the value that the write at this position overwrites, if it is large or a head.
+// replace drops the earlier value that the write at the given position overwrites, if that value is large or is a
+// collection's head.
 func (o *overlay) replace(at int) {
 	w := &o.written[at]
 	former := &o.written[w.before-1]
@@ -86,7 +88,8 @@ func (o *overlay) replace(at int) {
 	former.replaced, former.record.Value = true, nil
 }
 
-// get reports whether the batch has written the key, and its record; nil if deleted.
+// get returns the record that the batch has written for a key, and reports whether the batch has written the key at
+// all. The record is nil if the batch has deleted the key.
 func (o *overlay) get(key []byte) (r *keys.Record, decided bool) {
 	if o.index == nil {
 		o.index = make(map[string]int)
@@ -98,7 +101,7 @@ func (o *overlay) get(key []byte) (r *keys.Record, decided bool) {
 	if !decided || o.written[i].deleted {
 		return nil, decided
 	}
-	// A copy: it may become part of an outcome, which outlives the batch.
+	// Return a copy, because the record may become part of an outcome, which outlives the batch.
 	record := o.written[i].record
 	return &record, true
 }

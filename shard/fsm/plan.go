@@ -17,16 +17,18 @@ import (
 // by a deposed driver. A change therefore carries a fence and the configuration it was planned
 // on. All replicas validate both at apply time, and a rejected change has no effect (R23).
 
-// Plan holds the preconditions of a change. It is encoded in the change's context.
+// Plan holds the preconditions of a membership change. It is encoded in ConfChangeV2.Context.
 type Plan struct {
-	// ConfIndex is the index of the configuration it was planned on.
+	// ConfIndex is the log index of the configuration on which the change was planned.
 	ConfIndex uint64
 	Fence     command.Fence
 }
 
-const planFormat = 1 // u8 format, uvarint index, term and number of the fence
+// A Plan is encoded as this format byte and three uvarints: the configuration's index, the fence's term and the
+// fence's number.
+const planFormat = 1
 
-// Encode returns the context of the change.
+// Encode returns the plan in the form in which ConfChangeV2.Context holds it.
 func (p Plan) Encode() []byte {
 	b := []byte{planFormat}
 	for _, v := range []uint64{p.ConfIndex, p.Fence.Term, p.Fence.Number} {
@@ -54,7 +56,7 @@ func parsePlan(b []byte) (Plan, error) {
 	return p, nil
 }
 
-// rejectedChange says why a change has no effect. It is the same on all replicas.
+// rejectedChange says why a membership change has no effect. All replicas find the same reason.
 type rejectedChange struct{ why string }
 
 func (o *rejectedChange) Error() string { return o.why }
@@ -84,8 +86,8 @@ func (c *Configuration) validate(change *raftpb.ConfChangeV2) (Plan, error) {
 	return p, nil
 }
 
-// validateIDs rejects adding a replica ID that has left (R7a), or a second ID of one store:
-// only one of them can be alive (R2).
+// validateIDs rejects a change that adds a replica ID which has left the group (R7a). It also rejects a second
+// replica ID of the same store, because only one ID of a store can be alive (R2).
 func (c *Configuration) validateIDs(changes []raftpb.ConfChangeSingle) error {
 	members, stay := c.Members(), c.Members()
 	for i := range changes {

@@ -6,17 +6,17 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Proposal is a write on its way through the log. It has one owner at a time: its creator, the
-// worker, the applier, then Done.
+// Proposal is a write on its way through the log. It has one owner at a time: first its creator, then the worker,
+// then the applier, and finally the callback Done.
 type Proposal struct {
 	Command command.Command
-	// Deadline is in ms of shard.Config.Elapsed, 0 for none. A proposal that has not entered the log by
-	// then never does.
+	// Deadline is a time in ms on the clock shard.Config.Elapsed, or 0 for no deadline. A proposal that has not
+	// entered the log by its deadline never enters it.
 	Deadline uint64
 	// Done is called once, with Outcome or Failure set, by the worker or the
 	// applier. It must not block.
 	Done func(*Proposal)
-	// Owner is caller data, so that one Done can serve all proposals.
+	// Owner holds data of the caller, so that all proposals can share one Done callback.
 	Owner any
 
 	Outcome effect.Outcome
@@ -33,8 +33,8 @@ func (p *Proposal) Fail(f *kvpb.ErrorDetail) {
 // Late reports whether the deadline has passed.
 func (p *Proposal) Late(now uint64) bool { return p.Deadline > 0 && p.Deadline <= now }
 
-// EncodeEntry writes proposals in the lowest format that holds them all (L2). bytes estimates
-// their size.
+// EncodeEntry encodes proposals as one log entry, in the lowest format that supports them all (L2). The argument
+// bytes is an estimate of their size.
 func EncodeEntry(h command.Header, proposals []*Proposal, bytes int) []byte {
 	h.Boundary = proposals[0].Command.Boundary()
 	for _, p := range proposals {

@@ -124,7 +124,8 @@ func (m *Machine) flush(b engine.Batch, w *write) {
 		m.cached.forget(m.key)
 	}
 	if w.deleted {
-		m.txns.table.removals.note(w.key, m.state.Version()) // before a reader can miss the record (X12)
+		// Record the removal before a reader can find the key absent (X12).
+		m.txns.table.removals.note(w.key, m.state.Version())
 		b.Delete(m.view.Space(), m.key)
 	} else {
 		value := m.scratchFor(len(w.record.Value))
@@ -134,8 +135,8 @@ func (m *Machine) flush(b engine.Batch, w *write) {
 	m.flushExpiry(b, w)
 }
 
-// scratchFor returns the buffer in which to encode a value. All machines of an applier share the one
-// for large values.
+// scratchFor returns the buffer in which to encode a value. For large values, all machines of an applier share one
+// buffer.
 func (m *Machine) scratchFor(valueBytes int) *[]byte {
 	if valueBytes < largeValueBytes || m.cached.cache == nil {
 		return &m.value

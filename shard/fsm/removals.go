@@ -5,12 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// removals provides a version for an absent key: one since which the key has not been removed (X12). A read over
-// several shards uses it to tell whether the key has changed.
+// removals provides a version for an absent key. The key has not been removed since that version (X12). A read over
+// several shards uses the version to tell whether the key has changed.
 //
-// One version for the whole shard would be right too, but then each expiry would make all
-// concurrent reads of absent keys start over. So keys are hashed into groups with a version each.
-// The applier writes, and any goroutine reads.
+// One version for the whole shard would be correct too, but each expiry would then make all concurrent reads of
+// absent keys start over. So keys are hashed into groups, and each group has a version. Only the applier updates the
+// versions, and any goroutine may read them.
 type removals struct {
 	// start is the shard's version when the machine was created. Earlier removals are unknown.
 	start  uint64

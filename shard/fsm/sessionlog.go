@@ -32,16 +32,17 @@ const sessionFormat = 1
 
 var errShort = errors.New("truncated session record")
 
-// sessionEntry is one write of a record.
+// sessionEntry describes one write in a session record.
 type sessionEntry struct {
 	client, sequence, firstSent, acknowledged, last uint64
 	from, to                                        int // the outcome's byte range in the record's data
 }
 
-// maxEntryHeadBytes bounds what precedes the outcome of an entry.
+// maxEntryHeadBytes bounds the size of an encoded sessionEntry without its outcome.
 const maxEntryHeadBytes = 8 + 5*binary.MaxVarintLen64
 
-// append adds the entry to the data of a slot.
+// append encodes the entry and its outcome at the end of the session record b. An outcome that is too large is left
+// out.
 func (e *sessionEntry) append(b, outcome []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, e.client)
 	for _, v := range [...]uint64{e.sequence, e.firstSent, e.acknowledged, e.last} {
@@ -55,7 +56,7 @@ func (e *sessionEntry) append(b, outcome []byte) []byte {
 	return append(b, outcome...)
 }
 
-// newSlot starts the record of an entry, sized for its number of writes.
+// newSlot starts the session record of a log entry, with capacity for the given number of writes.
 func newSlot(index, time uint64, writes int) *slot {
 	const perWrite = 48 // typical size in bytes
 	at := &slot{
@@ -65,7 +66,7 @@ func newSlot(index, time uint64, writes int) *slot {
 	return at
 }
 
-// parseSlot reads a record back.
+// parseSlot decodes a stored session record.
 func parseSlot(key, value []byte) (*slot, []sessionEntry, error) {
 	if err := keys.CheckFormat(value, sessionFormat); err != nil {
 		return nil, nil, err
@@ -132,7 +133,7 @@ func appendOutcome(b []byte, c *command.Command, o *effect.Outcome) []byte {
 	return b
 }
 
-// prefixSize inserts the length of b[from:] before it.
+// prefixSize inserts the length of b[from:] in front of those bytes, as a uvarint.
 func prefixSize(b []byte, from int) []byte {
 	var size [binary.MaxVarintLen64]byte
 	return slices.Insert(b, from, size[:binary.PutUvarint(size[:], uint64(len(b)-from))]...)
@@ -169,7 +170,8 @@ func parseOutcome(b []byte, retry *command.Command) effect.Outcome {
 	return o
 }
 
-// outcomeHead decodes an outcome up to the number of its writes.
+// outcomeHead decodes the first fields of a stored outcome. It stops before the count of the nested outcomes in
+// Outcome.Writes.
 func (r *parser) outcomeHead(kind command.Kind) effect.Outcome {
 	flags := r.byte()
 	o := effect.Outcome{Applied: flags&outcomeApplied != 0, Existed: flags&outcomeExisted != 0, Else: flags&outcomeElse != 0}
@@ -191,7 +193,7 @@ func appendSized[T string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// parser decodes a stored record. It sets short if the data ends too early.
+// parser decodes a stored record. If the data ends too early, the parser sets its field short.
 type parser struct {
 	rest  []byte
 	short bool

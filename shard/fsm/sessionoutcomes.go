@@ -10,11 +10,11 @@ type storedOutcome struct {
 	sequence  uint64
 	slot      *slot
 	firstSent uint64
-	from, to  int // in slot.data
+	from, to  int // the outcome's byte range in slot.data
 }
 
-// storedOutcomes are those of one client, by ascending sequence. Almost all enter at the end
-// and leave at the front, which makes a slice cheaper than a map.
+// storedOutcomes holds the outcomes of one client, by ascending sequence number. Almost all outcomes are added at the
+// end and removed at the front, which makes a slice cheaper than a map.
 type storedOutcomes []storedOutcome
 
 // search returns the position of the first outcome at or above a sequence.
@@ -29,7 +29,7 @@ func (o *storedOutcomes) search(sequence uint64) int {
 
 func compareSequence(o storedOutcome, sequence uint64) int { return cmp.Compare(o.sequence, sequence) }
 
-// find returns the outcome of a sequence, or nil. It is valid until the next change.
+// find returns the outcome with the given sequence number, or nil. The pointer is valid until the list changes.
 func (o *storedOutcomes) find(sequence uint64) *storedOutcome {
 	if at := o.search(sequence); at < len(*o) && (*o)[at].sequence == sequence {
 		return &(*o)[at]

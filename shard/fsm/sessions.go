@@ -13,45 +13,45 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// A retried write takes effect once and returns its first outcome (R36). The shard stores the
-// outcome of each (client, sequence) until the client acknowledges it, and each client's
-// latest acknowledgement. There is one record per entry, under keys.Session; sessionlog.go has its
+// sessions is the table by which a retried write takes effect once and returns its first outcome (R36). The shard
+// stores the outcome of each (client, sequence) until the client acknowledges that outcome. It also stores each
+// client's latest acknowledgement. There is one record per log entry, under keys.Session; sessionlog.go has the
 // format.
 //
-// A record is deleted when it holds neither a live outcome nor a client's latest
-// acknowledgement. The table is bounded. Above the byte limit, the oldest outcomes are emptied
-// but their sequences stay, which still prevents a second apply. Above the count limits, the
-// oldest record is evicted and floor rises to its newest first_sent; an unknown sequence first
-// sent at or before floor is not applied. Eviction can thus make an outcome unknown, but never
-// wrong.
+// A record is deleted when it holds neither a live outcome nor a client's latest acknowledgement. The table is
+// bounded. Above the byte limit, the oldest outcomes are emptied but their sequence numbers stay, which still
+// prevents a second apply. Above the count limits, the oldest record is evicted, and the field floor rises to the
+// newest first_sent time in that record. A write with an unknown sequence number is not applied if it was first sent
+// at or before that time. Eviction can thus make an outcome unknown, but never wrong.
 //
-// The table depends only on the applied entries, and is the same after a reload. Otherwise
-// replicas would diverge.
+// The table depends only on the applied entries, and is the same after a reload. Otherwise replicas would diverge.
 type sessions struct {
 	limits  sessionLimits
 	level   level.Level // the shard's feature level
 	floor   uint64
 	clients map[uint64]*sessionClient
-	// slots are the records, oldest first. Those before head or without refs are deleted.
+	// slots holds the session records, oldest first. A record counts as deleted if its position is below the field
+	// head, or if it has no references.
 	slots []*slot
 	head  int
-	// bare is a position in slots. The outcomes of all records before it have been emptied to save bytes.
+	// bare is a position in the field slots. The outcomes of all records before that position have been emptied to
+	// save bytes.
 	bare int
-	// outcomes and bytes count the live outcomes.
+	// outcomes is the number of live outcomes, and the field bytes is their total size.
 	outcomes, bytes int
 
 	// current is the record of the entry that is being applied. It is nil until that entry has a write with a
 	// session.
 	current      *slot
-	writes       int // in the current entry
+	writes       int // the number of writes in the entry that is being applied
 	scratch      []byte
-	fresh        []*slot  // to write at the next flush
+	fresh        []*slot  // the records to write at the next flush
 	dead         []uint64 // indexes of records to delete at the next flush
-	floorChanged bool     // floor has risen since it was written
+	floorChanged bool     // set if the field floor has risen since the last flush
 }
 
-// sessionLimits bound the table of a shard. They decide outcomes, so they belong
-// to the format of an entry like the limits of commands.
+// sessionLimits bound the session table of a shard. The limits affect the outcomes of writes, so all replicas must
+// use the same values. Like the limits of commands, they are part of the entry format.
 type sessionLimits struct {
 	outcomes, bytes, clients int
 	// retention is the age at which a record is evicted, in ms of the shard's time. A write that was first sent more
@@ -65,18 +65,18 @@ var defaultSessionLimits = sessionLimits{outcomes: 32 << 10, bytes: 8 << 20, cli
 type sessionClient struct {
 	acknowledged uint64 // the client will not retry lower sequence numbers
 	last         uint64 // the highest first_sent that the client has used
-	latest       *slot  // the record that holds acknowledged and last
+	latest       *slot  // the session record that stores the two fields above
 	outcomes     storedOutcomes
 }
 
-// slot is the record of one entry.
+// slot is the session record of one log entry.
 type slot struct {
 	index uint64
 	time  uint64 // the shard's time at the entry
-	data  []byte // the record
-	// refs counts its live outcomes and the clients whose latest slot it is.
+	data  []byte // the encoded record
+	// refs counts the record's live outcomes, plus the clients for which this is the latest record.
 	refs      int
-	bytes     int // of its live outcomes
+	bytes     int // the total size of the record's live outcomes
 	writes    []sequenceOf
 	persisted bool // written to the space
 }
@@ -87,8 +87,8 @@ func newSessions(l sessionLimits) sessions {
 	return sessions{limits: l, clients: map[uint64]*sessionClient{}}
 }
 
-// lookup finds an earlier attempt of a write. It returns that attempt's outcome, or
-// SessionExpired if one may have been evicted.
+// lookup finds an earlier attempt of a write, and returns that attempt's outcome. It returns the refusal
+// SessionExpired if such an outcome may have been removed from the table.
 func (s *sessions) lookup(retry *command.Command, now uint64) (out effect.Outcome, known bool) {
 	of := &retry.Session
 	c := s.clients[of.Client]
@@ -106,7 +106,7 @@ func (s *sessions) lookup(retry *command.Command, now uint64) (out effect.Outcom
 	return effect.Outcome{}, false
 }
 
-// record stores the outcome of a write of the entry at index.
+// record stores the outcome of a write in the session record for the given log index.
 func (s *sessions) record(c *command.Command, out *effect.Outcome, index, now uint64) {
 	of := &c.Session
 	if s.current == nil {
@@ -122,7 +122,8 @@ func (s *sessions) record(c *command.Command, out *effect.Outcome, index, now ui
 	s.insert(s.current, &e)
 }
 
-// encode returns an outcome as it is stored, or nothing if it cannot be. It is valid until the next call.
+// encode returns the stored form of an outcome, or nil if the outcome is too large to store. The result is valid
+// until the next call.
 func (s *sessions) encode(c *command.Command, out *effect.Outcome) []byte {
 	if out.BytesReturned() > MaxOutcomeBytes {
 		return nil
@@ -144,7 +145,7 @@ func (s *sessions) keeps(c *command.Command, out *effect.Outcome) (small, room b
 	return bytes > 0, s.current == nil || len(s.current.data)+maxEntryHeadBytes+bytes <= maxSlotBytes
 }
 
-// insert adds one entry of a slot to the table.
+// insert adds one write of a session record to the table.
 func (s *sessions) insert(at *slot, e *sessionEntry) {
 	c := s.clients[e.client]
 	if c == nil {
@@ -197,7 +198,7 @@ func (s *sessions) unref(at *slot) {
 	}
 }
 
-// finishEntry closes the current slot and enforces the limits.
+// finishEntry closes the session record of the current log entry, and enforces the limits of the table.
 func (s *sessions) finishEntry(now uint64) {
 	if s.current == nil {
 		return
@@ -227,7 +228,7 @@ func (s *sessions) shrink(now uint64) {
 	}
 }
 
-// sweep occasionally frees the deleted prefix of slots.
+// sweep removes deleted records from s.slots once enough of them have accumulated.
 func (s *sessions) sweep() {
 	if s.head < 64 || s.head < len(s.slots)/2 {
 		s.thin()
@@ -237,7 +238,7 @@ func (s *sessions) sweep() {
 	s.head, s.bare = 0, 0
 }
 
-// thin removes unreferenced slots from the middle once they are the majority.
+// thin removes the unreferenced records from the middle of s.slots, once they are the majority.
 func (s *sessions) thin() {
 	if live := s.outcomes + len(s.clients); len(s.slots)-s.head < 2*live+64 {
 		return
@@ -351,7 +352,7 @@ func (m *Machine) flushSessions(b engine.Batch) {
 	}
 }
 
-// loadSessions reads the table back.
+// loadSessions reads the session table from the engine.
 func (m *Machine) loadSessions() error {
 	s := &m.sessions
 	floor, ok, err := m.view.Get(keys.SessionFloor)

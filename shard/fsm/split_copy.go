@@ -12,7 +12,8 @@ const Children = 2
 // Cut is the point at which a split divides a shard: the last hash of the first child.
 type Cut partition.Hash
 
-// childOf returns which child gets an engine key, if the key is hashed.
+// childOf returns which child of a split gets an engine key. The second result is false if the key belongs to no
+// hash.
 func (c Cut) childOf(key []byte) (child int, hashed bool) {
 	hash, hashed := keys.HashOf(key)
 	return c.childOfHash(hash), hashed
@@ -37,15 +38,16 @@ func (c Cut) recipientsOf(key []byte) (recipients [Children]bool) {
 	return recipients
 }
 
-// CopySummary describes the records that a child got. Replicas that copy at one index get equal summaries (S9).
+// CopySummary describes the records that one child of a split has received. Replicas that copy the parent at the same
+// log index get equal summaries (S9).
 type CopySummary struct {
 	Records, Expiries uint64
 	Sum               uint64 // the sum of the hashes of all records
 }
 
-// Copy passes the hashed records and the history of an exported space to the importers of its
-// children (S8). It works in steps, so that its caller can pace and cancel it. It holds one record
-// at a time.
+// Copy copies a parent shard's space to the importers of its children during a split (S8). It copies the records that
+// belong to a hash, and the change history. It works in steps, so that the caller can pace and cancel the copy. Only
+// one record is in memory at a time.
 type Copy struct {
 	Export engine.Iterator
 	Cut    Cut
@@ -56,7 +58,7 @@ type Copy struct {
 	// Keys counts the user keys that were read.
 	Keys  uint64
 	begun bool
-	// cursor says how far the parent has counted its records. tallies are the counters of the children.
+	// cursor says how far the parent has counted its records. The field tallies holds the counters of each child.
 	cursor  keys.Cursor
 	tallies [Children]tally
 	excess  excessNamespaces

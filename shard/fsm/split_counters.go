@@ -10,9 +10,10 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A split cannot copy the counters of a spread namespace, because they belong to no hash (R56). Instead the copy adds
-// up the records that each child gets. Each later change of a counter is stored with its hash in the track, the list
-// of writes that are replayed to the children. The children inherit the parent's last cursor.
+// A namespace may have keys in both children of a split, so its counters cannot simply be copied to one child (R56).
+// Instead the copy adds up the records that each child gets. Each later change of a counter is stored with its hash
+// in the track, the list of writes that are replayed to the children. The children inherit the parent's last
+// keys.Cursor, which says how far the data is counted.
 
 // tally holds additions to the counters of one child, by the engine key of each namespace.
 type tally map[string]*keys.Counters
@@ -54,7 +55,7 @@ func contributionOf(key, value []byte, cursor keys.Cursor) (keys.Counter, keys.A
 	return counter, amount, err
 }
 
-// addStored adds the counters that a child has already.
+// addStored adds to the tally the counters that are already stored in a child's space.
 func (t tally) addStored(child engine.View) error {
 	for _, key := range slices.Sorted(maps.Keys(t)) {
 		stored, err := readCounters(child, []byte(key))
@@ -72,7 +73,8 @@ func (t tally) put(b engine.Batch, child engine.Space) {
 	}
 }
 
-// appendTo encodes a change as a value in the track: u32 hash, and counters that hold only the change.
+// appendTo encodes a counter change for replay in the children of a split. The encoding is the hash (u32), followed
+// by a keys.Counters that holds only the added amount.
 func (c *counterChange) appendTo(b []byte) []byte {
 	var added keys.Counters
 	added[c.database] = c.amount

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// End is the entry with which a shard ended in a split (S12). The shard's children begin with its
-// state at that entry, so no later entry may change anything but the applied position.
+// End describes the log entry with which a shard ended in a split (S12). The children begin with the shard's state at
+// that entry, so no later entry may change anything but the applied position.
 type End struct {
 	At raftlog.Position
 	// Split is the value of the EndShard command. Only the store reads it.
@@ -60,7 +60,7 @@ func (e *End) encode() []byte {
 	return append(b, e.Split...)
 }
 
-// loadEnd returns the end that a space holds, nil if its shard has not ended.
+// loadEnd reads the End that is stored in a space. It returns nil if the shard has not ended in a split.
 func loadEnd(view engine.View) (*End, error) {
 	b, ok, err := view.Get(keys.End)
 	if err != nil || !ok {

@@ -13,13 +13,14 @@ import (
 // namespaces. It counts one namespace at a time, and imports the counters before it goes on. This works because the
 // keys of a namespace are adjacent, and namespaces sort in the same order as their counters.
 type excessNamespaces struct {
-	// met counts the namespaces of the first pass, and first is the prefix of the first one beyond the limit.
+	// met counts the namespaces that the first pass has found. The field first is the prefix of the first namespace
+	// beyond maxTalliedNamespaces.
 	met   int
 	first []byte
 	// counting is set during the second pass.
 	counting bool
-	// current is the prefix of the namespace whose keys are being read. During the second pass, counters holds that
-	// namespace's totals for each child.
+	// current is the prefix of the namespace whose keys are being read. During the second pass, the field counters
+	// holds that namespace's totals for each child.
 	current  []byte
 	counters [Children]keys.Counters
 }
@@ -40,14 +41,14 @@ func (e *excessNamespaces) has(namespace []byte) bool {
 	return e.first != nil && bytes.Compare(namespace, e.first) >= 0
 }
 
-// beginExcess starts the second pass.
+// beginExcess starts the copy's second pass, which counts the namespaces beyond maxTalliedNamespaces.
 func (c *Copy) beginExcess() {
 	c.excess.counting = true
 	c.Export.SeekGE(keys.AppendData(nil, c.excess.first))
 }
 
-// countExcess handles one record in the second pass, as visit does in the first. After the last user key, the
-// first pass goes on.
+// countExcess counts one record in the copy's second pass (see excessNamespaces). After the last user key, it resumes
+// the first pass.
 func (c *Copy) countExcess(key, value []byte) error {
 	if !keys.Data.Has(key) {
 		c.excess.counting = false
@@ -74,7 +75,8 @@ func (c *Copy) countExcess(key, value []byte) error {
 	return err
 }
 
-// passKey moves the iterator past a counted user key, and returns the amount in its NodeSum, if it has one.
+// passKey moves the iterator past a counted user key. If the key holds a collection with tree nodes, passKey returns
+// their size from the collection's keys.NodeSum.
 func (c *Copy) passKey(key, value []byte) (keys.Amount, error) {
 	record, err := keys.ParseRecord(value)
 	if err != nil || !hadNodes(&record) {

@@ -54,8 +54,8 @@ func (m *Machine) inheritHistory(b engine.Batch, child engine.Space) {
 	}
 }
 
-// inheritSessions gives the child the whole table, so that it answers the retry of any write that
-// the parent has applied.
+// inheritSessions copies the whole session table to the child, so that the child can answer the retry of any write
+// that the parent has applied.
 func (m *Machine) inheritSessions(b engine.Batch, child engine.Space) {
 	s := &m.sessions
 	for _, at := range s.slots[s.head:] {
@@ -71,7 +71,8 @@ func (m *Machine) inheritSessions(b engine.Batch, child engine.Space) {
 // divisible reports whether the retry of a command may be divided between the children of a split.
 func divisible(c *command.Command) bool { return c.Kind == command.Batch && !c.Atomic }
 
-// appendHashes completes the stored outcome of a divisible command with the hash of each key.
+// appendHashes appends the hash of each key to the stored outcome of a non-atomic batch. After a split, each child
+// uses the hashes to find the results of its own keys.
 func appendHashes(outcome []byte, c *command.Command, l level.Level) []byte {
 	if l < level.Split || !divisible(c) {
 		return outcome
@@ -100,7 +101,7 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	switch {
 	case len(writes) <= len(retry.Writes):
 		return parseOutcome(stored, retry)
-	case stored[0]&outcomeHashes == 0: // it was stored at a feature level without splits
+	case stored[0]&outcomeHashes == 0: // the outcome was stored at a feature level without splits
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}
 	retried := make([]partition.Hash, len(retry.Writes))

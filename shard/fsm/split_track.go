@@ -26,13 +26,13 @@ import (
 type Track struct {
 	space       engine.Space
 	first, next uint64
-	backlog     uint64 // bytes
+	backlog     uint64 // the bytes of the writes that have not been replayed yet
 }
 
 var trackPositionKey = []byte{'p'}
 
 const (
-	// trackRecordBytes is the size from which a record is closed.
+	// trackRecordBytes is the size at which a Track closes its current record and begins the next.
 	trackRecordBytes = 256 << 10
 
 	trackedPut    = 1
@@ -40,7 +40,7 @@ const (
 	trackedCount  = 3
 )
 
-// OpenTrack reads the position of a track. An empty space is an empty track.
+// OpenTrack opens the Track that is stored in a space. An empty space yields an empty Track.
 func OpenTrack(view engine.View) (*Track, error) {
 	t := &Track{space: view.Space()}
 	b, ok, err := view.Get(trackPositionKey)
@@ -58,7 +58,8 @@ func OpenTrack(view engine.View) (*Track, error) {
 // Backlog is the size of the writes that have not been replayed, in bytes.
 func (t *Track) Backlog() uint64 { return t.backlog }
 
-// Flush is Machine.Flush for a parent. It also appends the machine's writes to the track.
+// Flush replaces Machine.Flush while the shard is being split. It flushes the machine, and also queues the machine's
+// writes for replay in the children.
 func (t *Track) Flush(m *Machine, b engine.Batch) error {
 	tracked := &trackedBatch{Batch: b, track: t}
 	before := t.next
@@ -77,7 +78,8 @@ func (t *Track) Flush(m *Machine, b engine.Batch) error {
 	return nil
 }
 
-// trackedBatch passes the writes of one machine on, and appends those that a child needs to a track.
+// trackedBatch wraps the engine batch of a shard that is being split. It forwards all writes, and also appends to the
+// Track those writes that a child needs.
 type trackedBatch struct {
 	engine.Batch
 	track  *Track
@@ -136,7 +138,7 @@ func (t *Track) putPosition(b engine.Batch) {
 // the track is empty. The parameter own is a view of the track's space. A child whose view is nil is skipped. All
 // earlier batches must be committed.
 func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Children]engine.View, limit int) error {
-	var expiries [Children]int64 // the change of each child's count
+	var expiries [Children]int64 // the change in each child's number of expiring records
 	var tallies [Children]tally
 	for bytes := 0; bytes < limit && t.first < t.next; t.first++ {
 		key := trackKey(t.first)
@@ -201,7 +203,8 @@ func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]eng
 	return true
 }
 
-// replayWrite returns by how much the write changes the child's count of expiries.
+// replayWrite adds one put or delete for a child to the batch. It returns the change in the number of entries in the
+// child's expiry index.
 func replayWrite(b engine.Batch, child engine.Space, kind byte, key, value []byte) int64 {
 	change := int64(1)
 	if kind == trackedPut {

@@ -28,17 +28,18 @@ const (
 	stateBytes1 = 1 + 4 + 4*8
 )
 
-// State is the machine's metadata. It is written in the same batch as the effects of the
-// entries up to Applied, so a crash cannot separate them (R3).
+// State is the machine's metadata. It is written in the same batch as the effects of the applied entries, so a crash
+// cannot separate the two (R3).
 type State struct {
 	Generation uint32
 	Applied    raftlog.Position
-	Sequence   uint64     // of the newest version
+	Sequence   uint64     // the number of writes so far, from which versions are computed
 	Time       uint64     // the highest time in the header of any applied entry, in ms
-	LastLeader LastLeader // of this generation
+	LastLeader LastLeader // the last known leader in this generation
 	// Level is the shard's feature level. A command's effect depends on it, never on the binary's version (L3).
 	Level level.Level
-	// VersionBase is zero in a shard that was created at the first level.
+	// VersionBase is added to the field Sequence to form a version. It is zero in a shard that was created at the
+	// first feature level, which derives its versions from the generation instead.
 	VersionBase uint64
 	// Mode says who may write (B12).
 	Mode command.Mode
@@ -161,7 +162,7 @@ func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) err
 	return nil
 }
 
-// Load reads what Bootstrap and Apply wrote.
+// Load reads the applied state and the configuration from a replica's space.
 func Load(view engine.View) (State, Configuration, error) {
 	state, ok, err := view.Get(keys.State)
 	if err != nil || !ok {

@@ -17,11 +17,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A prepared part of a transaction is stored as a log entry of its TxnPrepare without the session, whose header
-// has the shard's time and level. It is cut into pieces, because a record must fit a message of a snapshot.
+// A prepared part of a transaction is stored in the format of a log entry. That entry holds the TxnPrepare without
+// its session, and the header has the shard's time and feature level. The bytes are cut into pieces, because each
+// record must fit into one message of a snapshot.
 //
-// A decision: format u8, flags u8 (1 committed, 2 else), the limit and the shard's time (uvarints),
-// and until the end the participants (u32).
+// A decision is stored as: format u8, flags u8 (1 committed, 2 else), the attempt's deadline and the shard's time
+// (uvarints), and then one u32 for each participant.
 const (
 	pieceBytes = 1 << 20
 
@@ -33,7 +34,7 @@ const (
 func encodePart(c *command.Command, nowMs uint64, l level.Level) []byte {
 	stored := *c
 	stored.Session = command.Session{}
-	var room [512]byte // most parts fit, and then take one allocation of their size
+	var room [512]byte // Most parts fit into this buffer, and then need only one allocation of their exact size.
 	return bytes.Clone(stored.AppendTo(command.AppendHeader(room[:0], command.Header{Time: nowMs, Count: 1, Level: l})))
 }
 
@@ -46,7 +47,7 @@ func decodePart(data []byte, buffers *command.Buffers) (h command.Header, c comm
 	return h, c, err
 }
 
-// parsePart decodes a stored part of a transaction. The result keeps a reference to data.
+// parsePart decodes a stored part of a transaction. The result keeps a reference to the given bytes.
 func (m *Machine) parsePart(data []byte) (*Part, error) {
 	h, c, err := decodePart(data, nil)
 	if err != nil {
@@ -55,7 +56,8 @@ func (m *Machine) parsePart(data []byte) (*Part, error) {
 	return m.newPart(&c, data, h.Time, h.Level)
 }
 
-// newPart creates the Part for the TxnPrepare c, whose stored form is data. The result keeps no reference to c.
+// newPart creates the Part for a TxnPrepare command. The argument data is the command's stored form. The result keeps
+// no reference to c.
 func (m *Machine) newPart(c *command.Command, data []byte, preparedMs uint64, l level.Level) (*Part, error) {
 	p := &Part{Attempt: c.Step.Attempt, PreparedMs: preparedMs, Hash: partition.Of(c.Writes[0].Key), data: data, level: l}
 	return p, m.findLocks(p, c)
@@ -100,8 +102,8 @@ type decisionChange struct {
 	removed bool
 }
 
-// flushTxns writes what the batch has changed in the table. A part that is prepared and finished
-// within the batch is never written.
+// flushTxns writes what the batch has changed in the table of open transactions. A transaction that is both prepared
+// and finished within the batch is never written.
 func (m *Machine) flushTxns(b engine.Batch) {
 	t, space := &m.txns, m.view.Space()
 	if len(t.finished)+len(t.fresh)+len(t.decisions) == 0 {
@@ -138,7 +140,7 @@ func emptied[T any](s []T) []T {
 	return s[:0]
 }
 
-// loadTxns reads the table back.
+// loadTxns reads the table of open transactions from the engine.
 func (m *Machine) loadTxns() error {
 	if m.state.Level < level.Transactions {
 		return nil
@@ -161,7 +163,8 @@ func (m *Machine) loadTxns() error {
 	return nil
 }
 
-// readTxns adds the stored decisions to the table, and returns the data of each part.
+// readTxns adds the stored decisions to the table of open transactions, and returns the stored bytes of each prepared
+// transaction.
 func (m *Machine) readTxns() (parts [][]byte, err error) {
 	it, err := m.view.Iterate(keys.Txn.Bounds())
 	if err != nil {

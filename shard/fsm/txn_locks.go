@@ -8,8 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// hasParts reports whether the shard has prepared parts of transactions. Without them no command can meet a
-// lock.
+// hasParts reports whether the shard has prepared parts of transactions. If it has none, no lock can block a command.
 func (m *Machine) hasParts() bool { return len(m.txns.table.prepared) > 0 }
 
 // conflict returns a lock that blocks a command, or nil. It checks the keys of both the then and the else branch, so
@@ -26,7 +25,8 @@ func (m *Machine) conflict(c *command.Command) *lock {
 	return m.firstLockInRanges(c)
 }
 
-// lockOn returns a lock that excludes a change or a read of a key, or nil.
+// lockOn returns a lock that blocks an access to a key, or nil. The argument changes is true for a write and false
+// for a read.
 func (m *Machine) lockOn(key []byte, changes bool) *lock {
 	for l := m.txns.table.locks[string(key)]; l != nil; l = l.next {
 		if !l.part.finished && (changes || l.excludesReaders(m.state.Time)) {
@@ -47,7 +47,7 @@ func (m *Machine) firstLock(start, end []byte) (first *lock) {
 	return first
 }
 
-// refuseLocked is the outcome of a command that has met a lock.
+// refuseLocked returns the outcome of a command that is blocked by the given lock.
 func (m *Machine) refuseLocked(l *lock) effect.Outcome {
 	return effect.Outcome{Refusal: effect.Locked, Time: m.state.Time, Step: &effect.StepOutcome{Lock: l.blocker().Lock()}}
 }
@@ -58,7 +58,7 @@ type access struct {
 	exclusive bool
 }
 
-// findLocks sets the locks of a part: one for each key of its command.
+// findLocks fills p.locks with one lock for each key of the TxnPrepare command c.
 func (m *Machine) findLocks(p *Part, c *command.Command) error {
 	accesses := make([]access, 0, 8)
 	for key, changes := range c.Accesses() {

@@ -8,15 +8,15 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// rangeSum summarises a range of keys, so that a commit can check that the range is unchanged since a script
-// read it (X30).
+// rangeSum summarises a range of keys, so that a commit can check that the range is unchanged since a script read it
+// (X30).
 //
-// The number of a range's live records and the sum of their versions show any change. Each write has a
-// version above all earlier ones, so if as many records have come as have gone, the sum has grown. A key that
-// was created and deleted again leaves no trace, as with the comparison of one absent key.
+// Any change alters either the number of live records or the sum of their versions. If the number stays the same, new
+// records have replaced old records. Each write has a higher version than all earlier writes, so the sum has then
+// grown. A key that was created and deleted again leaves no trace, as with the comparison of one absent key.
 type rangeSum struct {
 	records  int64
-	versions uint64 // modulo 2^64
+	versions uint64 // the sum of the records' versions, modulo 2^64
 }
 
 func (s *rangeSum) add(r *keys.Record, nowMs uint64) {

@@ -13,37 +13,38 @@ import (
 
 // txns is a shard's side of transactions over shards (docs/internals/transactions.md).
 //
-// As a participant, the shard stores a part at TxnPrepare and locks its keys until TxnFinish. As the
-// home, it decides in one entry: a TxnDecide that commits, or whichever TxnDecide or TxnAbort comes
-// first and aborts. Every later step for that attempt gets the same answer.
+// As a participant, the shard stores its part of a transaction at TxnPrepare, and locks the part's keys until
+// TxnFinish. As the deciding shard (the home), it decides an attempt in one log entry. That entry is a TxnDecide that
+// commits, or the first TxnDecide or TxnAbort that aborts. Every later step for that attempt gets the same answer.
 //
 // Invariants:
 //
-//   - No command changes a locked key, and a part runs by the time and level of its prepare. It
-//     therefore has the results that TxnPrepare reported.
-//   - An attempt that was reported as aborted never commits. Its record says so until its limit, and
-//     the shard's time from then on.
+//   - No command changes a locked key, and a part runs with the time and feature level at which it was prepared. The
+//     part therefore has the results that TxnPrepare reported.
+//   - An attempt that was reported as aborted never commits. Until the attempt's deadline, a stored decision prevents
+//     the commit. After that, the deadline itself prevents it.
 //   - A decision to commit is deleted only by TxnForget.
-//   - A command that meets a lock leaves no trace, not even in its session.
+//   - A command that a lock blocks leaves no trace, not even in its session.
 type txns struct {
 	table  *Txns
 	limits txnLimits
 	// aborts are the decisions to abort, ordered by the attempts' deadlines (Attempt.Limit), earliest first.
 	aborts []*Decision
-	// firstSkipped is the lowest expiry that Due has left out because of a lock; zero for none.
+	// firstSkipped is the earliest expiry time that Machine.Due has skipped because the key was locked, or zero.
 	firstSkipped uint64
 
-	// What the next Flush writes and deletes.
+	// The following fields say what the next Flush must write and delete.
 	fresh, finished []*Part
 	decisions       []decisionChange
-	// flushed are the finished parts that Committed releases.
+	// flushed holds the finished parts whose writes are in the open batch. Machine.Committed releases their locks.
 	flushed []*Part
 }
 
-// txnLimits bound the table of a shard (X3). They decide outcomes, so changing one needs a new feature level.
+// txnLimits bound a shard's table of open transactions (X3). The limits affect outcomes, so changing a limit needs a
+// new feature level.
 //
-// Decisions to abort do not count. They cannot be refused, and expire within seconds. If they filled the table,
-// each TxnDecide that was refused for lack of room would add another.
+// Decisions to abort do not count. They cannot be refused, and expire within seconds. If they could fill the table,
+// each TxnDecide that was refused for lack of room would lead to yet another abort.
 type txnLimits struct{ parts, partBytes, commits int }
 
 var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, commits: 65536}
@@ -116,9 +117,9 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	return m.try(c)
 }
 
-// try makes a dry run of a newly prepared part. A dry run changes nothing but the work budget of the log entry. A
-// replica that need not return the results therefore skips it, unless a later command depends on that budget. Plain
-// writes are not charged to the budget, because their size bounds their work.
+// try makes a dry run of a newly prepared part of a transaction. A dry run changes nothing but the work budget of the
+// log entry. A replica that need not return the results therefore skips the dry run, unless a later command depends
+// on that budget. Plain writes are not charged to the budget, because their size bounds their work.
 func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 	counts := c.PartMayAmplify()
 	if m.outcomeUnused && (m.lastCommand || !counts) {
@@ -243,8 +244,8 @@ func (m *Machine) finish(step *command.Step) (effect.Outcome, error) {
 	})
 }
 
-// evaluatePart passes the command of a stored part to an evaluator with the time and level of its
-// prepare.
+// evaluatePart decodes the command of a prepared part, and passes it to the callback together with an evaluator. That
+// evaluator uses the time and feature level at which the part was prepared.
 func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Command) (effect.Outcome, error)) (effect.Outcome, error) {
 	buffers := command.BorrowBuffers()
 	defer buffers.Release()
@@ -260,7 +261,7 @@ func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Com
 	return out, err
 }
 
-// recordsAt is like records, but reports the time and the level at which a part was prepared.
+// recordsAt is the machine's effect.Store, but with the time and feature level at which a transaction was prepared.
 type recordsAt struct {
 	records
 	nowMs uint64
@@ -315,8 +316,8 @@ func (m *Machine) removeDecision(d *Decision) {
 	m.txns.decisions = append(m.txns.decisions, decisionChange{Decision: d, removed: true})
 }
 
-// releaseParts unlocks the keys of the parts that a committed batch has finished. Records that expired under a
-// lock are then due again (X6).
+// releaseParts unlocks the keys of the transactions that a committed batch has finished. Records that expired while
+// they were locked can then be reaped (X6).
 func (m *Machine) releaseParts() {
 	t := &m.txns
 	t.table.release(t.flushed)
@@ -328,8 +329,8 @@ func (m *Machine) releaseParts() {
 	}
 }
 
-// skipsLocked reports whether Due must skip an expired key because it is locked. It remembers the expiry, so
-// that the key is due again once its lock is released.
+// skipsLocked reports whether Machine.Due must skip an expired key because the key is locked. It remembers the
+// expiry, so that Machine.Due finds the key again once the lock is released.
 func (m *Machine) skipsLocked(key []byte, expiry uint64) bool {
 	if m.lockOn(key, true) == nil {
 		return false

@@ -31,7 +31,7 @@ import (
 // Only the applier writes, under mu. It reads without mu.
 type Txns struct {
 	loaded   atomic.Bool
-	locked   atomic.Bool // parts is not empty
+	locked   atomic.Bool // set while the field parts is not empty
 	removals removals
 	// lastWrite is the shard's version. Like the locks, it is updated before the engine commits the batch.
 	lastWrite atomic.Uint64
@@ -53,8 +53,8 @@ type Part struct {
 	// Hash is the hash of one of the part's keys.
 	Hash partition.Hash
 
-	data     []byte // as it is stored
-	locks    []lock // by key
+	data     []byte // the encoded TxnPrepare, as the engine stores it
+	locks    []lock // sorted by key
 	released atomic.Bool
 
 	// Owned by the applier.
@@ -62,7 +62,7 @@ type Part struct {
 	level               level.Level // the shard's feature level when the part was prepared
 }
 
-// lock is a part's hold on one key.
+// lock is the lock that a prepared transaction holds on one key.
 type lock struct {
 	key       string
 	part      *Part
@@ -73,8 +73,9 @@ type lock struct {
 	expiry uint64
 }
 
-// excludesReaders reports whether the lock counts as exclusive at a time. The holder of a shared
-// lock relies on a live record, so no other transaction may find that record expired (X3).
+// excludesReaders reports whether the lock blocks reads at the given time. An exclusive lock always does. A shared
+// lock does once its record has expired: the lock's holder has seen the record alive, so no other transaction may
+// find the record expired (X3).
 func (l *lock) excludesReaders(nowMs uint64) bool {
 	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
 }
@@ -90,13 +91,14 @@ func (p *Part) Released() bool { return p.released.Load() }
 // Keys is the number of keys that the part locks.
 func (p *Part) Keys() int { return len(p.locks) }
 
-// lockBytes is about the memory of one lock. As with txnLimits, changing it needs a new feature level.
+// lockBytes is the approximate memory of one lock. It counts towards txnLimits, so changing it needs a new feature
+// level.
 const lockBytes = 128
 
-// Bytes is about the memory that the part holds.
+// Bytes returns the approximate memory that the part holds.
 func (p *Part) Bytes() int { return len(p.data) + lockBytes*len(p.locks) }
 
-// locksFrom returns the part's locks on the keys from start on.
+// locksFrom returns the part's locks on the given key and all later keys.
 func (p *Part) locksFrom(start string) []lock {
 	at, _ := slices.BinarySearchFunc(p.locks, start, func(l lock, key string) int { return cmp.Compare(l.key, key) })
 	return p.locks[at:]
@@ -112,10 +114,10 @@ type Decision struct {
 	Participants []partition.Hash
 }
 
-// Blocker is a part for which a request must wait.
+// Blocker is a prepared transaction whose lock makes a request wait.
 type Blocker struct {
 	Part *Part
-	// Hash is that of the locked key.
+	// Hash is the hash of the locked key.
 	Hash partition.Hash
 	key  []byte
 }
@@ -125,21 +127,22 @@ func (b Blocker) Lock() *effect.Lock {
 	return &effect.Lock{Attempt: b.Part.Attempt, PreparedMs: b.Part.PreparedMs, Hash: b.Hash, Key: b.key}
 }
 
-// Loaded reports whether the machine has read the table from its space. Until then the table is
-// empty, whatever is locked.
+// Loaded reports whether the machine has read the table from its space. Until then the table is empty, even if the
+// space holds locks.
 func (t *Txns) Loaded() bool { return t.loaded.Load() }
 
 // Locked reports whether any key is locked. It costs one atomic load.
 func (t *Txns) Locked() bool { return t.locked.Load() }
 
-// LastRemoval is a version since which a key has not been removed. It stands in for the version of an absent
-// key, and must be read after the record (X12).
+// LastRemoval returns a version since which a key has not been removed. That version stands in for the version of an
+// absent key. Call LastRemoval after reading the key from the engine (X12).
 func (t *Txns) LastRemoval(key []byte) uint64 { return t.removals.last(key) }
 
 // LastWrite returns an upper bound on the versions of all readable writes (X12).
 func (t *Txns) LastWrite() uint64 { return t.lastWrite.Load() }
 
-// BlockingRead appends the parts for which a read of a key must wait, at a time of the shard.
+// BlockingRead appends to the given slice the prepared transactions for which a read of a key must wait. The argument
+// nowMs is the shard's time.
 func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -180,14 +183,14 @@ func (t *Txns) Part(id command.TxnID) *Part {
 	return t.prepared[id]
 }
 
-// Parts returns the parts that are not released, oldest first.
+// Parts returns the prepared transactions that still hold locks in this shard, oldest first.
 func (t *Txns) Parts() []*Part {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return slices.Clone(t.parts)
 }
 
-// commitsUntil returns the decisions to commit that were made by a time, oldest first.
+// commitsUntil returns the decisions to commit that were made at or before the given time, oldest first.
 func (t *Txns) commitsUntil(ms uint64) (found []*Decision) {
 	t.mu.RLock()
 	for _, d := range t.commits {
@@ -202,7 +205,7 @@ func (t *Txns) commitsUntil(ms uint64) (found []*Decision) {
 	return found
 }
 
-// TxnCounts is the size of a table.
+// TxnCounts is the size of a shard's table of open transactions.
 type TxnCounts struct{ Parts, Commits, Aborts, PartBytes int }
 
 // Counts returns the size of the table without scanning it.
@@ -285,7 +288,8 @@ func (t *Txns) addPart(p *Part) {
 	t.locked.Store(true)
 }
 
-// finishPart makes a part stop blocking the machine's own commands. It blocks readers until release is called.
+// finishPart makes a part's locks stop blocking the machine's own commands. The locks still block readers until
+// Txns.release is called.
 func (t *Txns) finishPart(p *Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -332,10 +336,10 @@ func (t *Txns) unlock(l *lock) {
 	default:
 		delete(t.locks, l.key)
 	}
-	l.next = nil // a waiting request may still hold the part
+	l.next = nil // unlink the lock, because a waiting request may still refer to its Part
 }
 
-// decision returns the record of an attempt, or nil.
+// decision returns the stored decision on an attempt at a transaction, or nil.
 func (t *Txns) decision(id command.TxnID) *Decision { return cmp.Or(t.commits[id], t.aborts[id]) }
 
 func (t *Txns) addDecision(d *Decision) {

@@ -10,11 +10,13 @@ import (
 )
 
 // digestRecordBytes is added to each record's size when a DigestPart is filled, so that parts with small records and
-// parts with large records take a similar time. Changing it, or the hash, needs a new feature level.
+// parts with large records take a similar time. Changing this constant or the hash function needs a new feature
+// level.
 const digestRecordBytes = 64
 
-// Digest describes a range of a space (R49). Where its parts end depends on the compared records alone,
-// so two replicas have equal parts up to the first record in which they differ.
+// Digest holds the hashes of a range of a space, by which replicas are compared (R49). The range is divided into
+// parts, whose ends depend only on the compared records. Two replicas therefore have equal parts up to the first
+// record in which the replicas differ.
 type Digest struct {
 	Parts []DigestPart
 	// Next is the first key after the range, or nil at the end of the space.
@@ -28,7 +30,8 @@ type DigestPart struct {
 	Sum      uint64
 }
 
-// ReadDigest hashes the records from start on, in at most maxParts parts. A part ends with the record that fills partBytes.
+// ReadDigest hashes the records from the given key on, in at most maxParts parts. A part ends with the record that
+// brings its size to partBytes bytes or more.
 func ReadDigest(it engine.Iterator, start []byte, maxParts, partBytes int) (Digest, error) {
 	var d Digest
 	room := 0

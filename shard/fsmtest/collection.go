@@ -80,7 +80,8 @@ func (s *Shard) wait(r *kvpb.WaitRequest, nowMs uint64) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_Wait{Wait: got}}
 }
 
-// Reclaim deletes all garbage as a leader would, and returns the number of its commands.
+// Reclaim deletes all unreachable nodes of collections, as a leader would. It returns how many Reclaim commands that
+// took.
 func (s *Shard) Reclaim() (commands int) {
 	for {
 		garbage := s.garbage()
@@ -103,10 +104,10 @@ func (s *Shard) garbage() (found []keys.TreeKey) {
 	return found
 }
 
-// Check is CheckCollections and CheckCounters for the shard.
+// Check runs CheckCollections and CheckCounters on the shard's space.
 func (s *Shard) Check() error { return cmp.Or(CheckCollections(s.view), CheckCounters(s.view)) }
 
-// Reclaim deletes all garbage.
+// Reclaim deletes all unreachable nodes of collections.
 func (s *Store) Reclaim() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -51,8 +51,8 @@ type collections struct {
 	garbage  []storedGarbage
 	nodes    map[keys.TreeKey]*storedNode
 	order    []keys.TreeKey // order lists the keys of the nodes, so that a check reports the same error in each run.
-	sums     []keys.TreeKey // see CheckCounters
-	owners   map[owner]bool // of the heads that were checked
+	sums     []keys.TreeKey // the keys of the NodeSum records, which CheckCounters verifies
+	owners   map[owner]bool // the collections whose heads have been checked
 	hadNodes bool
 }
 

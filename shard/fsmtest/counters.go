@@ -44,7 +44,8 @@ func CheckCounters(space engine.Snapshot) error {
 	return nil
 }
 
-// counterScan compares the stored counters of a space with its records. Its maps have engine keys.
+// counterScan compares the stored counters of a space with the space's records. All its maps are indexed by engine
+// key.
 type counterScan struct {
 	*collections
 	cursor        keys.Cursor

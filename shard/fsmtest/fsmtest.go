@@ -28,7 +28,7 @@ type Shard struct {
 	engine  *mem.Engine
 	view    engine.View
 	machine *fsm.Machine
-	changes map[string]int // by user key, its writes to the engine
+	changes map[string]int // for each user key, how often it was written to the engine
 }
 
 // New returns an empty shard at the newest feature level.
@@ -50,9 +50,9 @@ func newShard(id ident.ShardID, state fsm.State) *Shard {
 	return &Shard{id: id, engine: e, view: view, machine: machine, changes: map[string]int{}}
 }
 
-// Do executes any request except those for pages of scans and watches. nowMs is the time in ms since 1970. Do ignores
-// the request's target. A write with a session takes effect once. A request for a locked key is refused without
-// waiting.
+// Do executes any request except those for pages of scans and watches. The argument nowMs is the time in ms since
+// 1970. Do ignores the request's target. A write with a session takes effect once. A request for a locked key is
+// refused without waiting.
 func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if fetch := r.GetFetch(); fetch != nil {
 		return s.fetch(fetch, nowMs)

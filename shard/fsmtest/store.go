@@ -33,10 +33,10 @@ type Options struct {
 	Level level.Level
 }
 
-// Store holds the data of every fake router and fake store in tests: a Shard with a lock, a
-// clock and scans. It has no code per operation, so a new one needs no change here.
+// Store holds the data of every fake router and fake store in tests. It is a Shard with a lock, a clock and scans. It
+// has no code for specific operations, so a new operation needs no change here.
 //
-// A test that wants a delay or a failure puts its own function in front of Do.
+// A test that wants a delay or a failure wraps the method Do in its own function.
 type Store struct {
 	now    func() time.Time
 	hashes partition.Range
@@ -47,7 +47,7 @@ type Store struct {
 	batches  map[attempt]storedBatch
 	replayed int
 	history  fsm.History
-	pins     map[uint64]pin // by cut
+	pins     map[uint64]pin // the store's snapshots, by the ID of the cluster-wide snapshot (cut)
 }
 
 // attempt identifies a write. All its retries have the same value.
@@ -127,14 +127,14 @@ func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 	return found
 }
 
-// Range returns all records in the range of a page, whatever its limits.
+// Range returns all records in the key range of a request, ignoring the request's limits.
 func (s *Store) Range(r *kvpb.ScanPageRequest) []*kvpb.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Collect(s.records(r))
 }
 
-// records yields the records in the range of a page that have not expired. The lock is held.
+// records yields the unexpired records in the key range of a request. The caller holds s.mu.
 func (s *Store) records(r *kvpb.ScanPageRequest) iter.Seq[*kvpb.Record] {
 	return func(yield func(*kvpb.Record) bool) {
 		it, err := s.shard.view.Iterate(keys.DataBounds(r.Start, r.End))
@@ -207,7 +207,7 @@ func (s *Store) WritesOf(key string) int {
 	return s.shard.changes[key]
 }
 
-// Replayed counts the writes of sessions that arrived again and got a response without an error.
+// Replayed returns how many retries of writes with a session were answered without an error.
 func (s *Store) Replayed() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

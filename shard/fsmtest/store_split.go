@@ -60,9 +60,9 @@ func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
 
 // do executes any request but a scan. The caller holds s.mu.
 //
-// After a split, a child may get the retry of a non-atomic batch that its parent applied. It must answer with the
-// results of its own keys. Its machine has the outcome of the whole batch, so do sends the whole batch and drops the
-// results of the other keys.
+// After a split, a child may get the retry of a non-atomic batch that its parent applied. The child must answer with
+// the results of its own keys. Its machine has the outcome of the whole batch, so this method sends the whole batch
+// and drops the results of the other keys.
 func (s *Store) do(r *kvpb.Request) *kvpb.Response {
 	batch := r.GetBatchWrite()
 	if batch == nil || batch.Atomic || r.Session.GetClient() == 0 {

@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Digest is fsm.ReadDigest of a space that holds the records, by their engine keys.
+// Digest stores the records in an empty space, and runs fsm.ReadDigest on that space. The keys of the map are engine
+// keys.
 func Digest(records map[string]string, start []byte, maxParts, partBytes int) (fsm.Digest, error) {
 	e := mem.New(mem.Options{})
 	b := e.NewBatch()

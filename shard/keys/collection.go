@@ -73,7 +73,7 @@ func AppendNode(b []byte, version uint64, data []byte) []byte {
 	return append(binary.LittleEndian.AppendUint64(append(b, treeFormat), version), data...)
 }
 
-// ParseNode decodes the value of a node; data points into it.
+// ParseNode decodes the value of a node. The returned data points into that value.
 func ParseNode(value []byte) (version uint64, data []byte, err error) {
 	if err := CheckFormat(value, treeFormat); err != nil {
 		return 0, nil, fmt.Errorf("a record of a collection: %w", err)
@@ -86,7 +86,7 @@ func ParseNode(value []byte) (version uint64, data []byte, err error) {
 
 // GarbageList lists subtrees that are no longer reachable from any collection's head record (C8).
 type GarbageList struct {
-	// SinceMs is the shard's time at which they became unreachable.
+	// SinceMs is the shard's time at which the subtrees became unreachable.
 	SinceMs uint64
 	// Numbers are the node numbers of the subtrees' roots. The last is reclaimed first.
 	Numbers []uint64

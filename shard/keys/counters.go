@@ -18,14 +18,14 @@ import (
 //	node 0 of a collection     NodeSum: database, bytes, the namespace's prefix
 const countersFormat = 1
 
-// NoDatabase is the position in Counters of the keys of a namespace that belong to no database. Only
-// gRPC and HTTP can write them.
+// NoDatabase is the index in Counters for those keys of a namespace that belong to no database. Only gRPC and HTTP
+// clients can write such keys.
 const NoDatabase = keyspace.Databases
 
-// Counter names the Amount to which a key belongs.
+// Counter identifies the namespace and database under which a key is counted.
 type Counter struct {
-	Namespace []byte // its prefix
-	Database  int    // or NoDatabase
+	Namespace []byte // the namespace's key prefix
+	Database  int    // the database's number, or NoDatabase
 }
 
 // CounterOf returns the counter of a user key. Keys outside namespaces have none. The result points into the key.
@@ -47,11 +47,12 @@ type Amount struct {
 	Keys uint64
 	// Bytes is the size of the keys, measured as for a storage quota.
 	Bytes uint64
-	// Expiring counts the keys with an expiry, and ExpirySum adds up these times.
+	// Expiring counts the keys that have an expiry. ExpirySum is the sum of their expiry times.
 	Expiring, ExpirySum uint64
 }
 
-// AmountOf returns the amount of one key, without the nodes of its collection. The record may be nil.
+// AmountOf returns what one key adds to its counter, not including the tree nodes of a collection. The record may be
+// nil.
 func AmountOf(key []byte, r *Record) (a Amount, err error) {
 	if r == nil {
 		return Amount{}, nil
@@ -144,13 +145,13 @@ func ParseCounters(value []byte) (c Counters, err error) {
 	return c, nil
 }
 
-// NodeSum is what the stored nodes of one collection add to its counter.
+// NodeSum holds the total size of one collection's stored tree nodes, and the counter to which that size is added.
 type NodeSum struct {
 	Counter
 	Bytes uint64
 }
 
-// NodeSumKey returns the key of a collection's NodeSum. No node has the number 0.
+// NodeSumKey returns the key of a collection's NodeSum. It uses node number 0, which no real node has.
 func NodeSumKey(hash partition.Hash, id uint64) TreeKey { return NodeKey(hash, id, 0) }
 
 // IsNodeSum reports whether the key is that of a NodeSum.
@@ -174,14 +175,14 @@ func ParseNodeSum(data []byte) (NodeSum, error) {
 	return NodeSum{Counter{namespace, int(data[1])}, bytes}, nil
 }
 
-// Cursor is the engine key below which a shard has counted its records (R55). The empty cursor of a
-// shard that has not begun is below all keys.
+// Cursor is the engine key below which a shard has counted its records (R55). A shard that has not begun to count has
+// the empty cursor, which is below all keys.
 type Cursor string
 
 // CountedAll is the cursor of a shard whose counters are complete.
 const CountedAll = Cursor(rune(Nodes + 1))
 
-// CounterOf returns the counter of a user key, if the key has one and the cursor has passed it.
+// CounterOf returns the counter of a user key, if the key is in a namespace and lies below the cursor.
 func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	if c == "" || Prefix(c[0]) == Data && Cursor(key) >= c[1:] {
 		return Counter{}, false
@@ -192,10 +193,10 @@ func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 // HasPassed reports whether a node lies below the cursor.
 func (c Cursor) HasPassed(node TreeKey) bool { return Cursor(node[:]) < c }
 
-// Encode returns the value under CountCursor.
+// Encode returns the cursor as it is stored under the key CountCursor.
 func (c Cursor) Encode() []byte { return append([]byte{countersFormat}, c...) }
 
-// ParseCursor decodes the value under CountCursor, which is empty if there is none.
+// ParseCursor decodes the value under the key CountCursor. An empty value yields the empty cursor.
 func ParseCursor(value []byte) (Cursor, error) {
 	if len(value) == 0 {
 		return "", nil

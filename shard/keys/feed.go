@@ -7,20 +7,22 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// The largest values that a Change holds, in bytes. A router reads a larger one when it delivers
-// the change (F1).
+// These constants bound the value that a Change holds, in bytes. If a value is larger, the router reads it from the
+// shard when the router delivers the change (F1).
 const (
-	// MaxStoredValue applies to the stored history, and changing it needs a new feature level. Every replica writes
-	// the history to disk, so values of 100 B would make each put cost a fifth more (F13).
+	// MaxStoredValue bounds the values in the stored change history. It is small because every replica writes the
+	// history to disk: values of 100 B would make each put cost a fifth more (F13). Changing the limit needs a new
+	// feature level.
 	MaxStoredValue = 32
-	// MaxChangeValue applies to a leader's memory, from which routers get the newest changes.
+	// MaxChangeValue bounds the values in a leader's in-memory copy of the newest changes, which routers read.
 	MaxChangeValue = 256
 )
 
 // Change is one write of one key in a shard's history.
 type Change struct {
 	Key []byte
-	// Value is nil if the change does not hold it. Length is set either way.
+	// Value is nil if the written value was left out of the change. The field Length holds the value's length in
+	// either case.
 	Value  []byte
 	Length int
 	Expiry uint64
@@ -32,9 +34,9 @@ type Change struct {
 	// no Value. Op is the code of the op that made the change, if any (C21).
 	Type collection.Type
 	Op   collection.Code
-	// Edit says which elements of a large collection have changed (B10). It describes the difference from an
-	// earlier version of the collection: the change's version minus EditAge. A change without an edit has the age
-	// zero.
+	// Edit says which elements of a large collection have changed (B10). It describes the difference from an earlier
+	// version of the collection, namely the change's version minus the field EditAge. EditAge is zero if the change
+	// has no edit.
 	Edit    []byte
 	EditAge uint64
 }
@@ -62,7 +64,7 @@ const (
 
 var errShortChange = errors.New("a change ends early")
 
-// AppendChange encodes a change, with its value if that has at most maxValue bytes.
+// AppendChange encodes a change. It includes the value only if the value has at most maxValue bytes.
 func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	var flags byte
 	if c.Type == collection.String && maxValue < c.Length && c.Length <= MaxChangeValue {
@@ -170,7 +172,7 @@ func cutUvarint(b []byte) (v uint64, rest []byte, ok bool) {
 // varint: its version minus the version of the previous change.
 type Page struct {
 	Bytes []byte
-	// Version is that of the change last added, or last removed by Next.
+	// Version is the version of the change that Add has last appended, or that Next has last removed.
 	Version uint64
 }
 

@@ -25,7 +25,7 @@ import (
 // Prefix is the first byte of an engine key. It says what the key holds.
 type Prefix byte
 
-// The prefixes of a space. No other package defines one.
+// These are all the key prefixes of a replica's space. No other package defines a prefix.
 const (
 	History Prefix = 'c'
 	Data    Prefix = 'd'
@@ -54,9 +54,11 @@ var (
 	// ExpiryCount holds the number of keys under Expiry (u64). It is absent at zero, so that
 	// the contents of a space do not depend on batch boundaries.
 	ExpiryCount = []byte{byte(Meta), 'x'}
-	// HistoryBounds says whether changes are recorded, and which are stored under History.
+	// HistoryBounds is the key of the record that says whether the shard records changes, and which changes are
+	// stored under the prefix History.
 	HistoryBounds = []byte{byte(Meta), 'h'}
-	// HadNodes is present, with the value 1, once the shard or an ancestor has stored a node (C9).
+	// HadNodes is present, with the value 1, once the shard or a shard from which it was split has stored a tree node
+	// of a collection (C9).
 	HadNodes = []byte{byte(Meta), 'n'}
 )
 
@@ -76,10 +78,10 @@ func DataBounds(start, end []byte) (lower, upper []byte) {
 	return AppendData(nil, start), upper
 }
 
-// UserKey is the part of a key under Data that the user wrote.
+// UserKey returns the user key within an engine key that has the prefix Data.
 func UserKey(key []byte) []byte { return key[1:] }
 
-// AppendSession appends the key of the session outcomes of the entry at index.
+// AppendSession appends the engine key of the session record for the given log index.
 func AppendSession(b []byte, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, byte(Session)), index)
 }
@@ -98,7 +100,7 @@ func AppendExpiry(b []byte, expiry uint64, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(b, byte(Expiry)), expiry), key...)
 }
 
-// ParseExpiry decodes an entry of the expiry index; user points into key.
+// ParseExpiry decodes an entry of the expiry index. The returned user key points into the engine key.
 func ParseExpiry(key, value []byte) (expiry uint64, user []byte, version uint64, err error) {
 	if len(key) < 10 || len(value) != 8 {
 		return 0, nil, 0, errors.New("an entry in the index of expiries is too short")

@@ -14,7 +14,7 @@ type Record struct {
 	// defines.
 	Value   []byte
 	Version uint64
-	// Expiry in ms since 1970 of the shard's time, 0 for never.
+	// Expiry is when the record expires, in ms since 1970 by the shard's clock. Zero means never.
 	Expiry uint64
 	// Collection is the collection's ID, which is part of the engine keys of its nodes.
 	Collection uint64
@@ -29,7 +29,7 @@ const (
 // IsHead reports whether the record, which may be nil, is that of a collection.
 func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String }
 
-// Expired reports whether the record has expired at shard time now.
+// Expired reports whether the record has expired at the given shard time.
 func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
 
 // HasExpiredFields reports whether the record is a live hash with fields that must be reaped (C29).

@@ -2,12 +2,12 @@ package keys
 
 import "github.com/miruvor/miruvor/shard/partition"
 
-// expiryHeadBytes precede the user key in a key under Expiry.
+// expiryHeadBytes is the number of bytes before the user key in a key of the expiry index.
 const expiryHeadBytes = 1 + 8
 
-// HashOf returns the hash that decides which child of a split gets an engine key (S7). Keys that
-// belong to the whole shard have none: both children get those under History (S21), and
-// fsm.Machine.Inherit says what becomes of the others.
+// HashOf returns the hash that decides which child of a split gets an engine key (S7). Keys that belong to the whole
+// shard have no hash. Of these, the keys of the change history go to both children (S21), and fsm.Machine.Inherit
+// handles the rest.
 func HashOf(key []byte) (hash partition.Hash, hashed bool) {
 	switch {
 	case Data.Has(key):

@@ -32,12 +32,14 @@ func ParseDecision(key []byte) (home partition.Hash, id [txnIDBytes]byte, ok boo
 	return partition.Hash(binary.BigEndian.Uint32(key[2:])), [txnIDBytes]byte(key[6:]), true
 }
 
-// AppendPart appends the key of one piece of a prepared part. Pieces count from zero.
+// AppendPart appends the engine key for one piece of a prepared transaction, which is stored in pieces numbered from
+// zero.
 func AppendPart(b []byte, id [txnIDBytes]byte, piece uint8) []byte {
 	return append(append(append(b, byte(Txn), partMark), id[:]...), piece)
 }
 
-// ParsePart returns the number of the piece, if an engine key is that of a prepared part.
+// ParsePart reports whether an engine key holds a piece of a prepared transaction, and returns the number of the
+// piece.
 func ParsePart(key []byte) (piece uint8, ok bool) {
 	if len(key) != partKeyBytes || !Txn.Has(key) || key[1] != partMark {
 		return 0, false

@@ -8,9 +8,9 @@ import (
 // maxDescribedBytes bounds what Describe shows of a key.
 const maxDescribedBytes = 128
 
-// IsCompared reports whether a verification compares the record under an engine key (R49). These are the
-// users' data, its indexes and counters, transactions and the applied state. docs/internals/verification.md says
-// why the others are left out. A change of this set needs a feature level.
+// IsCompared reports whether a verification compares the record under an engine key (R49). A verification compares
+// the users' data with its indexes and counters, the transactions and the applied state.
+// docs/internals/verification.md says why other records are left out. A change of this set needs a feature level.
 func IsCompared(key []byte) bool {
 	return !History.Has(key) && !Session.Has(key) && (!Meta.Has(key) || bytes.Equal(key, State))
 }

@@ -52,7 +52,7 @@ func AddInteger(value []byte, exists bool, delta int64) ([]byte, int64, error) {
 // Redis computes with on most machines, so that results are alike.
 const (
 	floatBits        = 64
-	floatDigits      = 17    // after the decimal point
+	floatDigits      = 17    // the most digits that a result has after the decimal point
 	maxFloatExponent = 16384 // a finite float is below 2 to this power
 	maxFloatPower    = 5000  // the largest decimal exponent that a text may have
 	// maxFloatText bounds the text of a float. It exceeds the longest result of formatFloat, so every stored sum

@@ -17,10 +17,9 @@ type Hash uint32
 // Of hashes the tag of a key with murmur3 (32 bit, seed 0).
 func Of(key []byte) Hash { return Hash(murmur3.Sum32(Tag(key))) }
 
-// Tag is the part of a key that decides its shard: what stands between the
-// first '{' and the next '}' if that is not empty, else the whole key. Keys
-// with one tag share a shard. It is the rule of Redis Cluster ("Hash tags" in
-// the Redis Cluster specification).
+// Tag returns the part of a key that decides the key's shard. The tag is the text between the first '{' and the next
+// '}'. If there is no such text, the tag is the whole key. Keys with the same tag share a shard. This is the rule of
+// Redis Cluster ("Hash tags" in the Redis Cluster specification).
 func Tag(key []byte) []byte {
 	_, rest, open := bytes.Cut(key, []byte{'{'})
 	if !open {

@@ -13,7 +13,7 @@ type Piece struct {
 	Range Range
 }
 
-// Table is an immutable, gapless cover of the hash space. Share it freely.
+// Table divides the whole hash space among shards, without gaps. It is immutable, and so safe for concurrent use.
 type Table struct {
 	pieces []Piece // sorted by range
 }
@@ -47,7 +47,7 @@ func (t *Table) Len() int { return len(t.pieces) }
 // At returns the i-th piece in the order of ranges.
 func (t *Table) At(i int) Piece { return t.pieces[i] }
 
-// Find returns the position of the piece that owns h; see At.
+// Find returns the position of the piece whose range contains h. The method At returns the piece itself.
 func (t *Table) Find(h Hash) int {
 	i, _ := slices.BinarySearchFunc(t.pieces, h, func(p Piece, h Hash) int {
 		switch {

@@ -10,8 +10,8 @@ import (
 type Kind uint8
 
 const (
-	// Append adds entries, overwriting any from the first entry's index on, and replaces the hard
-	// state if it is not empty.
+	// Append adds entries, and overwrites the existing entries from the first new index on. It also replaces the hard
+	// state, unless the frame's hard state is empty.
 	Append Kind = iota + 1
 	// Image replaces the whole log: position, hard state and entries. Only this kind may lower the
 	// last index without a conflict.
@@ -25,17 +25,17 @@ const (
 // Position is the index and term of an entry.
 type Position struct{ Index, Term uint64 }
 
-// Frame is one change to a replica's log. It must be in the store's segments before a message
-// that depends on it is sent.
+// Frame is one change to a replica's log. The store must write a frame to its segments before it sends any message
+// that depends on the frame.
 type Frame struct {
 	Kind       Kind
 	Shard      ident.ShardID
 	Generation uint32
 	Peer       ident.PeerID
 
-	// Base is the position before the first entry; Image and Reset only.
+	// Base is the position before the first entry. Only frames of the kinds Image and Reset set it.
 	Base      Position
-	HardState raftpb.HardState // empty: unchanged
+	HardState raftpb.HardState // empty if the hard state is unchanged
 	Entries   []raftpb.Entry   // contiguous; never modified again
 }
 
@@ -59,7 +59,7 @@ type Persisted struct {
 	Entries   []raftpb.Entry // contiguous, the first at Base.Index+1
 }
 
-// Last is the position of the last entry kept, or the base.
+// Last returns the position of the last entry, or k.Base if there are no entries.
 func (k *Persisted) Last() Position {
 	if n := len(k.Entries); n > 0 {
 		return Position{k.Entries[n-1].Index, k.Entries[n-1].Term}

@@ -32,7 +32,7 @@ type Log struct {
 	hard    raftpb.HardState
 
 	applied Position
-	conf    raftpb.ConfState // as of applied
+	conf    raftpb.ConfState // the configuration at the applied position
 }
 
 // New returns an empty log that starts at the applied position, with configuration conf. The parameter floor is a
@@ -59,10 +59,10 @@ func Restore(persisted Persisted, applied Position, conf raftpb.ConfState, floor
 	// Clipped, so that append does not write into the caller's array.
 	l.base, l.entries = persisted.Base, slices.Clip(persisted.Entries)
 	if applied.Index > persisted.Last().Index {
-		// The synced state is ahead of the persisted log, which is therefore obsolete.
+		// The applied state is ahead of the persisted log, so the log's entries are obsolete.
 		l.base, l.entries = applied, nil
 	} else if t := l.termOf(applied.Index); t != applied.Term {
-		// The log conflicts with the state: its entries have been overwritten.
+		// The log conflicts with the applied state, so a later leader has overwritten the log's entries.
 		l.base, l.entries = applied, nil
 	}
 	for i := range l.entries {
@@ -123,9 +123,8 @@ func (l *Log) LastIndex() (uint64, error) { return l.Last().Index, nil }
 // FirstIndex implements raft.Storage.
 func (l *Log) FirstIndex() (uint64, error) { return l.base.Index + 1, nil }
 
-// Snapshot implements raft.Storage. It returns the current applied metadata, so that a
-// follower that just joined is in its configuration (P-10). The data is sent outside Raft
-// (R25).
+// Snapshot implements raft.Storage. It returns the current applied position and configuration, so that the snapshot's
+// configuration includes a follower that has just joined (P-10). The data is sent outside Raft (R25).
 func (l *Log) Snapshot() (raftpb.Snapshot, error) {
 	if l.applied.Index == 0 {
 		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
@@ -155,8 +154,8 @@ func (l *Log) Install(p Position, conf raftpb.ConfState, hard raftpb.HardState) 
 	}
 }
 
-// Append takes one Ready's hard state and entries and returns the frame that
-// must outlive the process. The log keeps the slice.
+// Append adds the hard state and entries of one Ready to the log, and returns the frame that the store must persist.
+// The caller must not modify the entries afterwards.
 func (l *Log) Append(hard raftpb.HardState, entries []raftpb.Entry) Frame {
 	if !raft.IsEmptyHardState(hard) {
 		l.hard = hard
@@ -180,7 +179,8 @@ func (l *Log) splice(entries []raftpb.Entry) {
 		l.bytes -= size(&l.entries[i])
 	}
 	if keep < uint64(len(l.entries)) {
-		// The tail may be shared: cap the slice, so that append copies it.
+		// Other goroutines may still read the overwritten entries. Cap the slice, so that append allocates a new
+		// array.
 		l.entries = l.entries[:keep:keep]
 	}
 	l.entries = append(l.entries, entries...)
@@ -189,8 +189,8 @@ func (l *Log) splice(entries []raftpb.Entry) {
 	}
 }
 
-// Applied records that the state machine stands at p with configuration conf
-// (nil: unchanged). Indexes only grow.
+// Applied records the state machine's applied position and configuration. A nil configuration means no change. The
+// applied index must not fall.
 func (l *Log) Applied(p Position, conf *raftpb.ConfState) {
 	invariant.True(p.Index >= l.applied.Index, "raftlog: %v applied %d after %d", l.peer, p.Index, l.applied.Index)
 	l.applied = p
@@ -199,8 +199,7 @@ func (l *Log) Applied(p Position, conf *raftpb.ConfState) {
 	}
 }
 
-// Compact forgets entries up to and including index, at most up to the
-// applied one.
+// Compact drops the entries up to and including the given index. It never drops an entry that is not applied yet.
 func (l *Log) Compact(index uint64) {
 	index = min(index, l.applied.Index, l.Last().Index)
 	if index <= l.base.Index {
@@ -222,8 +221,8 @@ func (l *Log) Compact(index uint64) {
 	}
 }
 
-// CompactTo drops the oldest entries until the log fits the byte limit given in keep. It drops no entry whose index
-// is above floor.
+// CompactTo drops the oldest entries until the log fits the byte limit in the argument keep. It drops no entry whose
+// index is above the argument floor.
 func (l *Log) CompactTo(keep int, floor uint64) {
 	index, left := l.base.Index, l.bytes
 	for i := range l.entries {
@@ -237,8 +236,8 @@ func (l *Log) CompactTo(keep int, floor uint64) {
 }
 
 // CutOwn drops the entries after the given index, if the replica may have appended them as leader. That is the case
-// if it voted for itself in its current term, and the last entry is of that term. CutOwn reports whether it dropped
-// any entries. The next Image persists the truncation.
+// if the replica voted for itself in its current term, and the last entry is of that term. CutOwn reports whether it
+// dropped any entries. The truncation is persisted with the next frame from Log.Image.
 func (l *Log) CutOwn(index uint64) bool {
 	if l.hard.Vote != uint64(l.peer) || l.Last().Term != l.hard.Term || index >= l.Last().Index {
 		return false
@@ -279,7 +278,7 @@ func (l *Log) Base() Position { return l.base }
 // HardState returns the hard state that was appended last.
 func (l *Log) HardState() raftpb.HardState { return l.hard }
 
-// Last is the position of the last entry, or the base.
+// Last returns the position of the last entry, or l.Base() if the log has no entries.
 func (l *Log) Last() Position {
 	if n := len(l.entries); n > 0 {
 		return Position{l.entries[n-1].Index, l.entries[n-1].Term}

@@ -4,7 +4,7 @@ import "go.etcd.io/raft/v3/raftpb"
 
 // Slice is a stretch of a log. Its entries must not be modified.
 type Slice struct {
-	// After is the position of the entry before the first.
+	// After is the position of the log entry that precedes Entries[0].
 	After   Position
 	Entries []raftpb.Entry
 }
@@ -12,7 +12,7 @@ type Slice struct {
 // All returns the entries that the log holds. Later changes of the log do not affect the result.
 func (l *Log) All() Slice { return Slice{After: l.base, Entries: l.entries} }
 
-// Last is the position of the last entry, or After.
+// Last returns the position of the last entry, or s.After if there are no entries.
 func (s Slice) Last() Position {
 	if n := len(s.Entries); n > 0 {
 		return Position{s.Entries[n-1].Index, s.Entries[n-1].Term}
@@ -20,13 +20,13 @@ func (s Slice) Last() Position {
 	return s.After
 }
 
-// UpTo returns the entries up to and including index.
+// UpTo returns the entries up to and including the given index.
 func (s Slice) UpTo(index uint64) Slice {
 	n := min(max(index, s.After.Index), s.Last().Index) - s.After.Index
 	return Slice{After: s.After, Entries: s.Entries[:n:n]}
 }
 
-// From returns the entries that follow index.
+// From returns the entries after the given index.
 func (s Slice) From(index uint64) Slice {
 	before := s.UpTo(index)
 	return Slice{After: before.Last(), Entries: s.Entries[len(before.Entries):]}

@@ -11,14 +11,14 @@ const (
 	Internal
 )
 
-// Call says how to present the requests with one Name to users.
+// Call says how one type of request is presented to users.
 type Call struct {
 	// Shown is the name that users see. It names a command or API call, because users do not know the internal steps.
 	Shown  string
 	Access Access
 }
 
-// calls has a row for each Name. A test fails if one is missing.
+// calls has a row for each name that the function Name can return. A test fails if a row is missing.
 var calls = map[string]Call{
 	"get":         {"get", ClientRead},
 	opReadName:    {"collection_read", ClientRead},
@@ -56,5 +56,6 @@ var calls = map[string]Call{
 	"txn_forget":  {"txn", Internal},
 }
 
-// CallOf describes a Name. It returns the zero Call for any other string.
+// CallOf returns the Call for a request name, as the function Name returns it. For any other string it returns the
+// zero Call.
 func CallOf(name string) Call { return calls[name] }

@@ -12,7 +12,7 @@ import (
 // This file has the functions that the table in kinds.go uses for collections: for their ops in gets and writes,
 // and for the kinds of requests that only collections need.
 
-// opReadName is the Name of a get with an op.
+// opReadName is what the function Name returns for a get that runs an op on a collection.
 const opReadName = "collection_read"
 
 // hasInternals reports whether a request of a public kind uses something that only routers may send: an encoded

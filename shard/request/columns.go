@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file has the functions in the table of kinds.go, grouped by kind.
+// This file has the functions that the table in kinds.go uses, grouped by kind of request.
 
 // Shared by several kinds.
 

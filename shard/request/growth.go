@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// GrowingWrites yields the writes of a request that may add data, those of both branches included.
+// GrowingWrites yields those writes of a request that may add data. For a transaction it covers both branches.
 func GrowingWrites(r *kvpb.Request) iter.Seq[*write.Write] {
 	return func(yield func(*write.Write) bool) {
 		for _, call := range callsOf(r, slices.Concat(TxnOf(r).GetThenOps(), TxnOf(r).GetElseOps())) {

@@ -43,16 +43,16 @@ const (
 	TxnPrepare
 	// TxnDecide commits a transaction in the shard that decides it, called its home (X4).
 	TxnDecide
-	// TxnFinish executes or drops a prepared part (X5).
+	// TxnFinish executes or drops the part of a transaction that TxnPrepare has stored in one shard (X5).
 	TxnFinish
 	// TxnAbort asks a transaction's deciding shard for its decision, and aborts the transaction if there is none
 	// (X7).
 	TxnAbort
-	// TxnForget deletes decisions whose parts are all finished (X8).
+	// TxnForget deletes the commit decisions of transactions that all their shards have finished (X8).
 	TxnForget
 	// Fetch reads keys of one shard, together with versions that show later whether they have changed (X12).
 	Fetch
-	// OpenTxns lists the prepared parts and the commits of one shard.
+	// OpenTxns lists the prepared transactions and the stored commit decisions of one shard.
 	OpenTxns
 	// CutStep is one shard's step in making, keeping or releasing a cut: a consistent snapshot of the cluster.
 	CutStep
@@ -188,15 +188,15 @@ func kindOfResponse(r *kvpb.Response) Kind {
 	return Unknown
 }
 
-// row defines one Kind. Each column is documented at the function of its name in request.go.
-// Every row sets every function, so a new kind inherits no behaviour by omission.
+// row defines one Kind. Each field is documented at the exported function of the same name in request.go. Every row
+// sets every function field, so a new kind inherits no behaviour by omission.
 type row struct {
 	name string
 	// public says that clients may send this kind. The other kinds are steps of larger calls, and pass only between
 	// routers and stores. A client that sent such a step would bypass the checks of the larger call.
 	public bool
 	isRead bool
-	// See txn_columns.go.
+	// resolves and needsSync are the results of the functions Resolves and NeedsSync in txn_columns.go.
 	resolves, needsSync bool
 
 	check       func(*kvpb.Request) *kvpb.ErrorDetail
@@ -221,7 +221,7 @@ var kinds = [NumKinds]row{
 		check: checkGet, key: getKey, writes: never, onlyDeletes: never, stale: getStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: getValueBytes, omitValues: failRead,
 	},
-	Write: { // named after its operation
+	Write: { // has no name here, because Name uses the name of the write's operation
 		public: true,
 		check:  checkWrite, key: writeKey, writes: always, onlyDeletes: writeOnlyDeletes, stale: neverStale, parts: noParts,
 		matches: writeMatches, valueBytes: writeValueBytes, omitValues: omitPrevious,
@@ -291,7 +291,7 @@ var kinds = [NumKinds]row{
 		check: noCheck, key: noKey, writes: always, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: alwaysMatches, valueBytes: decisionValueBytes, omitValues: omitDecisionValues,
 	},
-	TxnFinish: { // its data was admitted with the TxnPrepare
+	TxnFinish: { // the data that it writes was already admitted with the TxnPrepare
 		name: "txn_finish", resolves: true, needsSync: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,

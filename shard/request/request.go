@@ -20,7 +20,7 @@ func Name(r *kvpb.Request) string {
 	return kinds[kind].name
 }
 
-// Names lists every Name.
+// Names lists every name that the function Name can return.
 func Names() []string {
 	names := append(command.Names(), opReadName)
 	for _, kind := range kinds {
@@ -59,16 +59,16 @@ func CheckKey(key []byte) *kvpb.ErrorDetail { return write.Refusal(command.Check
 // Key returns the key whose shard serves the request. It is nil if the sender chooses the shard.
 func Key(r *kvpb.Request) []byte { return kinds[KindOf(r)].key(r) }
 
-// IsRead reports whether a store serves the request without its log. A transaction that only
-// reads still passes through the log (T4).
+// IsRead reports whether a store serves the request without the Raft log. A transaction that only reads still passes
+// through the log (T4).
 func IsRead(r *kvpb.Request) bool { return kinds[KindOf(r)].isRead }
 
 // Writes reports whether applying the request twice could differ from once. Such a request is
 // retried only in a session.
 func Writes(r *kvpb.Request) bool { return kinds[KindOf(r)].writes(r) }
 
-// OnlyDeletes reports whether a request for the log adds no data, so that a store accepts it
-// although its disk is almost full.
+// OnlyDeletes reports whether a request that passes through the log adds no data. A store accepts such a request even
+// if its disk is almost full.
 func OnlyDeletes(r *kvpb.Request) bool { return kinds[KindOf(r)].onlyDeletes(r) }
 
 // Stale returns how old the state may be that a read sees. Nil means that only the leader may answer.
@@ -79,8 +79,8 @@ func Unconfirmed(r *kvpb.Request) bool {
 	return r.GetGet().GetUnconfirmed() || r.GetFetch().GetUnconfirmed()
 }
 
-// Parts counts the operations and comparisons in a batch or transaction: all of them, and the most
-// that can run. Other kinds have none.
+// Parts counts the operations and comparisons in a batch or transaction. The first result counts all of them, and the
+// second is the most that can run. Both are zero for kinds without parts.
 func Parts(r *kvpb.Request) (all, run int) { return kinds[KindOf(r)].parts(r) }
 
 // Matches reports whether a response is of the request's kind and has a result for each operation.
@@ -89,7 +89,7 @@ func Matches(r *kvpb.Request, got *kvpb.Response) bool {
 	return kind == kindOfResponse(got) && kinds[kind].matches(r, got)
 }
 
-// ValueBytes is the size of the stored data in a response, by which it is charged to a budget.
+// ValueBytes returns the size of the stored data in a response. Memory budgets charge the response by this size.
 func ValueBytes(r *kvpb.Response) int { return kinds[kindOfResponse(r)].valueBytes(r) }
 
 // OmitValues drops the stored data from a response for which there is no memory. A read then fails with the error

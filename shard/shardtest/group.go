@@ -23,11 +23,11 @@ const (
 
 // Group is all replicas of one shard and the network between them.
 type Group struct {
-	members []*member // member n at n-1
+	members []*member // member number n is at index n-1
 	config  shard.Config
 	clock   uint64
 
-	flight []shard.Message // in the order sent
+	flight []shard.Message // the messages in transit, in the order sent
 	cut    map[link]bool   // partitioned: messages are lost
 	held   map[hold]bool
 
@@ -37,8 +37,7 @@ type Group struct {
 // link is one direction between two members.
 type link struct{ from, to int }
 
-// hold names something that the scene has paused: the messages of a link, or the turns, applies or votes of a
-// member.
+// hold names something that a test has paused: the messages of a link, or the turns, applies or votes of a member.
 type hold struct {
 	what string
 	link
@@ -72,11 +71,11 @@ type member struct {
 	number int
 	lives  uint64
 
-	// What outlives a crash.
+	// These fields survive a crash.
 	engine *mem.Engine
 	kept   raftlog.Persisted // the log that results from all persisted frames
 
-	// Gone in a crash.
+	// These fields are lost in a crash.
 	replica *shard.Replica
 	machine *fsm.Machine
 	out     shard.Outbox
@@ -143,8 +142,7 @@ func (m *member) crash() {
 	m.pending = 0
 }
 
-// lose deletes a crashed member's log. It restarts with a new ID and only its applied state
-// (R6).
+// lose deletes a crashed member's log. The member will restart with a new ID and only its applied state (R6).
 func (m *member) lose() error {
 	view, err := m.engine.View(m.engine.Spaces()[1])
 	if err != nil {

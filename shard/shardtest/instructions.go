@@ -46,7 +46,7 @@ func (g *Group) instruct(words []string) error {
 	return g.report(via, via.replica.Change(c))
 }
 
-// report prints why an instruction has no effect. The scene continues.
+// report prints why an instruction had no effect, if there is an error. It returns nil, so that the test continues.
 func (g *Group) report(m *member, why error) error {
 	if why != nil {
 		g.say("%d: %v", m.number, why)

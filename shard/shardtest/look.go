@@ -97,7 +97,7 @@ func meaning(e *raftpb.Entry) string {
 			text = append(text, fmt.Sprintf("delete %s", c.Key))
 		case command.Increment:
 			text = append(text, fmt.Sprintf("increment %s by %d", c.Key, c.Number))
-		default: // scenes show only their own writes
+		default: // the output shows only the kinds of write that a test can send
 		}
 	}
 	return strings.Join(text, ", ")

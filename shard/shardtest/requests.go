@@ -171,5 +171,5 @@ func record(r *keys.Record) string {
 	return fmt.Sprintf("%s, version %s", r.Value, version(r.Version))
 }
 
-// version writes generation|sequence.
+// version formats a version as "generation|sequence".
 func version(v uint64) string { return fmt.Sprintf("%d|%d", v>>48, v&(1<<48-1)) }

@@ -14,7 +14,7 @@ import (
 // maxRounds bounds how long a group may keep itself busy without time passing.
 const maxRounds = 1000
 
-// run steps everything that is not held until the group is idle.
+// run steps all parts of the group that the test has not paused, until the group is idle.
 func (g *Group) run() error {
 	for range maxRounds {
 		moved := g.deliver()
@@ -57,7 +57,7 @@ func (g *Group) dispatch(m *member) {
 		m.replica.Persisted(reply, &m.out)
 	}
 	for _, s := range m.out.Sends {
-		// Members share memory; on the wire a message would be a copy (P-19).
+		// Copy the entries, as a real network would. The members would otherwise share memory (P-19).
 		s.Entries = slices.Clone(s.Entries)
 		g.flight = append(g.flight, s)
 	}
@@ -82,7 +82,7 @@ func (g *Group) record(m *member) bool {
 	return true
 }
 
-// apply acts as the applier: all runs in one batch, responses after the commit.
+// apply acts as the member's applier. It applies all waiting entries in one batch, and responds after the commit.
 func (g *Group) apply(m *member) (bool, error) {
 	if g.holds("applies", m.number) || len(m.applies) == 0 {
 		return false, nil
@@ -119,7 +119,7 @@ func complete(all []fsm.Bound) {
 	}
 }
 
-// deliver hands over every message that is not held.
+// deliver delivers the messages in transit, except on links that the test has paused.
 func (g *Group) deliver() bool {
 	flight := g.flight
 	g.flight = nil
@@ -138,7 +138,7 @@ func (g *Group) deliver() bool {
 	return moved
 }
 
-// tick advances the time of the given members, one tick at a time.
+// tick advances the time of the given members by one tick, and runs the group until it is idle.
 func (g *Group) tick(members []*member) error {
 	g.clock += 50
 	for _, m := range members {

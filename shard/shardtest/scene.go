@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// Run runs every scene below dir. With -rewrite it updates the expected output.
+// Run runs every data-driven test file in a directory and its subdirectories. With -rewrite it updates the expected
+// output.
 func Run(t *testing.T, dir string) {
 	datadriven.Walk(t, dir, func(t *testing.T, path string) {
 		// Election jitter comes from crypto/rand (P-18).
@@ -150,7 +151,7 @@ func (g *Group) each(verb string, names []string) error {
 	return nil
 }
 
-// pass lets time pass: <ticks> [of <members>].
+// pass lets a number of ticks pass. The words have the form "<ticks> [of <members>]".
 func (g *Group) pass(words []string) error {
 	n, err := strconv.Atoi(words[0])
 	if err != nil {

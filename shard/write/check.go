@@ -60,7 +60,7 @@ func CheckBatch(r *kvpb.BatchWriteRequest) *kvpb.ErrorDetail {
 	return nil
 }
 
-// Refusal converts an error of package command's checks for clients; nil stays nil.
+// Refusal converts a validation error from package command into an error for clients. It returns nil for nil.
 func Refusal(err error) *kvpb.ErrorDetail {
 	switch {
 	case err == nil:

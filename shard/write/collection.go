@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// An op on a collection travels as opaque bytes. One that writes is a GenericWrite, and one that only
-// reads is a get. Routing, rights, locks, batches and transactions therefore need no code for ops.
+// An op on a collection travels as opaque bytes. An op that writes is sent as a GenericWrite, and a read-only op as a
+// get. Routing, rights, locks, batches and transactions therefore need no code for ops.
 
 // OpRead returns the request for an encoded op that only reads.
 func OpRead(key, op []byte) *kvpb.Request {
@@ -55,8 +55,8 @@ func WrongType() *kvpb.ErrorDetail {
 	return d
 }
 
-// ScanMetCollection is the error that ends a scan of values at a collection. The scan's client knows no types,
-// and would take the collection for an empty string (C23).
+// ScanMetCollection returns the error for a scan that reaches a collection, if the scan asks for values but not for
+// types. The client would otherwise take the collection for an empty string (C23).
 func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	d := WrongType()
 	d.Message = fmt.Sprintf("the scan has reached the key %.64q, which holds a %v and so has no value: "+

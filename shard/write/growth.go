@@ -11,14 +11,14 @@ import (
 type Growth uint8
 
 const (
-	// AddsNothing removes data, or changes it in place.
+	// AddsNothing is a write that removes data, or changes data in place.
 	AddsNothing Growth = iota
-	// AddsMetadata notes which consumer has the entries of a stream, or when the fields of a hash expire.
-	// Both are steps towards removing the data.
+	// AddsMetadata is a write that notes which consumer has the entries of a stream, or when the fields of a hash
+	// expire. Both are steps towards removing the data.
 	AddsMetadata
-	// AddsBytes may enlarge a string that exists.
+	// AddsBytes is a write that may enlarge an existing string.
 	AddsBytes
-	// AddsKeys may create its key, or add elements.
+	// AddsKeys is a write that may create its key, or add elements to a collection.
 	AddsKeys
 )
 
@@ -64,5 +64,6 @@ func (w *Write) MaxAdded() int {
 	}
 }
 
-// Offset is the byte at which the write begins. A shorter value is filled with zeros up to it.
+// Offset returns the byte offset in the value at which the write begins. A shorter value is padded with zeros up to
+// that offset.
 func (w *Write) Offset() int { return int(min(max(0, w.Op.Offset(w.Number)), command.MaxValue)) }

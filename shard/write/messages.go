@@ -22,7 +22,8 @@ type Call interface {
 	GetGeneric() *kvpb.GenericWrite
 }
 
-// Of returns the write in c. Its Op is zero if there is none that this build knows.
+// Of extracts the write from a request or a batch item. The result's Op is zero if the message holds no write that
+// this build knows.
 func Of(c Call) Write {
 	if m := c.GetPut(); m != nil {
 		return Write{source: m, Op: command.Put, Key: m.Key, Value: m.Value, Condition: m.Condition, Expiry: m.Expiry, ReturnPrevious: m.ReturnPrevious}
@@ -251,8 +252,8 @@ func (r *Result) BatchItem() *kvpb.WriteAnswer {
 	return out
 }
 
-// genericOp returns the kind that a GenericWrite names. It is zero for an unknown kind, an internal one such as
-// RaiseLevel, and one that has its own message.
+// genericOp returns the command kind that a GenericWrite names. It returns zero for an unknown kind, for an internal
+// kind such as RaiseLevel, and for a kind that has its own protobuf message.
 func genericOp(op uint32) command.Kind {
 	if kind := command.Kind(op); uint32(kind) == op && kind.IsWrite() && kind.Level() > level.First {
 		return kind

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Response reports the outcome of a command that CommandOf returned. Errors name the shard; a
-// caller that has none passes zero.
+// Response builds the response for the outcome of a command that CommandOf returned. The shard ID appears in errors.
+// A caller outside any shard passes zero.
 func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvpb.Response {
 	switch {
 	case out.Refusal == effect.Locked:

@@ -28,8 +28,8 @@ func FromTxn(a *kvpb.TxnAnswer) *kvpb.Response {
 	return FromBatch(a.GetWrite())
 }
 
-// TxnKeys yields the key of each comparison and of each operation of both branches, and whether
-// it may be written.
+// TxnKeys yields the key of each comparison, and of each operation in both branches. The second value is true for a
+// write.
 func TxnKeys(r *kvpb.TxnRequest) iter.Seq2[[]byte, bool] {
 	return func(yield func([]byte, bool) bool) {
 		for _, c := range r.GetCompare() {

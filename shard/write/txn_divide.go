@@ -11,12 +11,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Division is one attempt at a transaction, divided by shard (X2). It builds the requests of the
-// steps, and merges their responses into the one that a single shard would have given. It sends
-// nothing, and is not safe for concurrent use.
+// Division is one attempt at a transaction, divided into one part for each shard (X2). It builds the requests of the
+// steps, and merges their responses into the response that a single shard would have given. A Division sends nothing,
+// and is not safe for concurrent use.
 //
-// Operations on different keys do not depend on each other. Parts therefore need to agree on only
-// two things: which branch runs, and whether it is rolled back.
+// Operations on different keys do not depend on each other. The parts therefore need to agree on only two things:
+// which branch runs, and whether that branch is rolled back.
 type Division struct {
 	// Parts has one part for each shard. The first is that of the home, the shard that decides.
 	Parts []*Part
@@ -24,22 +24,25 @@ type Division struct {
 	request *kvpb.Request
 	whole   *kvpb.TxnPart
 	writes  bool
-	attempt command.TxnID // set by Decide
+	attempt command.TxnID // the attempt's ID, which Division.Decide sets
 }
 
 // Part is what a transaction does in one shard.
 type Part struct {
 	Shard ident.ShardID
-	// Hash finds the part's shard, even after a split. The Hash of the first part is the Home of the attempt.
+	// Hash is the hash of one of the part's keys, by which the part's shard is found even after a split. The first
+	// part's hash is also used as command.Attempt.Home.
 	Hash    partition.Hash
 	Message *kvpb.TxnPart
 
-	// The caller sets these responses for every part except that of the deciding shard. Prepared must be set before
-	// Decide is called. Finished is optional, and lets Division.Response include the versions of the writes.
+	// The caller stores the responses of each shard here, except for the deciding shard. The field Prepared must be
+	// set before Division.Decide is called. The field Finished is optional, and lets Division.Response include the
+	// versions of the writes.
 	Prepared *kvpb.TxnPrepareResponse
 	Finished *kvpb.TxnFinishResponse
 
-	// then and otherwise give, for each operation of the part, its index in the whole transaction's branch.
+	// then and otherwise belong to the two branches. Each of these fields maps the part's operations to their indexes
+	// in the same branch of the whole transaction.
 	then, otherwise []uint32
 }
 
@@ -121,7 +124,8 @@ func (p *Part) Prepare(a *kvpb.TxnAttempt) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnPrepare{TxnPrepare: &kvpb.TxnPrepareRequest{Attempt: a, Part: p.Message}}}
 }
 
-// Decide returns the TxnDecide, without target and session. All other parts must be Prepared.
+// Decide returns the TxnDecide request, without target and session. The field Prepared must be set in every part
+// except the first.
 func (d *Division) Decide(a *kvpb.TxnAttempt) *kvpb.Request {
 	d.attempt = AttemptOf(a).ID
 	m := &kvpb.TxnDecideRequest{Attempt: a, Part: d.Parts[0].Message}

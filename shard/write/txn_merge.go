@@ -117,8 +117,8 @@ func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint3
 	return atHome[failed]
 }
 
-// rolledBack returns the result that an operation has if its branch is rolled back, perhaps by
-// another part (T3).
+// rolledBack returns the result that an operation has if its branch is rolled back, perhaps because of a failure in
+// another shard (T3).
 func (d *Division) rolledBack(op *kvpb.TxnOp, r *kvpb.TxnResult, failedFirst bool) *kvpb.TxnResult {
 	switch {
 	case d.whole.Batch && r.GetApplied():

@@ -13,7 +13,8 @@ import (
 // This file is a store's side of transactions over shards: it turns their steps into commands, and
 // the outcomes into responses. txn_divide.go and txn_merge.go are the router's side.
 
-// AttemptOf reads an attempt. Its ID is zero, and so invalid, unless it has the right length.
+// AttemptOf converts the message of a transaction attempt. If the ID in the message has the wrong length, the result
+// has the zero ID, which is invalid.
 func AttemptOf(m *kvpb.TxnAttempt) command.Attempt {
 	a := command.Attempt{Home: partition.Hash(m.GetHome()), Limit: m.GetLimitMs()}
 	if len(m.GetId()) == len(a.ID) {
@@ -97,12 +98,13 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 	return r
 }
 
-// maxPreparedBytes bounds the results of both branches of a part, so that they fit a message.
+// maxPreparedBytes bounds the results of both branches in the response to a TxnPrepare, so that the response fits
+// into one message.
 const maxPreparedBytes = 15 << 20
 
-// prepareMessage builds the response to a TxnPrepare. It marks a branch as too large if its results do not fit. The
-// deciding shard refuses the transaction if it chooses such a branch. The "then" branch gets its share of the bytes
-// first: it has results only if this shard's comparisons held.
+// prepareMessage builds the response to a TxnPrepare. A branch whose results do not fit is marked as too large. The
+// deciding shard refuses the transaction if such a branch is chosen. The "then" branch, which has results only if
+// this shard's comparisons held, gets its share of the bytes first.
 func prepareMessage(out *effect.Outcome) *kvpb.TxnPrepareResponse {
 	then := limitBranch(branchMessage(out.Step.Then), maxPreparedBytes)
 	otherwise := limitBranch(branchMessage(out.Step.Otherwise), maxPreparedBytes-then.SizeVT())
@@ -197,8 +199,8 @@ func lockMessage(l *effect.Lock, nowMs uint64) *kvpb.TxnLock {
 	return &kvpb.TxnLock{Attempt: AttemptMessage(l.Attempt), AgeMs: nowMs - min(nowMs, l.PreparedMs), Hash: uint32(l.Hash)}
 }
 
-// LockedError refuses a request that has met a lock, with all that a router needs to resolve it
-// (X7). The text may reach a client, so it names neither the transaction nor its key (X21).
+// LockedError returns the error for a request that a lock has blocked. The error holds all that a router needs to
+// resolve the lock (X7). Its text may reach a client, and so names neither the transaction nor the locked key (X21).
 func LockedError(l *effect.Lock, nowMs uint64, shard ident.ShardID) *kvpb.ErrorDetail {
 	d := refused(effect.Locked, shard)
 	d.Lock = lockMessage(l, nowMs)

@@ -37,7 +37,7 @@ import (
 
 // Write is one operation on one key. It shares memory with its message.
 type Write struct {
-	// Op defines the meaning of Value and Number. Zero means no write.
+	// Op is the kind of write, and defines the meaning of the fields Value and Number. Zero means no write.
 	Op             command.Kind
 	ReturnPrevious bool
 	heads          command.Heads   // only for a Read
@@ -47,7 +47,7 @@ type Write struct {
 	Number         int64
 	Condition      *kvpb.Condition
 	Expiry         *kvpb.Expiry
-	source         any // the message that Of read
+	source         any // the protobuf message from which the function Of built this Write
 }
 
 // Result is the outcome of a Write that was not refused; see effect.Outcome. The
@@ -61,7 +61,7 @@ type Result struct {
 	Previous *kvpb.Record
 	Number   int64
 	Text     string
-	source   any // the message that ResultOf read
+	source   any // the protobuf message from which ResultOf built this Result
 }
 
 // CommandOf returns the log command of a request, without its session. It
@@ -101,8 +101,8 @@ func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	return c, w.known()
 }
 
-// known reports whether this build knows all that the write requests. A condition or an expiry
-// of a later version decodes as an empty one, which fill would ignore.
+// known reports whether this build understands the write's operation, condition and expiry. A condition or an expiry
+// from a later release decodes as empty, and Write.fill would silently ignore it.
 func (w *Write) known() bool {
 	switch {
 	case w.Condition != nil && w.Condition.Is == nil && hasUnknownFields(w.Condition):
@@ -115,7 +115,7 @@ func (w *Write) known() bool {
 
 func hasUnknownFields(m proto.Message) bool { return len(m.ProtoReflect().GetUnknown()) > 0 }
 
-// fill sets the fields of a zero command.
+// fill copies the write into c, which must be a zero Command.
 func (w *Write) fill(c *command.Command) {
 	c.Kind = w.Op
 	c.Key = w.Key

@@ -34,7 +34,7 @@ func batchAgain(t *testing.T, s *store) {
 	b := s.engine.NewBatch()
 	defer b.Release()
 	b.Put(engine.Local, []byte("dropped"), nil)
-	b.Put(4711, []byte("dropped"), nil) // a reset forgets the bad space, too
+	b.Put(4711, []byte("dropped"), nil) // Space 4711 does not exist. Reset must forget this invalid write too.
 	b.Reset()
 	equal(t, "writes after a reset", b.Len()+b.Size(), 0)
 	no(t, s.engine.Commit(b, false), "commit of an empty batch")
@@ -87,8 +87,9 @@ func unknownSpaceRefused(t *testing.T, s *store) {
 	s.write(t, engine.Local, "k=on")
 }
 
-// commitAtomic has a writer put one number into two spaces in one batch, while a reader reads the first, then
-// the second: the second number must never be lower.
+// commitAtomic checks that a batch becomes visible in all spaces at once. Each batch puts the same rising number into
+// two spaces. A concurrent reader reads one space after the other, and the second number that it reads must never be
+// lower than the first.
 func commitAtomic(t *testing.T, s *store) {
 	a, b := s.create(t), s.create(t)
 	both := func(n int) error {

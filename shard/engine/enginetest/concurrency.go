@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-const rounds = 200 // of every goroutine
+const rounds = 200 // the number of iterations of each goroutine
 
 // concurrency runs writers, readers and a goroutine that creates and drops spaces, all at once.
 func concurrency(t *testing.T, s *store) {
@@ -39,7 +39,8 @@ type crowd struct {
 	shared engine.Space
 }
 
-// check reports an error; goroutines must not stop the test.
+// check marks the test as failed if err is not nil, and reports whether err is nil. It does not stop the test,
+// because only the test's own goroutine may do that.
 func (c *crowd) check(err error, doing string) bool {
 	if err != nil {
 		c.t.Errorf("%s: %v", doing, err)
@@ -103,8 +104,8 @@ func (c *crowd) sync() {
 	}
 }
 
-// droppedUnderWriters drops spaces that are being written to. The writers are
-// refused from some batch on, and the store takes other writes as before.
+// droppedUnderWriters drops spaces while goroutines write to them. From some batch on, these writes must be refused.
+// Writes to other spaces must still succeed.
 func droppedUnderWriters(t *testing.T, s *store) {
 	for range rounds / 4 {
 		doomed := s.create(t)

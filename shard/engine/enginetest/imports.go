@@ -67,7 +67,7 @@ func importWhole(t *testing.T, s *store) {
 	}
 	sp, err := i.Finish()
 	no(t, err, "finish")
-	i.Abort() // no effect any more
+	i.Abort() // Abort has no effect after Finish
 	s.has(t, sp, "a=1 b= c=3")
 	s.write(t, sp, "a=2 -c d=4")
 	s.reopen(t)
@@ -95,7 +95,7 @@ func importSorted(t *testing.T, s *store) {
 func importAborted(t *testing.T, s *store) {
 	before := s.engine.Spaces()
 	s.begin(t, "a=1").Abort()
-	s.begin(t, "a=1") // forgotten, as in a crash
+	s.begin(t, "a=1") // this import is neither finished nor aborted, as in a crash
 	s.reopen(t)
 	if got := s.engine.Spaces(); !slices.Equal(got, before) {
 		t.Fatalf("spaces %v, want %v", got, before)

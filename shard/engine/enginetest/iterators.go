@@ -37,7 +37,7 @@ func iteratorHolds(t *testing.T, s *store) {
 	v.Release()
 	equal(t, "moves after its view was released", it.First(), true)
 	it.Close()
-	it.Close() // harmless
+	it.Close() // a second Close must be harmless
 }
 
 func iteratorNowhere(t *testing.T, s *store) {

@@ -94,7 +94,7 @@ func historyModel(t *testing.T, s *store) {
 	})
 }
 
-// begin empties the store, because all checks reuse the same one.
+// begin empties the store and returns an empty model. All iterations of rapid.Check share the same store.
 func begin(t *rapid.T, s *store) *history {
 	for _, sp := range s.engine.Spaces()[1:] {
 		s.drop(t, sp)
@@ -115,7 +115,7 @@ func (h *history) create(t *rapid.T) {
 	}
 }
 
-// take imports a copy of a space, as a store does that takes in a snapshot.
+// take imports a copy of a space, as a store does when it receives a snapshot.
 func (h *history) take(t *rapid.T) {
 	if len(h.spaces)-1 >= h.store.opener.MaxSpaces() || rapid.IntRange(0, 3).Draw(t, "chance") > 0 {
 		return // imports are slow, so most are skipped
@@ -165,7 +165,7 @@ func (h *history) refuse(t *rapid.T) {
 	}
 }
 
-// fill adds random writes to the batch. If counts is set, it applies them to the model too.
+// fill adds random writes to the batch. If the argument counts is true, fill also applies the writes to the model.
 func (h *history) fill(t *rapid.T, b engine.Batch, counts bool) {
 	for range rapid.IntRange(0, 8).Draw(t, "writes") {
 		sp := rapid.SampledFrom(h.alive()).Draw(t, "space")
@@ -195,7 +195,7 @@ func (h *history) check(t *rapid.T) {
 	}
 }
 
-// pairs are what a space should hold, in the form "a=1 b=2".
+// pairs returns the keys and values that a space should hold, in the form "a=1 b=2".
 func (h *history) pairs(sp engine.Space) string {
 	var pairs []string
 	for _, k := range slices.Sorted(maps.Keys(h.spaces[sp])) {

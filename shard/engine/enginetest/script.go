@@ -14,12 +14,12 @@ import (
 // batches survived, and whether they survived whole, in order, without gaps.
 type Script struct {
 	Seed   uint64
-	Spaces []engine.Space // beside Local
+	Spaces []engine.Space // the spaces to write, in addition to engine.Local
 }
 
 const (
 	scriptKeys   = 64
-	scriptWrites = 12 // at most, per batch
+	scriptWrites = 12 // the largest number of random writes in one batch
 )
 
 var counterKey = []byte("script")

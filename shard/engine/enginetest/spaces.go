@@ -34,7 +34,7 @@ func serialsNeverReturn(t *testing.T, s *store) {
 	e := fresh()
 	s.drop(t, b)
 	s.reopen(t)
-	for range 6 { // more than any pool holds
+	for range 6 { // more spaces than any engine creates in advance
 		s.drop(t, fresh())
 	}
 	s.reopen(t)

@@ -60,7 +60,7 @@ func (s *store) view(t tester, sp engine.Space) engine.View {
 	return v
 }
 
-// write commits the words of the script to one space: k=v puts, -k deletes.
+// write commits a script of writes to one space. In the script, "k=v" puts a key and "-k" deletes a key.
 func (s *store) write(t tester, sp engine.Space, script string) {
 	t.Helper()
 	no(t, s.try(sp, script), "commit %q to space %d", script, sp)

@@ -8,9 +8,9 @@ import (
 
 // Opener opens the same storage again and again. The storage is empty at first.
 type Opener interface {
-	// Open opens the store. The engine of the last Open has been closed.
+	// Open opens the storage. The caller must have closed the engine that the previous call returned.
 	Open() (engine.Engine, error)
-	// MaxSpaces is how many spaces the engine takes beside Local; at least 8.
+	// MaxSpaces returns how many spaces the engine allows in addition to engine.Local. It must be at least 8.
 	MaxSpaces() int
 }
 

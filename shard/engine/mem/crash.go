@@ -5,7 +5,7 @@ import "github.com/miruvor/miruvor/internal/process/invariant"
 // Operation names what is about to be done to the disk.
 type Operation int
 
-// The operations that a hook is asked about.
+// These are the operations before which the engine calls the hook that was passed to Inject.
 const (
 	Commit Operation = iota
 	Sync
@@ -15,8 +15,9 @@ const (
 )
 
 // Fault is what an injected hook returns for an operation. With the zero Fault, the operation succeeds. Otherwise the
-// operation returns Err, and takes effect only if Applied is set, which its caller cannot tell. The engine then
-// refuses all further writes, as the contract of engine.Engine demands.
+// operation returns the error in Err, and takes effect only if the field Applied is set. The caller of the operation
+// cannot tell whether it took effect. After a fault the engine refuses all further writes, as the contract of
+// engine.Engine demands.
 type Fault struct {
 	Err     error
 	Applied bool
@@ -25,8 +26,8 @@ type Fault struct {
 // strikes reports whether the operation takes effect on the disk.
 func (f Fault) strikes() bool { return f.Err == nil || f.Applied }
 
-// Inject calls hook before every operation of this Engine that would succeed. The hook runs
-// inside the engine and must not call it.
+// Inject installs a hook that is called before every operation of this Engine that would succeed. The hook runs under
+// the engine's lock, and must not call the engine.
 func (e *Engine) Inject(hook func(Operation) Fault) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -62,8 +63,9 @@ func (e *Engine) ProcessCrash() *Engine {
 	return &Engine{disk: e.disk}
 }
 
-// MachineCrash simulates a power failure and returns the restarted engine. keep is how many of the oldest unsynced
-// batches survive and become durable, from 0 to Unsynced(). The creation and dropping of spaces always survive.
+// MachineCrash simulates a power failure and returns the restarted engine. The argument says how many of the oldest
+// unsynced batches survive and become durable, from 0 to Unsynced(). The creation and dropping of spaces always
+// survive.
 func (e *Engine) MachineCrash(keep int) *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 // disk is the state that survives a crash. The current Engine's mutex guards it.
 type disk struct {
 	options Options
-	next    engine.Space // never falls, so no space number is used twice
+	next    engine.Space // next is the number of the next new space. It never falls, so no number is used twice.
 	spaces  map[engine.Space]*space
 
 	// unsynced is the undo log, oldest first, of the batches that a machine crash may lose. A redo
@@ -63,7 +63,7 @@ func (d *disk) register(sp *space) engine.Space {
 	return sp.serial
 }
 
-// drop forgets the space. Views may still read what they pinned.
+// drop removes the space from the disk. Existing views of the space can still read it.
 func (d *disk) drop(s engine.Space) { delete(d.spaces, s) }
 
 func (d *disk) list() []engine.Space { return slices.Sorted(maps.Keys(d.spaces)) }
@@ -89,7 +89,7 @@ func (d *disk) check(writes []write) error {
 	return nil
 }
 
-// apply does the writes, all of which passed check.
+// apply applies the writes, which disk.check must have accepted.
 func (d *disk) apply(writes []write) {
 	if len(writes) == 0 {
 		return
@@ -126,7 +126,7 @@ func (d *disk) sync() {
 	d.unsynced = d.unsynced[:0]
 }
 
-// rollback undoes unsynced batches, newest first. keep is how many of them remain.
+// rollback undoes unsynced batches, newest first. The argument says how many of the oldest unsynced batches remain.
 func (d *disk) rollback(keep int) {
 	invariant.True(0 <= keep && keep <= len(d.unsynced), "mem: kept %d of %d unsynced batches", keep, len(d.unsynced))
 	for _, u := range slices.Backward(d.unsynced[keep:]) {
@@ -137,7 +137,7 @@ func (d *disk) rollback(keep int) {
 	d.sync()
 }
 
-// run undoes the writes, last first. That is harmless in a dropped space.
+// run undoes the writes, newest first. Undoing a write to a space that has since been dropped is harmless.
 func (u undo) run() {
 	for _, f := range slices.Backward(u) {
 		if f.existed {

@@ -35,10 +35,12 @@ type Engine struct {
 	hook   func(Operation) Fault
 	broken error // the fault that ended writing, if there was one
 
-	dead atomic.Bool  // set under mu, once; the disk then belongs to the next Engine
+	dead atomic.Bool  // dead is set once, under mu, by a crash or Close. From then on, the disk belongs to the next Engine.
 	held atomic.Int64 // views, iterators and batches not yet released
 
-	synced atomic.Uint64 // read without mu, which a blocked hook may hold
+	// synced is the sequence number of the last sync. It is read without mu, because a blocked hook may hold that
+	// lock.
+	synced atomic.Uint64
 }
 
 var _ engine.Engine = (*Engine)(nil)
@@ -183,7 +185,7 @@ func (e *Engine) Close() error {
 	return nil
 }
 
-// writable says why the engine takes no more writes.
+// writable returns nil if the engine accepts writes, and otherwise the reason why it does not.
 func (e *Engine) writable() error {
 	if e.dead.Load() {
 		return engine.ErrClosed

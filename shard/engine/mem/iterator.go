@@ -16,10 +16,10 @@ type iterator struct {
 
 	valid      bool
 	closed     bool
-	key, value []byte // lent to the caller until the next move
+	key, value []byte // the buffers that Key and Value return; valid until the next move
 }
 
-// bound is a key, or nothing if it is open.
+// bound is one end of an iterator's range. The zero value leaves that end open.
 type bound struct {
 	key string
 	set bool
@@ -98,7 +98,8 @@ func (it *iterator) before(k string) bool {
 	return it.walk.Last()
 }
 
-// land ends a move. It invalidates the previous key and value, and checks the bounds.
+// land completes a move of the iterator. It invalidates the previous key and value, and reports whether the new
+// position is valid and within the bounds.
 func (it *iterator) land(arrived bool) bool {
 	invariant.True(!it.closed, "engine: iterator used after Close")
 	scribble(it.key)

@@ -19,7 +19,7 @@ type journal struct {
 type journalRecord struct {
 	engine.JournalKey
 	data     []byte
-	sequence uint64 // of its batch
+	sequence uint64 // the sequence number of the batch that wrote the record
 }
 
 func (b *batch) Journal(key engine.JournalKey, parts [][]byte) {
@@ -62,7 +62,7 @@ func (e *Engine) ReadJournal(s engine.JournalStream, index uint64) ([][]byte, er
 	return nil, nil
 }
 
-// HoldJournal does nothing, because only newer records displace older ones here.
+// HoldJournal does nothing, because this engine discards journal records only to make room for new records.
 func (e *Engine) HoldJournal() {}
 
 // LoseJournal forgets all records so far, as age or damage would.

@@ -6,13 +6,13 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// snapshot is an immutable copy of a space's tree. Its view counts the holders.
+// snapshot is an immutable copy of a space's tree. The embedded view provides the reference count.
 type snapshot struct {
 	*view
 	keys *btree.Map[string, string]
 }
 
-// Snapshot fixes the present content of a space.
+// Snapshot takes a snapshot of the current content of a space.
 func (e *Engine) Snapshot(s engine.Space) (engine.Snapshot, error) {
 	// Take the write lock, because copying the tree also modifies the original, to mark it as copy-on-write.
 	e.mu.Lock()

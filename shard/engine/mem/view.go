@@ -55,7 +55,7 @@ func (v *view) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) 
 	return nil
 }
 
-// GetCached finds all keys in memory.
+// GetCached is the same as GetMany, because all keys of this engine are in memory.
 func (v *view) GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error {
 	return v.GetMany(keys, found)
 }

@@ -1,7 +1,10 @@
-// Package bullmq runs the job queue BullMQ for tests and benchmarks. It holds programs in
-// TypeScript: features.ts uses each part of the library once, load.ts adds and works off many jobs,
-// backlog.ts removes many, and sentinel.ts follows Sentinel. A Ledger records what load.ts reports,
-// and finds lost jobs.
+// Package bullmq runs the job queue BullMQ for tests and benchmarks. It holds these TypeScript programs:
+//   - features.ts uses each part of the library once.
+//   - load.ts adds and processes many jobs.
+//   - backlog.ts removes many jobs.
+//   - sentinel.ts finds its server through Sentinel.
+//
+// A Ledger records what load.ts reports, and finds lost jobs.
 package bullmq
 
 import (
@@ -31,7 +34,7 @@ func Install(ctx context.Context, dir string) (Programs, error) {
 	}
 	for _, args := range [][]string{
 		{"npm", "ci", "--omit=dev", "--omit=optional", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=0"},
-		{"node", "node_modules/typescript/bin/tsc", "--noCheck", "--noResolve"}, // make lint checks the types
+		{"node", "node_modules/typescript/bin/tsc", "--noCheck", "--noResolve"}, // skip the type check, which `make lint` does
 	} {
 		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 		cmd.Dir = dir

@@ -36,17 +36,17 @@ type Load struct {
 	Mode Mode
 	// Addrs are the servers' addresses on 127.0.0.1. The producer connects to the first, and one worker connects to each.
 	Addrs []string
-	// Jobs is the number to add. With 0, the producer goes on until Stop is closed.
+	// Jobs is the number of jobs to add. If it is 0, the producer goes on until the channel Stop is closed.
 	Jobs int
 	Stop <-chan struct{}
 	// Concurrency is the number of jobs that all workers together process at once. The default is InFlight.
 	Concurrency int
-	// Wait follows each script with WAIT 1.
+	// Wait makes the clients send WAIT 1 after each script.
 	Wait bool
 }
 
-// Ledger records what happened to the jobs of one queue, over one or more loads. Only Ran may be
-// called while a load runs.
+// Ledger records what happened to the jobs of one queue, over one or more loads. While a load runs, only the method
+// Ran may be called.
 type Ledger struct {
 	Queue  string
 	Errors []string // the errors that BullMQ reported
@@ -132,8 +132,8 @@ func (l *Ledger) Repeats() int { return l.Ran() - len(l.runs) }
 // Key returns the name of one of the queue's keys, such as "wait".
 func (l *Ledger) Key(name string) string { return "bull:" + l.Queue + ":" + name }
 
-// Check returns an error unless each acknowledged job has run, and the server has it as completed
-// with the right result.
+// Check returns an error unless each acknowledged job has run, and the server lists the job as completed with the
+// right result.
 func (l *Ledger) Check(ctx context.Context, c *redis.Client) error {
 	pipe := c.Pipeline()
 	finished, results := make([]*redis.FloatCmd, len(l.added)), make([]*redis.StringCmd, len(l.added))

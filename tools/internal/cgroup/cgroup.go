@@ -1,7 +1,7 @@
 // Package cgroup limits the processes of tests and benchmarks, under cgroup v1 and v2.
 //
-// It only makes groups below that of this process, and changes no existing one. The caller owns a
-// Group, and removes it after its processes have ended.
+// It creates groups only below the cgroup of this process, and changes no existing group. The caller owns a Group,
+// and removes it after the group's processes have ended.
 package cgroup
 
 import (
@@ -20,7 +20,7 @@ type Group string
 // setting is a file of a cgroup and its content.
 type setting struct{ file, value string }
 
-// LimitMemory makes a group whose processes may use that many bytes.
+// LimitMemory creates a group whose processes may together use the given number of bytes.
 func LimitMemory(bytes int64) (Group, error) {
 	limit := fmt.Sprint(bytes)
 	return create("memory", []setting{{"memory.limit_in_bytes", limit}}, []setting{{"memory.max", limit}})
@@ -34,7 +34,7 @@ const (
 	minCPUQuota = time.Millisecond
 )
 
-// LimitCPU makes a group whose processes may use that many cores, such as 0.1.
+// LimitCPU creates a group whose processes may together use the given number of cores, such as 0.1.
 func LimitCPU(cores float64) (Group, error) {
 	quota := max(minCPUQuota, time.Duration(cores*float64(cpuPeriod))).Microseconds()
 	period := int64(float64(quota) / cores)
@@ -73,7 +73,8 @@ func own(controller string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for line := range strings.Lines(string(text)) { // v2 comes last
+	// The line for cgroup v2 comes last, so a matching v1 controller takes precedence.
+	for line := range strings.Lines(string(text)) {
 		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(f) == 3 && (f[1] == "" || slices.Contains(strings.Split(f[1], ","), controller)) {
 			return filepath.Join("/sys/fs/cgroup", f[1], f[2]), nil

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// A direction of a connection holds at most maxChunks reads of chunkBytes.
+	// Each direction of a connection buffers at most maxChunks reads, of up to chunkBytes bytes each.
 	chunkBytes, maxChunks = 64 << 10, 256
 	probes                = 101
 )
@@ -49,7 +49,7 @@ func NewProxy(target string, roundTrip time.Duration) (*Proxy, error) {
 	return p, nil
 }
 
-// Addr is the address that leads to the target.
+// Addr returns the address on which the proxy listens.
 func (p *Proxy) Addr() string { return p.listener.Addr().String() }
 
 // Close ends all connections.
@@ -73,7 +73,7 @@ func (p *Proxy) serve(ctx context.Context, client net.Conn, target string) {
 		chunks := make(chan chunk, maxChunks)
 		p.running.Go(func() { p.receive(ctx, ends[0], chunks) })
 		p.running.Go(func() {
-			_ = deliver(chunks, ends[1]) // both peers see the connection close
+			_ = deliver(chunks, ends[1]) // The error is ignored, because both peers see the connection close.
 			cancel()
 		})
 	}

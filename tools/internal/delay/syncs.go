@@ -15,7 +15,8 @@ import (
 // calls.
 const Tracer = "strace"
 
-// CheckTracer returns why syncs cannot be delayed here: Tracer is missing, or a container forbids tracing.
+// CheckTracer returns an error if syncs cannot be delayed on this machine, because strace is missing or a container
+// forbids tracing.
 func CheckTracer(ctx context.Context) error {
 	if said, err := exec.CommandContext(ctx, Tracer, "--output="+os.DevNull, "true").CombinedOutput(); err != nil {
 		return fmt.Errorf("%s must be installed, and allowed to trace processes: %s", Tracer, cmp.Or(strings.TrimSpace(string(said)), err.Error()))
@@ -35,7 +36,7 @@ func SyncCommand(extra time.Duration, log string) []string {
 
 var syncSeconds = regexp.MustCompile(`\(DELAYED\) <(\d+\.\d+)>`)
 
-// MedianSync returns the time that the syncs in a log of SyncCommand really took.
+// MedianSync returns the median duration of the syncs in a log file that a SyncCommand has written.
 func MedianSync(log string) (time.Duration, error) {
 	text, err := os.ReadFile(log)
 	if err != nil {

@@ -22,8 +22,8 @@ type History struct {
 	counts map[string]Counts
 }
 
-// Counts says how calls ended. Acknowledged and Unknown count writes, Refused
-// all calls that surely had no effect.
+// Counts says how calls ended. The fields Acknowledged and Unknown count only writes. The field Refused counts all
+// calls that certainly had no effect.
 type Counts struct{ Acknowledged, Unknown, Refused int }
 
 // Client calls the cluster over one protocol.
@@ -66,7 +66,7 @@ func (h *History) Do(ctx context.Context, d Client, caller int, in Input) (Outpu
 		counts.Refused++
 		return out, err
 	case err != nil && in.Call == Read:
-		return out, err // a read that failed says nothing
+		return out, err // a failed read says nothing about the key, so it is not recorded
 	case err != nil:
 		counts.Unknown++
 	case in.Call != Read:

@@ -15,11 +15,11 @@ const (
 	Put            // put without a condition
 	Create         // put if the key is absent
 	Replace        // put if the key is present
-	Swap           // put if the key holds From
-	Exchange       // put, and tell what was there
-	Delete         // tell whether anything was there
-	Take           // delete, and tell what was there
-	Increment      // tell the sum
+	Swap           // put if the key holds Input.From
+	Exchange       // put, and return the previous value
+	Delete         // delete, and report whether the key existed
+	Take           // delete, and return the previous value
+	Increment      // add to the value, and return the sum
 )
 
 func (c Call) String() string {
@@ -32,15 +32,15 @@ type Input struct {
 	Key    string
 	Client string // ignored by the model
 	From   int64  // the value that a Swap expects
-	// Version is the version at which the key held From. Some clients make a Swap compare the version instead of
-	// the value, which is equivalent as long as no value is written twice.
+	// Version is the version at which the key held the value in the field From. Some clients make a Swap compare the
+	// version instead of the value, which is equivalent as long as no value is written twice.
 	Version uint64
 	Value   int64 // the value to write, or the amount that an Increment adds
 }
 
 // Output is the result that the caller received.
 type Output struct {
-	Unknown bool   // it may or may not have had its effect
+	Unknown bool   // the call may or may not have taken effect
 	Held    bool   // the key existed, or the write's condition held, or the write had no condition
 	Value   int64  // the value that was read or replaced, or the result of an Increment
 	Version uint64 // the key's version after the call, or 0 if the response has none
@@ -50,8 +50,8 @@ type Output struct {
 type state struct {
 	found bool
 	value int64
-	// If exact is set, version is the version of the current value. Otherwise no response has shown the current
-	// version yet, and the field is only an exclusive lower bound on it.
+	// version is the version of the current value, if the field exact is set. Otherwise no response has shown the
+	// current version yet, and all that is known is that it is higher than this number.
 	version uint64
 	exact   bool
 }
@@ -85,8 +85,9 @@ func step(s state, in Input, out Output) (bool, state) {
 	return next.shows(out.Version)
 }
 
-// Apply computes the effect and the output of a call, for a client that emulates the call with a read and a
-// write. before and after are what a read of the key returns, without a version.
+// Apply computes the effect and the output of a call, for a client that emulates the call with a read and a write.
+// The first argument is what a read of the key returns before the call. The first result is what a read returns
+// afterwards, without a version.
 func Apply(before Output, in Input) (after, out Output) {
 	next, out := apply(state{found: before.Held, value: before.Value}, in)
 	return next.shown(), out
@@ -109,7 +110,7 @@ func apply(s state, in Input) (state, Output) {
 	case Increment:
 		sum := s.value + in.Value
 		return s.holding(sum), Output{Held: true, Value: sum}
-	case Create, Replace, Swap: // below
+	case Create, Replace, Swap: // the conditional puts are handled below
 	}
 	if !holds(s, in) {
 		return s, Output{}

@@ -50,8 +50,8 @@ type fatal struct{ error }
 
 func (f fatal) Unwrap() error { return f.error }
 
-// CheckRegistered fails unless the placement driver knows a store that advertises addr. A launcher
-// that waits for this before it starts the next store gives store n the ID n.
+// CheckRegistered fails unless the placement driver knows a store that advertises the given address. If a launcher
+// waits for this check before it starts the next store, the n-th store gets the ID n.
 func CheckRegistered(ctx context.Context, pd *pdclient.Client, name, addr string) error {
 	list, err := pd.ListStores(ctx)
 	if err != nil {

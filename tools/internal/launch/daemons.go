@@ -53,7 +53,8 @@ type Store struct {
 	AdvertiseAddr string
 	// PD is the address of the placement driver.
 	PD string
-	// RouterConfig makes the store run a router in its process. WriteRouterConfig writes this file.
+	// RouterConfig is the path of a file from WriteRouterConfig. If it is set, the store runs a router in its own
+	// process.
 	RouterConfig string
 }
 
@@ -73,7 +74,8 @@ func (s Store) Args(more ...string) []string {
 // Router describes the command line of a router.
 type Router struct {
 	Addr, MetricsAddr string
-	// AdvertiseAddr is set if clients cannot dial Addr, as when it is a wildcard.
+	// AdvertiseAddr is set if clients cannot dial the address in the field Addr, for example because that is a
+	// wildcard.
 	AdvertiseAddr string
 	// These listeners may be "off".
 	RedisAddr, HTTPAddr, SentinelAddr, SentinelMasterAddr string

@@ -22,7 +22,7 @@ type ReadyPD struct {
 	Command string `json:"command"`
 }
 
-// ReadyStore is a storage node. LogDir holds its Raft log.
+// ReadyStore describes a storage node. The field LogDir is the directory of its Raft log.
 type ReadyStore struct {
 	ID      uint64 `json:"id"`
 	Addr    string `json:"addr"`

@@ -8,8 +8,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// WriteRouterConfig writes a router's command line as the file for Store.RouterConfig. Each flag
-// is one word, --name=value or --name. Of a repeated flag the last value counts.
+// WriteRouterConfig converts a router's command line into the file for Store.RouterConfig. Each flag must be one
+// word, --name=value or --name. If a flag is repeated, its last value counts.
 func WriteRouterConfig(path string, args []string) error {
 	section := map[string]string{}
 	for _, arg := range args {

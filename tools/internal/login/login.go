@@ -39,9 +39,9 @@ func environment() Source {
 	}
 }
 
-// BesideCertificate returns the profile's credentials to use when the flags give only a client certificate.
-// Normally it returns none, so that the certificate identifies the user. If the environment has credentials,
-// they take precedence over the certificate: it then warns, and returns the profile unchanged.
+// BesideCertificate returns the profile's credentials to use when the flags give only a client certificate. Normally
+// it returns none, so that the certificate identifies the user. But credentials in the environment take precedence
+// over the certificate. If there are any, BesideCertificate warns and returns the profile unchanged.
 func BesideCertificate(profile Source, warn func(string)) Source {
 	if environment() == (Source{}) {
 		return Source{}
@@ -56,8 +56,8 @@ type Login struct {
 	tokenFile string
 }
 
-// Current returns the credentials with the token that their file holds now. It keeps the first token if the
-// file cannot be read again: it may be a pipe, or a script may have removed it.
+// Current reads the token file again, and returns the credentials with the current token. It returns the original
+// credentials if the file cannot be read again, for example because the file is a pipe or was removed.
 func (l Login) Current() access.Credentials {
 	if info, err := os.Stat(l.tokenFile); err != nil || !info.Mode().IsRegular() {
 		return l.Credentials

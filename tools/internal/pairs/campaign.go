@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Case is an ordered pair of faults with a seed. The seed chooses the stores that they hit, and the timing.
+// Case is an ordered pair of faults with a seed. The seed chooses the timing, and the stores that the faults hit.
 type Case struct {
 	first, second kind
 	Seed          uint64
@@ -60,7 +60,8 @@ func (c Campaign) Cases() (all []Case, err error) {
 	return all, nil
 }
 
-// Run prints a line for each case, and then a summary. A case that fails does not end it.
+// Run runs the selected cases, and prints a line for each case and then a summary. It continues after a case has
+// failed.
 func (c Campaign) Run(ctx context.Context, run func(Case) (Outcome, error)) error {
 	cases, err := c.Cases()
 	if err != nil {
@@ -68,7 +69,7 @@ func (c Campaign) Run(ctx context.Context, run func(Case) (Outcome, error)) erro
 	}
 	var (
 		running errgroup.Group
-		mu      sync.Mutex // guards the output and what follows
+		mu      sync.Mutex // guards c.Out and the variables below
 		failed  []string
 		counts  = map[string]int{}
 	)

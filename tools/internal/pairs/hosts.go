@@ -12,25 +12,27 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// host is a machine with its volumes and its supervisor.
+// host is a machine with its volumes, and the state that decides whether its process is restarted.
 type host struct {
 	Machine
 	name string
 	dir  string // where its volume is mounted
-	// snapshot is a copy of dir from before the faults. It is empty if the machine was added later.
+	// snapshot is the path of a copy of the host's volume from before the faults. It is empty if the machine was
+	// added later.
 	snapshot string
-	// unmounted are its former volumes, the oldest first.
+	// unmounted lists the host's former volumes, oldest first.
 	unmounted []string
-	remounted bool // it has got its original volume back
+	remounted bool // the host has got its original volume back
 
-	down       int  // the number of faults that keep it from starting
-	gone       bool // it never starts again
-	parked     bool // the administrator has stopped it
+	down       int  // the number of faults that keep the process from starting
+	gone       bool // the host never starts again
+	parked     bool // the administrator has stopped the host
 	discardLog bool
 	started    time.Time
 }
 
-// newHost adds a store of the given placement driver, or a placement driver if there is none.
+// newHost adds a host that runs a store of the placement driver at the given address. If the address is empty, the
+// host runs a placement driver instead.
 func (t *trial) newHost(role, driverAddr string) (h *host, err error) {
 	h = &host{name: fmt.Sprint(role, "-", len(t.supervised))}
 	h.dir = filepath.Join(t.dir, h.name)

@@ -25,7 +25,7 @@ type kind struct {
 	simulatedOnly bool
 }
 
-// kinds is the one list from which all pairs are made.
+// kinds lists all kinds of faults, mistakes and operations. Every pair is made from this list.
 func kinds() []kind {
 	return []kind{
 		// Faults.
@@ -72,7 +72,8 @@ func troubleKind(name string, trouble Trouble) kind {
 
 // loseDisk brings the machine back with a new, empty disk.
 func loseDisk(t *trial, h *host) error {
-	t.ledger.unsyncedMayVanish = true // followers sync after the leader has answered
+	// Followers sync only after the leader has answered, so the lost disk may hold the only synced copy of a write.
+	t.ledger.unsyncedMayVanish = true
 	return t.wipe(h)
 }
 
@@ -87,8 +88,8 @@ func damageCopies(t *trial, h *host) error { return t.ledger.destroy(h.DamageCop
 
 func damageDatabase(t *trial, h *host) error { return errors.Join(t.kill(h), h.DamageDatabase()) }
 
-// remount gives the stores their former volumes back, one at a time, after the cluster has gone on
-// without them. If no volume is unmounted, the victim first runs on an empty one.
+// remount gives the stores their former volumes back, one at a time, after the cluster has gone on without those
+// volumes. If no volume is unmounted, the victim first runs on an empty volume.
 func remount(t *trial, victim *host) error {
 	if !slices.ContainsFunc(t.stores, func(h *host) bool { return len(h.unmounted) > 0 }) {
 		if err := t.mount(victim, ""); err != nil {
@@ -132,12 +133,12 @@ func startClone(t *trial, _ *host) error {
 	return nil
 }
 
-// restart is a planned reboot. The administrator has not checked with miructl's ok-to-stop whether it is safe.
+// restart is a planned reboot. The administrator has not asked miructl's ok-to-stop whether the reboot is safe.
 func restart(t *trial, h *host) error {
 	const gracePeriod = 10 * time.Second
 	h.down++
 	h.Terminate()
-	_ = t.await(gracePeriod, h.ended) // the power goes off all the same
+	_ = t.await(gracePeriod, h.ended) // the power is cut even if the process has not ended
 	h.down--
 	return t.cutPower(h)
 }

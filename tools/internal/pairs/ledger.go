@@ -7,21 +7,21 @@ import (
 	"slices"
 )
 
-// ledger checks that the cluster never deletes the last copy of an acknowledged write, unless an administrator
-// asks for that.
+// ledger checks that the cluster never deletes the last copy of an acknowledged write, unless an administrator asks
+// for that.
 //
-// It searches all volumes, mounted or not, before and after each fault that destroys data. What
-// vanishes between these two searches is excused. What vanishes at any other time, the cluster has
-// deleted. Snapshots and clones do not count as disks.
+// It searches all volumes, mounted or not, before and after each fault that destroys data. A write that vanishes
+// between these two searches is blamed on the fault. A write that vanishes at any other time is blamed on the
+// cluster. Volume snapshots and clones are not searched.
 type ledger struct {
 	search       func(dir string, visit func([]byte)) error
 	acknowledged func() []string
 	volumes      []string
 	// unsyncedMayVanish says that the guarantees allow a power failure to lose writes.
 	unsyncedMayVanish bool
-	// These keys may be missing from all disks. destroyed lists the keys that a fault has removed. They are checked
-	// again if they reappear, for example from a Raft log. discarded lists the keys that the administrator has given
-	// up for good.
+	// These keys may be missing from all disks. The field destroyed lists the keys that a fault has removed. Such
+	// keys are checked again if they reappear, for example from a Raft log. The field discarded lists the keys that
+	// the administrator has given up for good.
 	destroyed, discarded []string
 }
 
@@ -37,7 +37,7 @@ func (l *ledger) check() error {
 	return nil
 }
 
-// destroy runs a fault that may take the last copy of a write.
+// destroy runs a fault that may destroy the last copy of a write, and records which writes are missing afterwards.
 func (l *ledger) destroy(fault func() error) (err error) {
 	if err := l.check(); err != nil {
 		return err

@@ -133,7 +133,8 @@ func (l *load) nextKey(route *pdpb.Route) string {
 	}
 }
 
-// valueOf returns random bytes that begin and end with the key. A block boundary in a file cuts at most one of the two.
+// valueOf returns random bytes that begin and end with the key. A block boundary in a file can split at most one of
+// the two copies of the key, so a search of the file finds the other.
 func valueOf(key string, size int) []byte {
 	value := make([]byte, max(size, valueBytes))
 	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(key))).Read(value) // never fails

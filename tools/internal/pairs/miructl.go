@@ -10,7 +10,7 @@ import (
 
 var prompt = regexp.MustCompile(`Type "([^"]+)" to go on`)
 
-// miructl runs a miructl command. If the command asks for a confirmation, it is run again with the confirmation as
+// miructl runs a miructl command. A command that asks for a confirmation is run again, with the confirmation as its
 // input.
 func (t *trial) miructl(args ...string) error {
 	out, err := t.miructlWith("", args)

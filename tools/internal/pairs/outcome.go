@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// Outcome is how a cluster has come through a case.
+// Outcome describes how a cluster has recovered from one pair of faults.
 type Outcome struct {
 	// Remedies names the advice of cluster health that the simulated administrator has followed.
 	Remedies []string
 	// Lost counts the acknowledged writes that the cluster no longer serves.
 	Lost int
 	// Refused says that the second half of the pair was an operation, such as a split, and that the cluster did not
-	// accept it.
+	// accept the operation.
 	Refused bool
 }
 

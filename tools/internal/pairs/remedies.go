@@ -30,8 +30,8 @@ const (
 // The administrator knows the machines and their volumes, but not which faults were injected.
 type remedy struct {
 	name string
-	// pattern is a regular expression for a health issue, written as "problem => advice". Its first capture group
-	// is passed to follow.
+	// pattern is a regular expression for a health issue, written as "problem => advice". Its first capture group is
+	// passed to the function in the field follow.
 	pattern string
 	follow  func(t *trial, text string) error
 }
@@ -56,14 +56,14 @@ const idList = `\d+(?:(?:, ?| and )\d+)*`
 var (
 	number     = regexp.MustCompile(`\d+`)
 	newCluster = regexp.MustCompile(`of cluster (\w+), .* stop its stores, and start the drivers with empty directories`)
-	// deadStores finds the stores that a command asks to have declared dead.
+	// deadStores matches the store IDs that a command's output tells the administrator to declare dead.
 	deadStores = regexp.MustCompile(`(?:declare stores?|--dead) (` + idList + `)`)
 )
 
 var errMounted = errors.New("a store that the command misses has got its volume back instead")
 
-// followHealth follows the advice of cluster health. It finds the first remedy that works, and applies it to all
-// issues that recommend it.
+// followHealth follows the advice of `miructl cluster health`. It finds the first remedy that works, and applies that
+// remedy to every issue that recommends it.
 func (t *trial) followHealth() (followed bool) {
 	status, err := t.status()
 	if err != nil {
@@ -93,9 +93,9 @@ func (t *trial) followHealth() (followed bool) {
 
 func command(t *trial, line string) error { return t.miructl(strings.Fields(line)...) }
 
-// recoverRecords runs the command that rebuilds the placement driver's records. A store with an empty volume
-// may have formed a new cluster with the empty placement driver. Then both first get empty volumes again, as
-// the command's preview advises.
+// recoverRecords runs the command that rebuilds the placement driver's records. A store with an empty volume may have
+// formed a new cluster with the empty placement driver. In that case the store and the driver first get empty volumes
+// again, as the command's preview advises.
 func recoverRecords(t *trial, line string) error {
 	// A preview that reports an obstacle fails, but only its text matters here.
 	preview, _ := t.miructlWith("", strings.Fields(line))
@@ -125,7 +125,8 @@ func recoverRecords(t *trial, line string) error {
 	}
 }
 
-// commit runs a recovery with the flags that its preview asks for.
+// commit previews a recovery command, and then runs the command with --commit and the flags that the preview asks
+// for.
 func commit(t *trial, line string) error {
 	// A preview that reports an obstacle fails, but only its text matters here.
 	preview, _ := t.miructlWith("", strings.Fields(line))
@@ -147,8 +148,8 @@ func commit(t *trial, line string) error {
 	return command(t, line+" --commit")
 }
 
-// mountStores gives each of the listed stores its original volume back, which is its oldest unmounted one. It
-// does that at most once for each machine.
+// mountStores gives each of the listed stores its original volume back, which is the store's oldest unmounted volume.
+// Each machine gets its volume back at most once.
 func mountStores(t *trial, ids string) error {
 	err := errors.New("no such volume is unmounted")
 	for _, h := range t.stores {
@@ -163,7 +164,7 @@ func mountStores(t *trial, ids string) error {
 	return err
 }
 
-// addMissingStore adds a machine only in place of one that is lost, or whose store is banned.
+// addMissingStore adds a machine, but only to replace a machine that is lost or whose store is banned.
 func addMissingStore(t *trial, _ string) error {
 	ctx, cancel := context.WithTimeout(t.ctx, callTimeout)
 	defer cancel()
@@ -192,9 +193,9 @@ func startWithoutLog(t *trial, id string) error {
 	return errors.New("no such store lacks the flag")
 }
 
-// saveAndDiscard runs the first and the last command in a piece of advice: one saves data, and the other
-// discards it. Only a discard may delete the last copy of a write, so the ledger stops expecting the writes
-// that the cluster does not serve at this point.
+// saveAndDiscard runs the first and the last command in a piece of advice. The first command backs data up, and the
+// last discards that data. A discard is allowed to delete the last copy of a write. From here on, the ledger
+// therefore no longer expects to find the writes that the cluster does not serve.
 func saveAndDiscard(t *trial, text string) (err error) {
 	quoted := strings.Split(text, "`")
 	save, line := strings.Fields(quoted[0]), strings.TrimPrefix(quoted[len(quoted)-1], "miructl ")

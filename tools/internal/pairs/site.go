@@ -22,7 +22,8 @@ type Site interface {
 	Dial() dial.Func
 	// Miructl runs a command, and fails unless it exits with 0.
 	Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error
-	// Search passes to visit all that is stored below a directory, whether or not a replica uses it.
+	// Search passes to the callback all data that is stored below a directory, whether or not a replica uses the
+	// data.
 	Search(dir string, visit func(data []byte)) error
 	// BallastBytes is how much data a trial must write so that a snapshot takes a few seconds.
 	BallastBytes() int
@@ -31,7 +32,7 @@ type Site interface {
 // Machine runs one daemon on a data directory.
 type Machine interface {
 	Addr() string
-	// Start starts the process. discardLog stands for --copied-raft-log=discard.
+	// Start starts the process. If the argument is true, it adds the flag --copied-raft-log=discard.
 	Start(discardLog bool) error
 	Running() bool
 	// Kill and Terminate send SIGKILL and SIGTERM, and do not wait.
@@ -50,16 +51,16 @@ type Machine interface {
 // Trouble is a temporary fault of a machine, such as a partition or a wrong clock.
 type Trouble int
 
-// The troubles.
+// These are the kinds of Trouble.
 const (
 	HungDisk Trouble = iota
 	FullDisk
-	CutOff // from the other stores and the placement driver, but not from clients
+	CutOff // CutOff separates the machine from the other stores and the placement driver, but not from clients.
 	SkewedClock
-	Troubles // their number
+	Troubles // the number of kinds
 )
 
-// Simulated is a Machine that can have troubles.
+// Simulated is a Machine into which a Trouble, such as a hung disk, can be injected.
 type Simulated interface {
 	Begin(Trouble) (end func())
 }

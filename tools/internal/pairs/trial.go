@@ -87,7 +87,7 @@ func (t *trial) start() (err error) {
 		}
 	}
 	configure := func() error { return t.miructl("config", "set", "store.down-after", downAfter.String()) }
-	// The restart moves the cold data into table files.
+	// The restart moves the data from t.writeCold into RocksDB's table files.
 	restart := func() error { return t.kill(t.hosts()...) }
 	for _, step := range []func() error{t.serves, configure, t.writeCold, t.serves, restart, t.serves} {
 		if err := t.await(stepTimeout, step); err != nil {
@@ -155,8 +155,8 @@ func (t *trial) victims(seed uint64) (first, second *host) {
 	return choice[0], choice[1]
 }
 
-// strike injects one fault. It writes to every shard just before, so that the fault meets writes that only the
-// leaders have applied.
+// strike injects one fault. It writes to every shard just before, so that the fault strikes while some writes are
+// applied only on the leaders.
 func (t *trial) strike(k kind, victim *host) error {
 	written := make(chan struct{})
 	t.background.Go(func() {
@@ -205,7 +205,8 @@ func (t *trial) accepted() error {
 	return nil
 }
 
-// await waits for a condition, and meanwhile restarts processes and repeats requests.
+// await waits for a condition. Meanwhile it restarts ended processes, and repeats the commands that the cluster has
+// not yet accepted.
 func (t *trial) await(limit time.Duration, holds func() error) error {
 	return launch.Await(t.ctx, limit, func(context.Context) error {
 		for _, h := range t.supervised {

@@ -13,13 +13,14 @@ import (
 
 // Spec says what to run.
 type Spec struct {
-	Name string   // for people, such as "store 2"
+	Name string   // the name in messages, such as "store 2"
 	Path string   // the binary
-	Args []string // without the binary
-	Mark string   // the argument that tells this process from all others; see Find
-	Log  string   // the file that receives its output, appended
+	Args []string // the arguments after the binary's path
+	Mark string   // an argument that no other process has, by which Find recognizes this process
+	Log  string   // the file to which the process's output is appended
 
-	// Stdin and Stdout, if set, let the parent talk to the process. Log then gets only its errors.
+	// Stdin and Stdout, if set, let the parent talk to the process. With Stdout set, the log file gets only the
+	// standard error.
 	Stdin, Stdout *os.File
 }
 
@@ -32,7 +33,7 @@ func (s Spec) Command() string {
 	return strings.Join(words, " ")
 }
 
-// Quote writes a word so that a POSIX shell reads it as one.
+// Quote quotes a string so that a POSIX shell reads it as a single word.
 func Quote(word string) string {
 	plain := func(r rune) bool {
 		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_./:=,@%+", r)
@@ -48,7 +49,7 @@ type Child struct {
 	Spec Spec
 	cmd  *exec.Cmd
 	done chan struct{}
-	err  error // how it ended; read after done
+	err  error // how the process ended; valid once the channel done is closed
 }
 
 // Start runs the process.
@@ -82,7 +83,7 @@ func Start(spec Spec) (*Child, error) {
 	return c, nil
 }
 
-// Pid is the process id, also after the end.
+// Pid returns the process ID, even after the process has ended.
 func (c *Child) Pid() int { return c.cmd.Process.Pid }
 
 // Done is closed when the process has ended.
@@ -102,8 +103,8 @@ func (c *Child) Ended() (how string, ended bool) {
 	return "exit status 0", true
 }
 
-// Signal sends a signal to the process, and to no other: it fails if the
-// process has ended.
+// Signal sends a signal to the process. It fails if the process has ended, so it never reaches another process that
+// has reused the pid.
 func (c *Child) Signal(s os.Signal) error { return c.cmd.Process.Signal(s) }
 
 // Running returns the child in the form that Stop takes.

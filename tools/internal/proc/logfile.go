@@ -16,7 +16,7 @@ import (
 type Rotation struct {
 	MaxBytes int64         // default 32 MiB
 	Keep     int           // old files kept for each log, default 3
-	Every    time.Duration // how often to look, default 10 s
+	Every    time.Duration // how often the sizes are checked, default 10 s
 }
 
 func (r Rotation) withDefaults() Rotation {

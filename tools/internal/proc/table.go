@@ -17,7 +17,7 @@ type Running struct {
 	Name   string
 	Pid    int
 	signal func(os.Signal) error
-	done   <-chan struct{} // nil if it is not our child
+	done   <-chan struct{} // nil if the process is not a child of this process
 }
 
 func (r Running) String() string { return fmt.Sprintf("%s (pid %d)", r.Name, r.Pid) }
@@ -81,7 +81,7 @@ func (r Running) alive() bool {
 	return r.signal(syscall.Signal(0)) == nil && !zombie(r.Pid)
 }
 
-// pids lists the processes of this user.
+// pids lists the processes in /proc. On a system without /proc, it lists this user's processes.
 func pids() []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {

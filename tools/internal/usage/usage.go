@@ -12,7 +12,7 @@ import (
 
 // Process identifies a process to be measured.
 type Process struct {
-	Kind string // what the figures are summed over, such as "kvnode"
+	Kind string // the group under which the figures are summed, such as "kvnode"
 	PID  int
 	Host Host // nil for this machine
 }
@@ -45,7 +45,7 @@ func Named(pid int) (Process, error) {
 // Sample is what a process had used at one moment.
 type Sample struct {
 	Process
-	CPU      time.Duration // user and system, of all its threads
+	CPU      time.Duration // the user and system time of all its threads
 	RSSBytes int64
 	born     uint64 // the start time in ticks since boot, which shows whether the pid was reused
 }
@@ -67,7 +67,7 @@ func Take(processes []Process) ([]Sample, error) {
 type Spent struct {
 	Process
 	CPU      time.Duration
-	RSSBytes int64 // at the second sample
+	RSSBytes int64 // the resident memory at the second sample
 }
 
 // Between returns what each process has used between two samples. Both lists must have the same processes in
@@ -157,8 +157,8 @@ func PeakRSSBytes(p Process) (int64, error) {
 	return kiB << 10, nil
 }
 
-// Busy returns the machine's CPU time since boot, including steal time. The part not spent by
-// the measured processes is noise.
+// Busy returns the machine's CPU time since boot, including steal time. Any of that time that the measured processes
+// have not used is noise in a benchmark.
 func Busy() (time.Duration, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {

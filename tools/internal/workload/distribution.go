@@ -6,14 +6,14 @@ import (
 	"math/rand/v2"
 )
 
-// Distribution says which of n keys is asked for next: a number below n. A
-// Distribution belongs to one goroutine; Clone makes one for another.
+// Distribution chooses the index of the next key to access, among n keys. A Distribution belongs to one goroutine.
+// Clone makes a copy for another goroutine.
 type Distribution interface {
 	Next(r *rand.Rand, n uint64) uint64
 	Clone() Distribution
 }
 
-// NewDistribution makes the distribution with a name, for about n keys.
+// NewDistribution returns the distribution with the given name, for about n keys.
 func NewDistribution(name string, n uint64) (Distribution, error) {
 	switch name {
 	case "uniform":
@@ -51,8 +51,8 @@ func newZipfian(n uint64) *zipfian {
 	return z
 }
 
-// Next draws a key. It adapts to a growing n only in steps of 1 %, because that takes one exponentiation for
-// each added key.
+// Next draws a key. It adapts to a growing number of keys only in steps of 1 %, because adapting takes one
+// exponentiation for each added key.
 func (z *zipfian) Next(r *rand.Rand, n uint64) uint64 {
 	if n > z.n+z.n/100 {
 		z.grow(n)

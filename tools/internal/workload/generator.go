@@ -13,7 +13,7 @@ type Population struct {
 	next atomic.Uint64
 
 	mu   sync.Mutex
-	done map[uint64]bool // finished inserts that size does not include yet
+	done map[uint64]bool // the finished inserts that the field size does not include yet
 }
 
 // NewPopulation begins with n keys.
@@ -47,8 +47,8 @@ func (p *Population) Inserted(index uint64) {
 // Op is one operation.
 type Op struct {
 	Kind  Kind
-	Index uint64 // of the key
-	Limit int    // of a scan
+	Index uint64 // the index of the key
+	Limit int    // the most records that a scan returns
 }
 
 // maxScan is YCSB's longest scan.
@@ -76,7 +76,7 @@ func (g *Generator) Next() Op {
 		return op
 	case Scan:
 		op.Limit = 1 + g.rand.IntN(maxScan)
-	case Read, Update, ReadModifyWrite: // only a key
+	case Read, Update, ReadModifyWrite: // these kinds need only a key
 	}
 	op.Index = g.keys.Next(g.rand, g.pop.Size())
 	return op

@@ -11,15 +11,15 @@ import (
 // maxDigits is the most bytes of a key that encode its index. The rest of the key is padding.
 const maxDigits = 16
 
-// Keys names the keys of a data set. Neighbouring indexes give keys that are
-// far apart: otherwise the popular keys of a zipfian load would share a block
-// of the store, and caches would look better than they are.
+// Keys generates the keys of a data set from their indexes. Neighbouring indexes give keys that are far apart.
+// Otherwise the popular keys of a zipfian load would share a storage block, and caches would look better than they
+// are.
 type Keys struct {
 	size, digits int
 	ordered      bool
 }
 
-// NewKeys returns Keys of the given size in bytes. All indexes below count get distinct keys.
+// NewKeys returns Keys of the given size in bytes. All indexes below the argument count get distinct keys.
 func NewKeys(size int, count uint64) (Keys, error) {
 	if size < 1 || size > 4096 {
 		return Keys{}, fmt.Errorf("key size %d: choose 1 to 4096 bytes", size)
@@ -37,13 +37,13 @@ func (k Keys) Ordered() Keys {
 	return k
 }
 
-// Append adds the key with an index to b.
+// Append appends the key for the given index to b.
 func (k Keys) Append(b []byte, index uint64) []byte {
 	return k.format(b, k.number(index))
 }
 
-// Sorted yields the keys of the indexes below count, by group and then in key order, in one
-// buffer that it reuses. It holds 8 bytes of memory per key.
+// Sorted yields the keys for the indexes in [0, count), sorted by the result of groupOf and then by key. All yielded
+// keys share one reused buffer. The sort needs 8 bytes of memory per key.
 func (k Keys) Sorted(count uint64, groups int, groupOf func(key []byte) int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		buffer, numbers := make([]byte, 0, k.size), make([][]uint64, groups)
@@ -83,8 +83,8 @@ func (k Keys) format(b []byte, x uint64) []byte {
 // Key returns the key of an index in a new slice.
 func (k Keys) Key(index uint64) []byte { return k.Append(make([]byte, 0, k.size), index) }
 
-// scatter maps a number of width bits to a pseudo-random number of the same width. Each step is reversible, so
-// different indexes give different results.
+// scatter maps a number with the given width in bits to a pseudo-random number of the same width. Each step is
+// reversible, so different inputs give different results.
 func scatter(x uint64, width uint) uint64 {
 	mask := ^uint64(0) >> (64 - width)
 	half := width/2 + 1

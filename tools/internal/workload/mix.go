@@ -10,8 +10,8 @@ import (
 // Kind is a kind of operation.
 type Kind int
 
-// The kinds. An Update writes a key that exists, an Insert a new one; a
-// ReadModifyWrite is a read and then a write of the same key, and counts once.
+// These are the kinds of operation. An Update writes an existing key, and an Insert writes a new key. A
+// ReadModifyWrite reads and then writes the same key, and counts as one operation.
 const (
 	Read Kind = iota
 	Update
@@ -98,5 +98,5 @@ func (m Mix) pick(u float64) Kind {
 		}
 		u -= share
 	}
-	return last // the shares add up to a little less than 1
+	return last // rounding has made the shares add up to a little less than 1
 }

@@ -12,11 +12,11 @@ import (
 	"strings"
 )
 
-// exitFinal stops gotestsum: it reruns tests only after exit code 1.
+// exitFinal is the exit code that prevents a rerun, because gotestsum reruns tests only after exit code 1.
 const exitFinal = 3
 
-// run runs the tests and returns the exit code of go test, or an error if they
-// must not be run again.
+// run runs the tests and returns the exit code of go test. It returns an error if a test has failed and must not be
+// run again.
 func run(report string, args []string, out io.Writer) (int, error) {
 	args, rerun := forRerun(args)
 	var events bytes.Buffer
@@ -40,8 +40,8 @@ func run(report string, args []string, out io.Writer) (int, error) {
 	return 0, errors.Join(err, f.Close())
 }
 
-// forRerun recognizes the arguments of a rerun. It removes the first run's packages from them, and returns the name
-// of the test to repeat. In the first run the name is empty.
+// forRerun recognizes the arguments of a rerun. It returns the arguments without the first run's packages, and the
+// name of the test to repeat. In the first run the name is empty.
 func forRerun(args []string) (_ []string, name string) {
 	n := len(args) - 2
 	if n < 0 || !strings.HasPrefix(args[n], "-test.run=") {

@@ -2,8 +2,8 @@ package main
 
 // repeatable lists the tests that may run again after rerun.Fatalf, by package.
 //
-// A test belongs here only if it runs real processes and reports wrong data when it sees it. A test
-// that collects results and judges them at its end does not, because a timeout would skip the verdict.
+// A test belongs here only if it runs real processes and reports wrong data immediately. A test that collects results
+// and judges them at its end does not belong here, because a timeout would skip the verdict.
 var repeatable = map[string][]string{
 	"github.com/miruvor/miruvor/tools/lab/e2e": {
 		"TestEndToEndALoadSurvivesALeaderCrash",

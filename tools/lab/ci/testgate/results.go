@@ -15,7 +15,8 @@ import (
 // message matches the first line of what t.Log, t.Error and t.Fatal print, and of a panic.
 var message = regexp.MustCompile(`^\s*\S+\.go:\d+: |^panic: |^fatal error: `)
 
-// result is what one run of go test says about a test or subtest, or about a package if test is empty.
+// result is what one run of go test says about a test or subtest. If the field test is empty, the result is that of a
+// whole package.
 type result struct {
 	pkg, test string
 	// outcome is "pass", "fail" or "skip". It is empty if the test binary ended during the test.
@@ -35,7 +36,7 @@ func parseResults(events []byte) (all results) {
 	for line := range bytes.Lines(events) {
 		var e struct{ Action, Package, Test, Output, Key string }
 		if json.Unmarshal(line, &e) != nil || e.Package == "" {
-			continue // gotestsum reports it
+			continue // gotestsum reports such lines itself
 		}
 		name := [2]string{e.Package, e.Test}
 		r := byName[name]

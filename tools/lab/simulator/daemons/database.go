@@ -18,7 +18,7 @@ import (
 // importTakes is the duration of an import. It makes a snapshot or a split last long enough for a fault to hit it.
 const importTakes = 2 * time.Second
 
-// database stands for the files of RocksDB in one directory.
+// database simulates the files of RocksDB in one directory.
 type database struct {
 	mu       sync.Mutex
 	engine   *mem.Engine
@@ -85,7 +85,7 @@ func (d *database) search(visit func([]byte)) error {
 	return d.eachRecord(func(_ engine.Space, _, value []byte) { visit(value) })
 }
 
-// eachRecord visits the records of users, with mu held.
+// eachRecord passes every user record of every replica to the callback. It holds d.mu meanwhile.
 func (d *database) eachRecord(visit func(s engine.Space, key, value []byte)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -163,7 +163,8 @@ func (e *openDatabase) Import() (engine.Importer, error) {
 	return &slowImporter{Importer: importer, engine: e}, err
 }
 
-// Close does nothing, so that Site.Search can still read the engine. The next open simulates the end of this process.
+// Close does nothing, so that Site.Search can still read the engine. The end of this process is simulated only when
+// the database is opened again.
 func (e *openDatabase) Close() error { return nil }
 
 type slowImporter struct {

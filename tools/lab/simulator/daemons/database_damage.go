@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Only iterators and checks of files fail on a damaged block. Point reads need not, because the workload never
-// gets an old key.
+// errBadBlock is the error for a damaged block. Only iterators and checks of files return it. Point reads need not
+// fail, because only old keys are damaged, and the workload never reads an old key with a get.
 
 var errBadBlock = fmt.Errorf("%w: a simulated bad block", engine.ErrDamaged)
 

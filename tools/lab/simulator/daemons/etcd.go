@@ -18,7 +18,7 @@ type etcd struct {
 	addr string // addr is the address of the last placement driver that used this etcd. The trial's goroutine owns it.
 
 	mu sync.Mutex
-	// revisions holds revision r at r-1. Its maps are immutable.
+	// revisions holds the records of revision r at index r-1. Its maps are immutable.
 	revisions []records
 	changed   chan struct{} // closed and replaced by each revision
 }
@@ -86,7 +86,8 @@ func (e *etcd) apply(op *pb.RequestOp, next records, revision int64) *pb.Respons
 	return &pb.ResponseOp{}
 }
 
-// awaitChange returns when the keys of a range differ from those before a revision, or when ctx ends.
+// awaitChange waits until the records in a key range differ from their state just before the given revision, or until
+// ctx ends.
 func (e *etcd) awaitChange(ctx context.Context, key, end []byte, revision int64) {
 	for ctx.Err() == nil {
 		e.mu.Lock()
@@ -113,7 +114,8 @@ func (r records) contradicts(c *pb.Compare) bool {
 	panic("the simulated etcd lacks the comparison " + c.String())
 }
 
-// get ignores order and limit, which matter only in an election with several candidates.
+// get serves a range request. It ignores the request's sort order and limit, which matter only in an election with
+// several candidates.
 func (r records) get(req *pb.RangeRequest) *pb.RangeResponse {
 	all := r.within(req.Key, req.RangeEnd)
 	return &pb.RangeResponse{Count: int64(len(all)), Kvs: slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool {

@@ -49,7 +49,7 @@ func (m *machine) Running() bool { return m.running.Load() }
 
 // Start runs the daemon under a context that stands for the life of its process. Goroutines cannot be killed, so a
 // "killed" daemon shuts down normally. But its connections, engine and etcd client fail once the context ends, so the
-// shutdown has no effect on them.
+// shutdown can neither send nor store anything through them.
 func (m *machine) Start(discardLog bool) error {
 	life, kill := context.WithCancel(context.Background())
 	ctx, terminate := context.WithCancel(life)
@@ -86,7 +86,7 @@ func (m *machine) newDaemon(life context.Context, discardLog bool) (daemon, erro
 	config := kvnode.Config{
 		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: []string{m.driverAddr}, Log: m.log,
 		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: 1, Readers: 2, NoReadBoost: true,
-		StopTimeout: 400 * time.Millisecond, // a killed store takes half of it to end
+		StopTimeout: 400 * time.Millisecond, // a killed store takes half of this timeout to end
 		Listen:      network.listen, Dial: network.dial, Now: m.now, OSBoot: fmt.Sprint(m.host, "-", m.boots),
 		OpenEngine: func(dir string, _ prometheus.Registerer) (engine.Engine, error) {
 			d, err := m.site.databases.open(dir)

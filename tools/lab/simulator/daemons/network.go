@@ -16,7 +16,7 @@ import (
 
 const latency = 2 * time.Millisecond
 
-// network carries streams of bytes as TCP does. A partition delays them until it ends.
+// network carries streams of bytes as TCP does. During a partition, the bytes are delayed until the partition ends.
 type network struct {
 	mu        sync.Mutex
 	listeners map[string]*listener

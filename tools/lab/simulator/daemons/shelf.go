@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// shelf ties simulated state in memory to real directories. A marker file in each directory holds the number of its
-// state. If the product moves or deletes the directory, the state thus moves or vanishes with it.
+// shelf ties simulated state in memory to real directories. A marker file in each directory holds the index of that
+// directory's state. If the product moves or deletes a directory, the simulated state thus moves or vanishes too.
 type shelf[T interface{ Clone() T }] struct {
 	marker string
 	create func() T
@@ -22,7 +22,7 @@ type shelf[T interface{ Clone() T }] struct {
 	frozen []bool
 }
 
-// open returns the state of a directory, which it creates if there is none.
+// open returns the simulated state of a directory. It creates the state if the directory has none.
 func (s *shelf[T]) open(dir string) (T, error) {
 	item, frozen, err := s.read(dir)
 	switch {
@@ -75,8 +75,8 @@ func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error
 	})
 }
 
-// freeze gives a copied directory its own clones of the states in it, so that later changes to the original do not
-// affect the copy.
+// freeze clones the simulated states below a directory that has just been copied. Later changes to the original
+// directory then do not affect the copy.
 func (s *shelf[T]) freeze(root string) error {
 	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.Clone(), true) })
 }

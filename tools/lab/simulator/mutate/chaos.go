@@ -23,7 +23,7 @@ func (m *mutant) runChaos(overlay string, files []string) error {
 		return err
 	}
 	flags := strings.Fields(cmp.Or(m.chaosFlags, "--faults=last-word,amnesia,kill,router,alone"))
-	// Syncs before every response would hide the bugs in what is synced, and when.
+	// Sync at intervals. A sync before every response would hide the bugs in what is synced, and when.
 	flags = append(flags, "--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds))
 	out, err := exec.Command(filepath.Join(bin, "miruchaos"), flags...).CombinedOutput()
 	var exit *exec.ExitError
@@ -47,8 +47,8 @@ var violation = regexp.MustCompile(`miruchaos: round (\d+), (.*)`)
 // and no RocksDB. Flags for miruchaos may follow.
 var inRealCluster = regexp.MustCompile(`(?m)^Found by miruchaos( --.*)?\.$`)
 
-// binaries fills bin with the binaries of a cluster. Patched daemons are rebuilt; the others
-// are linked.
+// binaries fills the directory bin with the binaries of a cluster. It rebuilds the patched daemons, and links to the
+// existing binaries for the rest.
 func (m *mutant) binaries(bin, overlay string, files []string) error {
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
@@ -82,8 +82,8 @@ var daemons = map[string]struct {
 	"miruvor-router": {"./router/cmd/miruvor-router", []string{"router/"}},
 }
 
-// patchedMain is the main package of a daemon whose source is patched, and empty
-// if it is not.
+// patchedMain returns the main package of the named daemon if one of the patched files is part of the daemon's
+// source. Otherwise it returns "".
 func patchedMain(name string, files []string) string {
 	d := daemons[name]
 	for _, file := range files {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// directed is a test that must catch a mutant. It suits bugs in startup or in a single type,
-// which a test reaches more easily than the simulator.
+// directed names a test that must catch a planted bug. Such a test suits bugs in startup or in a single type, which a
+// test reaches more easily than the simulator does.
 type directed struct{ pkg, name string }
 
 var directedLine = regexp.MustCompile(`(?m)^Found by (Test\w+) in (\S+)\.$`)
@@ -41,11 +41,12 @@ func (m *mutant) runTest(overlay string) error {
 	return nil
 }
 
-// byRouterSeeds marks a mutant that the seeded tests of the router must find besides its directed test.
+// byRouterSeeds matches the line in a patch which says that the router's seeded tests must find the bug too, in
+// addition to the test that the patch names.
 var byRouterSeeds = regexp.MustCompile(`(?m)^Found by the router's seeds too\.$`)
 
-// runRouterSeeds expects the router's seeded tests to find the bug. It runs more seeds than they do by default,
-// up to the first violation.
+// runRouterSeeds expects the router's seeded tests to find the bug. It runs more seeds than the tests' default, and
+// stops at the first violation.
 func (m *mutant) runRouterSeeds(overlay string) error {
 	out, _ := exec.Command("go", "test", withoutInlining, "-vet=off", "-count=1", "-overlay", overlay, "./router/simtest", "-seeds=140").CombinedOutput()
 	if !bytes.Contains(out, []byte("safety violation")) {

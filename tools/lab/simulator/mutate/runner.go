@@ -77,15 +77,15 @@ type mutant struct {
 	seedFlag string
 	// real is set if only a cluster of real processes shows the bug.
 	real       bool
-	chaosFlags string // with which miruchaos finds it
-	dir        string // temporary
+	chaosFlags string // the flags with which miruchaos finds the bug
+	dir        string // a temporary directory for the patched files
 	out        io.Writer
 }
 
 func (m *mutant) name() string { return strings.TrimSuffix(filepath.Base(m.patch), ".patch") }
 
-// check plants the bug and expects that the simulator finds it, or the test
-// that the patch names.
+// check plants the bug, and expects the simulator to find it. If the patch names a test, that test must find the bug
+// instead.
 func (m *mutant) check() error {
 	dir, err := os.MkdirTemp("", "miruvor-mutant-")
 	if err != nil {
@@ -147,7 +147,7 @@ func (m *mutant) apply() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The ceiling stops git from treating the copies as part of a repository.
+	// GIT_CEILING_DIRECTORIES stops git from treating the copied files as part of a repository.
 	apply := exec.Command("git", "apply", "--whitespace=nowarn", path)
 	apply.Dir = m.dir
 	apply.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(m.dir))
@@ -186,7 +186,8 @@ func (m *mutant) overlay(files []string) (string, error) {
 	return path, os.WriteFile(path, overlay, 0o600)
 }
 
-// A mutant takes longer to build than to catch, so these flags trade the speed of its code for that of its build.
+// Building with a planted bug takes longer than catching the bug. These flags therefore make the build faster, at the
+// cost of slower code.
 const (
 	// withoutSymbols shortens each link. A panic still names its functions and lines.
 	withoutSymbols = "-ldflags=-s -w"

@@ -13,11 +13,12 @@ import (
 type Campaign struct {
 	From, Seeds    uint64
 	Verbose, Trace bool
-	// Splits runs only seeds with splits: SplitSeeds is added to From.
+	// Splits runs only seeds with splits. It adds the constant SplitSeeds to the field From.
 	Splits bool
-	// Transactions runs only seeds with transactions over shards: TransactionSeeds is added to From.
+	// Transactions runs only seeds with transactions over shards. It adds the constant TransactionSeeds to the field
+	// From.
 	Transactions bool
-	// Collections runs only seeds with collections: CollectionSeeds is added to From.
+	// Collections runs only seeds with collections. It adds the constant CollectionSeeds to the field From.
 	Collections bool
 	Dir         string
 	Out         io.Writer

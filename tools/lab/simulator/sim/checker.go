@@ -14,13 +14,12 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Checker records each shard's history from the first replica to apply it, and compares all
-// other replicas and all responses with it.
+// Checker records each shard's history of writes, taking each write from the first replica that applies it. It
+// compares all other replicas and all responses with that history.
 //
-// With that order known, a complete linearizability check is cheap. Every response must show a
-// state that is already in the history and is no older than any observed before the operation
-// began. Every acknowledged write must appear once. Linearizability is local, so keys are
-// checked separately.
+// With the order of writes known, a complete linearizability check is cheap. Every response must show a state that is
+// already in the history. That state must be no older than any state observed before the operation began. Every
+// acknowledged write must appear once. Linearizability is local, so keys are checked separately.
 type Checker struct {
 	world      *World
 	histories  map[ident.ShardID][]*history // generation g is at index g-1
@@ -32,7 +31,7 @@ type Checker struct {
 	splitLineage splitLineage
 }
 
-// history is a shard's history in one generation, including what it inherited.
+// history is a shard's history in one generation, including the writes inherited from earlier generations.
 type history struct {
 	effects []effect          // sequence s is at index s-1
 	marks   map[uint64]mark   // the state at each log index at which a replica ended a batch
@@ -115,7 +114,7 @@ func (h *history) key(k string) *keyHistory {
 	return kh
 }
 
-// changesOf returns the effects on a key, oldest first.
+// changesOf returns the writes to a key, oldest first.
 func (h *history) changesOf(key string) (all []*effect) {
 	for _, sequence := range h.key(key).changes {
 		all = append(all, h.at(sequence))
@@ -123,7 +122,7 @@ func (h *history) changesOf(key string) (all []*effect) {
 	return all
 }
 
-// newest returns the last effect on a key, or a deletion if it has none.
+// newest returns the last write to a key. For a key that was never written, it returns a deletion.
 func (h *history) newest(key string) *effect {
 	if changes := h.key(key).changes; len(changes) > 0 {
 		return h.at(changes[len(changes)-1])
@@ -172,7 +171,7 @@ func (x *Checker) checkMessage(e *transport.Envelope) {
 	}
 }
 
-// checkProposalIDs checks that no other entry has the ids of the proposals in this one.
+// checkProposalIDs checks that no other log entry has used the proposal IDs of the given entry.
 func (x *Checker) checkProposalIDs(h *history, sent *raftpb.Entry) {
 	if len(sent.Data) == 0 || sent.Type != raftpb.EntryNormal {
 		return
@@ -232,7 +231,7 @@ func (x *Checker) committed(n *node, t *touched) {
 	x.world.membership.applied(n, p, conf, state.Applied.Index)
 }
 
-// checkState checks that all replicas pass an index in the same state.
+// checkState checks that all replicas have the same state at the same applied index.
 func (x *Checker) checkState(n *node, id ident.ShardID, s fsm.State) {
 	h := x.historyIn(id, s.Generation)
 	x.world.checkLevel("a stored state", s.Level)
@@ -252,7 +251,8 @@ func (x *Checker) checkState(n *node, id ident.ShardID, s fsm.State) {
 	h.marks[s.Applied.Index] = is
 }
 
-// checkEffect compares an effect with the history, or appends it if it is new.
+// checkEffect compares a write that a replica has applied with the shard's history. If no replica has applied the
+// write before, checkEffect appends it to the history.
 func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 	h := x.historyIn(p.shard, at.Generation)
 	if !e.deleted {
@@ -285,7 +285,7 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 	k.changes = append(k.changes, p.sequence)
 }
 
-// attribute finds the operation behind an effect and checks that the effect is allowed.
+// attribute finds the client operation that caused an applied write, and checks that the write was allowed.
 func (x *Checker) attribute(h *history, p *progress, e *effect, time uint64) {
 	k := h.key(e.key)
 	if e.deleted {

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// client sends one operation at a time to the presumed leader. It retries refused operations
-// and those with a session.
+// client sends one operation at a time to the presumed leader. It retries an operation that was refused, or that has
+// a session.
 type client struct {
 	world   *World
 	number  int
@@ -17,9 +17,9 @@ type client struct {
 	leaders map[ident.ShardID]ident.StoreID
 	// successors lists, for each shard, the shards that the client believes have replaced it.
 	successors map[ident.ShardID][]*kvpb.Successor
-	known      map[string]observation // the newest record of a key that it saw
+	known      map[string]observation // the newest record of each key that the client has seen
 	stopped    bool
-	idle       bool // no operation is scheduled because it was stopped
+	idle       bool // the client was stopped, and has no operation scheduled
 	// pinnedStore, if set, receives all requests regardless of leader hints.
 	pinnedStore ident.StoreID
 	// hotKey makes the client use a single key of targetShard at a high rate.
@@ -27,9 +27,9 @@ type client struct {
 }
 
 const (
-	attemptTimeout = 400 * millisecond // for one answer
-	deadline       = 600 * millisecond // for all attempts
-	keyCount       = 3                 // of each shard, beside a counter
+	attemptTimeout = 400 * millisecond // the time limit for one response
+	deadline       = 600 * millisecond // the time limit for all attempts at an operation
+	keyCount       = 3                 // the number of keys in each shard, in addition to a counter
 )
 
 func newClient(w *World, number int) *client {
@@ -40,7 +40,8 @@ func newClient(w *World, number int) *client {
 	}
 }
 
-// next begins an operation. When that operation ends, the client begins another, until it is stopped.
+// next begins an operation, and schedules the following operation when this one ends. It does nothing more once the
+// client is stopped.
 func (c *client) next() {
 	if c.stopped {
 		c.idle = true
@@ -134,7 +135,7 @@ type attempt struct {
 	client    *client
 	operation *operation
 	then      func(*operation)
-	tries     int // responses to earlier tries are ignored
+	tries     int // numbers the current try; responses to earlier tries are ignored
 	at        *node
 	to        ident.ShardID // the shard to which the latest try was sent
 	open      bool          // an earlier try may have had its effect

@@ -25,11 +25,11 @@ func (w *World) fastestClock() uint64 { return uint64(int64(w.clock()) + w.mostS
 
 func clockAt(t Time) uint64 { return 1_700_000_000_000 + uint64(t/millisecond) }
 
-// slowestAt is a lower bound of all clocks at time t. It includes later skews, because a clock
-// may be set while a write is in flight.
+// slowestAt returns a lower bound on all wall clocks at time t. The bound also allows for skews that were set after
+// t, because a clock may be set while a write is in flight.
 func (w *World) slowestAt(t Time) uint64 { return uint64(int64(clockAt(t)) + w.leastSkew) }
 
-// useExpiringKey directs an operation at the shard's key with expiring records.
+// useExpiringKey makes an operation use the one key of its shard that is written with TTLs.
 func (c *client) useExpiringKey(o *operation) {
 	w := c.world
 	o.key = expiringKey(o.shard)
@@ -61,8 +61,8 @@ func (x *Checker) checkNotExpired(o *operation, e *effect, at, expired uint64) {
 	}
 }
 
-// mayReap reports whether the key's record has expired at the given shard time. If so, it may
-// disappear without a client's delete.
+// mayReap reports whether the key's record has expired at the given shard time. An expired record may disappear
+// without a client's delete.
 func (h *history) mayReap(k *keyHistory, time uint64) bool {
 	if len(k.changes) == 0 {
 		return false
@@ -78,9 +78,8 @@ func unevenClocks(w *World) {
 	}
 }
 
-// slowClock moves leadership between stores with different, changing clocks. Each leader
-// writes a record and reports it expired. The next leader is then asked for it, with no write
-// in between.
+// slowClock moves leadership between stores with different, changing clocks. Each leader writes a record, and later
+// reports that the record has expired. A client then asks the next leader for that record, with no write in between.
 func slowClock(w *World) {
 	for range 4 {
 		w.advance(w.between(20*millisecond, 100*millisecond))
@@ -91,7 +90,8 @@ func slowClock(w *World) {
 		}
 		ttl := uint64(w.between(5, 40))
 		w.doOnExpiringKey(leader, &operation{kind: put, ttl: ttl})
-		leader.stall(applierLoop, Time(ttl)*millisecond+50*millisecond) // nothing is reaped
+		// Stall the applier, so that the expired record is not removed.
+		leader.stall(applierLoop, Time(ttl)*millisecond+50*millisecond)
 		w.advance(Time(ttl)*millisecond + w.between(0, 5*millisecond))
 		w.doOnExpiringKey(leader, &operation{kind: get})
 		if w.odds(0.3) {

@@ -9,24 +9,25 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// CollectionSeeds is the first seed of the runs with collections. These runs use the simulated routers of the runs
-// with transactions over shards, and take the upper half of their range of seeds.
+// CollectionSeeds is the first seed of the runs with collections. The runs with transactions over shards have a range
+// of seeds, and the runs with collections take the upper half of that range. Both use the same simulated routers.
 const CollectionSeeds = TransactionSeeds + TransactionSeeds/2
 
 // collections is the workload on lists, sorted sets, hashes, sets and streams.
 //
-// Queues are only pushed to and popped from, and jobs move elements between them. Bags are also
-// trimmed, expire as a whole or by field, and are deleted or overwritten by strings. The calls (collection_calls.go)
-// come from the tellers of a bank, or from the clients of an ordinary run, whose keys then share a tag.
+// It has two kinds of keys. Queues are only pushed to and popped from, and jobs move elements between them. Bags are
+// also trimmed, expire as a whole or by field, and are deleted or overwritten by strings. The calls
+// (collection_calls.go) come from the clients of the bank workload, or from the clients of an ordinary run. In an
+// ordinary run, all collections share a hash tag.
 //
-// Three checks cover them:
+// Three checks cover the calls:
 //
 //	collection_history.go   each write is run again on a copy in memory, and must give the same head
 //	collection_checker.go   each reply fits that copy, and the calls have a serial order
 //	collection_replicas.go  each replica has exactly the nodes of the copy, and no garbage in the end
 //
-// The copy uses package collection too, so these do not test what an op means. They test that
-// replication, batches, rollbacks, snapshots and splits change nothing about it.
+// The copy uses package collection too, so these checks do not test what an op means. They test that replication,
+// batches, rollbacks, snapshots and splits do not change an op's result.
 type collections struct {
 	*World
 	queues, bags []collectionKey
@@ -38,7 +39,7 @@ type collections struct {
 	mix collectionMix
 	// expiries maps each expiry time to the call that has set it. No two calls may use the same time.
 	expiries map[uint64]*bankCall
-	// fieldsExpire is set if the first bag is a hash whose fields get TTLs.
+	// fieldsExpire is set if the collection bags[0] is a hash whose fields get TTLs.
 	fieldsExpire bool
 
 	counts CollectionCounts
@@ -53,7 +54,7 @@ type collectionKey struct {
 type CollectionCounts struct {
 	Ops       int // ops that changed a collection
 	DeepTrees int // ops that left a tree of three levels or more
-	Popped    int // elements of queues
+	Popped    int // elements that were popped from queues
 	Overtaken int // reads during which the applier has committed
 	Woken     int // Waits that a write has ended
 	Reaps     int // removals of expired hash fields
@@ -68,7 +69,7 @@ func (c *CollectionCounts) add(o CollectionCounts) {
 	c.Reaps += o.Reaps
 }
 
-// The prefixes of the keys, after that of a namespace.
+// These are the prefixes of the collections' keys. In a namespace, they follow the namespace's own prefix.
 const (
 	queuePrefix = "queue/"
 	bagPrefix   = "bag/"
@@ -140,10 +141,10 @@ func namesOf(keys []collectionKey) (names []string) {
 	return names
 }
 
-// changes returns the effects on a key, oldest first.
+// changes returns the writes to a key, oldest first.
 func (x *collections) changes(key string) []*effect { return x.historyOf(key).changesOf(key) }
 
-// newest returns the last effect on a key.
+// newest returns the last write to a key.
 func (x *collections) newest(key string) *effect { return x.historyOf(key).newest(key) }
 
 func (x *collections) historyOf(key string) *history {
@@ -157,7 +158,7 @@ func (x *collections) historyOf(key string) *history {
 // the others that derive from the seed.
 const mixEvery = 11
 
-// mixCollections gives the clients of some ordinary runs collections, once their random faults
+// mixCollections makes the clients of some ordinary runs use collections too, from the time when the random faults
 // begin. It must be called before the stores start.
 func (w *World) mixCollections(p scenario) scenario {
 	if w.shape.bank || !p.chaos || w.seed%mixEvery != 2 || directedSplitOf(w.seed) != nil {

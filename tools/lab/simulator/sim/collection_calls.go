@@ -28,8 +28,8 @@ const (
 	maxOperations = 16
 	// longQueue is the length from which a queue is mostly popped.
 	longQueue = 40
-	// fillElements is the number of elements with which a collection is filled. It is more than one Reclaim can
-	// delete, and a reply with all of them is too large to store for a retry (C12).
+	// fillElements is the number of elements with which a collection is filled. A single Reclaim cannot delete that
+	// many elements, and a reply with all of them is too large to store for a retry (C12).
 	fillElements = 280
 )
 
@@ -77,7 +77,7 @@ func (x *collections) drawCall() *bankCall {
 	return c
 }
 
-// nextID is the number of the call's next operation, among those of all calls.
+// nextID returns the ID of the call's next operation. The ID is unique across all calls.
 func (c *bankCall) nextID() uint64 { return uint64(c.number*maxOperations + len(c.txn.ThenOps)) }
 
 // operationOf is the inverse of nextID.
@@ -90,8 +90,8 @@ func (x *collections) operationOf(id uint64) (c *bankCall, index int) {
 	return x.calls[number-1], int(id % maxOperations)
 }
 
-// addOp appends an op to a call. It stores the op's ID in Op.Seed, and sometimes gives it the time of a router
-// whose clock is behind.
+// addOp appends an op to a call, and stores the op's ID in Op.Seed. It sometimes sets Op.Time as a router with a slow
+// clock would.
 func (x *collections) addOp(c *bankCall, key string, op collection.Op) {
 	op.Seed = c.nextID()
 	if op.Time == 0 && x.odds(0.5) {
@@ -125,7 +125,9 @@ func (x *collections) length(k collectionKey) int {
 	return int(n)
 }
 
-// move makes c the commit of an optimistic transaction that has moved an element from one queue to the other (C15).
+// move fills the call c with a transaction that moves one element from the given queue to the other queue. The
+// request looks like the commit of a router's optimistic transaction: it compares the queue's version, and carries
+// the checksum of the pop's reply (C15).
 func (x *collections) move(c *bankCall, from collectionKey) {
 	head, pop := x.newest(from.name), popping(from.typ, 1)
 	seen, err := collection.Run(&pop, head.stored(0))
@@ -146,7 +148,7 @@ func (x *collections) move(c *bankCall, from collectionKey) {
 	x.addOp(c, to.name, push)
 }
 
-// useBag adds a writing op on the collection k to the call. If the key holds a string, it often adds a deletion
+// useBag adds an op that writes the collection k to the call. If the key holds a string, useBag often adds a deletion
 // instead.
 func (x *collections) useBag(c *bankCall, k collectionKey) {
 	if s := x.newest(k.name).stored(0); s.Exists && s.Type == collection.String && len(c.txn.ThenOps) == 0 && x.odds(0.7) {
@@ -164,7 +166,8 @@ func (x *collections) useBag(c *bankCall, k collectionKey) {
 	x.addOp(c, k.name, x.adding(c, k.typ, pick(x.World, 1, 4, 20), 0))
 }
 
-// remove deletes a bag, or writes a string over it without reading it (C9).
+// remove adds an operation that deletes a collection, or that overwrites the collection with a string without reading
+// the key (C9).
 func (x *collections) remove(c *bankCall, k collectionKey) {
 	op := blindDelete(k.name)
 	if x.odds(0.4) {
@@ -178,7 +181,8 @@ func blindDelete(key string) *kvpb.TxnOp {
 	return write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: []byte(key)}}})
 }
 
-// expire appends an operation that gives the key a unique time of expiry. It must be the last operation of its call.
+// expire appends an operation that gives the key a unique time of expiry. No further operation may be added to the
+// call.
 func (x *collections) expire(c *bankCall, k collectionKey) {
 	at := x.clock() + uint64(x.rng.IntN(100))
 	for x.expiries[at] != nil {
@@ -189,7 +193,7 @@ func (x *collections) expire(c *bankCall, k collectionKey) {
 	c.txn.ThenOps = append(c.txn.ThenOps, write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Expire{Expire: request}}))
 }
 
-// readKeys reads one of the keys, perhaps at a follower, or all at one moment.
+// readKeys makes the call read either one of the keys, perhaps at a follower, or all the keys in one transaction.
 func (x *collections) readKeys(c *bankCall, all []collectionKey) {
 	switch n := x.rng.IntN(10); {
 	case n < 3:
@@ -205,8 +209,9 @@ func (x *collections) readKeys(c *bankCall, all []collectionKey) {
 	}
 }
 
-// multi makes a transaction or a batch of several operations, also on one key. It may delete a bag
-// first, set an expiry last, or end with a write that fails and undoes all others.
+// multi fills the call with a transaction or a batch of several operations, some of which may use the same key. The
+// call may begin by deleting a collection. It may end by setting an expiry, or with a write that fails and undoes all
+// other writes.
 func (x *collections) multi(c *bankCall) {
 	c.kind, c.txn.NonAtomic = transaction, x.odds(0.5)
 	if x.odds(0.15) {
@@ -240,7 +245,8 @@ func element(c *bankCall, i, padding int) []byte {
 
 func elementID(element []byte) string { return string(element[bytes.IndexByte(element, '#')+1:]) }
 
-// adding returns an op that adds new elements, with the given padding or a random one.
+// adding returns an op that adds new elements, each padded by the given number of bytes. If that number is 0, the
+// padding is random.
 func (x *collections) adding(c *bankCall, t collection.Type, count, padding int) collection.Op {
 	c.adds[len(c.txn.ThenOps)] = true
 	if padding == 0 {
@@ -274,7 +280,7 @@ func popping(t collection.Type, count int) collection.Op {
 	return op
 }
 
-// removing returns an op that removes some of a bag's elements, or whole subtrees, or all.
+// removing returns an op that removes elements from a collection: a few, whole subtrees, or all.
 func (x *collections) removing(k collectionKey, length int) collection.Op {
 	some := int64(pick(x.World, 1, 3, 1+x.rng.IntN(length), length))
 	switch k.typ {
@@ -295,7 +301,7 @@ func (x *collections) removing(k collectionKey, length int) collection.Op {
 	}
 }
 
-// expiringFields returns an op that gives some fields of a hash a TTL, or all.
+// expiringFields returns an op that gives a TTL to some or all fields of a hash.
 func (x *collections) expiringFields() collection.Op {
 	op := collection.Op{Code: collection.HExpire, Ints: []int64{1 + x.rng.Int64N(100)}}
 	first := pick(x.World, 0, x.rng.IntN(60))

@@ -21,13 +21,14 @@ import (
 type callCheck struct {
 	*collections
 	own    map[operationID]*effect
-	before map[*effect]*effect // the key's previous effect; nil for none
-	// states lists the states of each key, each as its last effect. names maps such an effect to the name of the state.
+	before map[*effect]*effect // for each write, the previous write to the same key; nil for none
+	// states lists the states of each key. A state is represented by the last write that led to it. The field names
+	// maps such a write to the name of its state.
 	states    map[string][]*effect
 	names     map[*effect]string
 	writes    map[*bankCall][]keyWrite
 	byVersion map[keyVersion]*effect
-	reaps     []*step // of expired fields, each of which is a write of its own (C29)
+	reaps     []*step // reaps has a step for each removal of expired hash fields, which is a write of its own (C29).
 }
 
 type operationID struct {
@@ -59,9 +60,9 @@ func (x *collections) checkCalls() {
 	x.checkEachElementOnce()
 }
 
-// index lists the effects and states of a key.
+// index adds the writes and states of one key to the maps of k.
 func (k *callCheck) index(key string) {
-	var previous, first *effect // first is the current call's first effect
+	var previous, first *effect // the variable first holds the current call's first write
 	changes := k.changes(key)
 	for i, e := range changes {
 		c := e.contents.call
@@ -140,7 +141,7 @@ func (k *callCheck) stepsOf(c *bankCall) []*step {
 	case c.kind == staleRead:
 		k.allowStaleness(s)
 	}
-	found := map[string]*effect{} // what the call has left under a key; nil if it is absent
+	found := map[string]*effect{} // the state in which the call has left each key; nil if the key is absent
 	for i := range c.txn.ThenOps {
 		k.follow(s, i, known && !c.options.Quiet, found)
 	}
@@ -153,7 +154,7 @@ func (k *callCheck) checkRollback(c *bankCall) {
 		return
 	}
 	op, answer := c.txn.ThenOps[c.answer.FailedOp], write.FromTxn(c.answer.Answers[c.answer.FailedOp])
-	reply, _ := write.ReplyOf(answer) // a put has none
+	reply, _ := write.ReplyOf(answer) // a put has no reply
 	isError := len(reply) > 0 && reply.Decode().Kind == collection.KindError
 	mayFail := op.GetWrite().GetPut().GetCondition() != nil || op.GetWrite().GetExpire() != nil
 	if !mayFail && (isQueue(keyOf(op)) || !isError) {
@@ -189,7 +190,7 @@ func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]
 		k.fail("%v has applied, and its operation %d is missing", c, index)
 	case !hasAnswer:
 	case w.Op == command.Expire:
-		if len(c.txn.ThenOps) == 1 { // it has found nothing, or has deleted the key
+		if len(c.txn.ThenOps) == 1 { // the Expire has found no key, or has deleted the key
 			s.reads = append(s.reads, k.readOf(key, nil))
 		}
 	default:
@@ -241,7 +242,7 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 		k.checkFetched(c, state)
 		return
 	}
-	parsed, _ := collection.ParseOp(encoded) // Run refuses a bad one
+	parsed, _ := collection.ParseOp(encoded) // collection.Run refuses a malformed op
 	want, err := collection.Run(&parsed, state.stored(0))
 	reply, refusal := write.ReplyOf(write.FromTxn(answer))
 	switch {

@@ -15,13 +15,13 @@ import (
 
 // contents is what a collection's key holds after a write, and which call made that write.
 type contents struct {
-	nodes nodeMap // also those that have become garbage
+	nodes nodeMap // the collection's nodes, including those that have become garbage
 
-	// call is the call that caused the effect, and index is the position of the operation in it. call is nil for a
-	// deletion that no op has made, and for the removal of expired fields.
+	// call is the client call that made the write, and the field index is the operation's position in that call. The
+	// call is nil for a deletion that no op has made, and for the removal of expired fields.
 	call  *bankCall
 	index int
-	// If an op has made the effect: the op, its reply, and whether it found the key.
+	// If an op has made the write, these fields hold the op, its reply, and whether the key existed.
 	op    *collection.Op
 	reply collection.Reply
 	found bool
@@ -54,7 +54,7 @@ func (e *effect) firstFieldExpiry() uint64 {
 	return collection.FirstFieldExpiry([]byte(e.value))
 }
 
-// shownValue returns the value that a scan or a watch shows after the effect. They show none for a collection.
+// shownValue returns the value that a scan or a watch shows after this write. For a collection, that value is empty.
 func (e *effect) shownValue() string {
 	if e.typ != collection.String {
 		return ""
@@ -108,14 +108,15 @@ func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
 	v.node.observed[id] = e
 }
 
-// opSource is the encoded op that caused an effect, and the shard's time at which it ran. op is empty if no op caused
-// the effect.
+// opSource holds the encoded op that made a write, and the shard's time at which the op ran. The field op is empty if
+// no op made the write.
 type opSource struct {
 	op    []byte
 	nowMs uint64
 }
 
-// GetMany may run the appliers before a reader gets a node, as their goroutines would (C7).
+// GetMany sometimes runs the appliers just before a reader gets a tree node. That simulates applier goroutines which
+// commit in the middle of a read (C7).
 func (v observedView) GetMany(all [][]byte, found func(i int, value []byte, ok bool)) error {
 	if n := v.node; n.reading && len(all) == 1 && keys.Prefix(all[0][0]) == keys.Nodes && n.world.odds(0.5) {
 		n.overtakeReader()
@@ -140,8 +141,9 @@ func (n *node) read() bool {
 	return n.stepper.Read()
 }
 
-// addObserved merges the observed writes on collections into the effects of a batch, in the order of their
-// sequences. They cannot be read from the batch, which has only the last head of each key, and no op.
+// addObserved merges the observed writes on collections into the writes of a batch, in the order of their sequence
+// numbers. Writes on collections cannot be read from the batch itself, which has only the last head of each key, and
+// no op.
 func (n *node) addObserved(t *touched, from, to uint64) {
 	others := t.effects
 	t.effects = nil
@@ -157,7 +159,7 @@ func (n *node) addObserved(t *touched, from, to uint64) {
 	t.effects = append(t.effects, others...)
 }
 
-// replay finds the call behind a new effect, and computes the contents after it.
+// replay finds the client call that made a new write, and computes what the key holds after that write.
 func (x *collections) replay(before, e *effect) {
 	e.contents = &contents{}
 	switch c := e.contents; {

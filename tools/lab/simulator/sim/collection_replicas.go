@@ -33,7 +33,7 @@ func (x *collections) checkNodes(n *node, id ident.ShardID, view engine.View, ef
 	}
 }
 
-// compareNodes compares the stored nodes of a collection with those of its copy.
+// compareNodes compares the stored nodes of a collection with the nodes of the checker's copy in memory.
 func compareNodes(view engine.View, e *effect) (differs error) {
 	value, _, err := view.Get(keys.AppendData(nil, []byte(e.key)))
 	if err != nil {

@@ -21,7 +21,7 @@ func (x *collections) keepWaiting(key string) {
 	x.after(x.between(millisecond, x.bank.pause), func() { x.wait(key, seen) })
 }
 
-// wait waits for the change that follows an effect.
+// wait sends a Wait request for the next change of a key after the given write.
 func (x *collections) wait(key string, seen *effect) {
 	ask := &kvpb.WaitRequest{Key: []byte(key), Version: seen.version, WaitMs: 30_000, Id: x.rng.Uint64()}
 	ended, since := false, x.now

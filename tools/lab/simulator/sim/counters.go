@@ -46,7 +46,8 @@ func countStepBytes(w *World) int {
 	return 1
 }
 
-// checkCounters waits until all replicas have counted their data, if the level has counters.
+// checkCounters checks that the namespace counters of each replica match its data. If the feature level has counters,
+// it first waits until all replicas have counted their data.
 func checkCounters(w *World) {
 	incomplete := func(view engine.View) error {
 		counters, err := fsm.ReadCounters(view, &kvpb.CountersRequest{})

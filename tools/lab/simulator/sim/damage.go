@@ -14,7 +14,8 @@ import (
 type badBlocks struct {
 	// odds is the chance that a read fails. A snapshot always fails, because it reads everything.
 	odds float64
-	// state says that the applied state is damaged too, so that a starting store cannot read it.
+	// state says that the record of the applied state is damaged too, so that a starting store cannot read that
+	// record.
 	state bool
 }
 
@@ -55,7 +56,7 @@ func (n *node) endDamage() {
 	n.smallDisk.on = false
 }
 
-// awaitRebuilds fails the run unless all suspensions end.
+// awaitRebuilds waits until every replica with damaged data has been rebuilt, and fails the run after a timeout.
 func (w *World) awaitRebuilds() {
 	if !w.poll(2*recoveryTimeout, func() bool { return w.suspendedReplica() == "" }) {
 		w.fail("%s, %v after the last fault", w.suspendedReplica(), 2*recoveryTimeout)

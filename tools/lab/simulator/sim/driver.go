@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// driver is one term of a placement driver. It may be deposed without knowing.
+// driver is one term of a placement driver. Another driver may take over without this driver noticing.
 type driver struct {
 	pd     *pd
 	number uint64
@@ -16,15 +16,15 @@ type driver struct {
 	known  []shardRecord // the records as last read or written; shard i+1 is at index i
 	dead   bool
 	rounds int
-	// An unreachable driver gets no reports. An idle driver plans no moves, and so makes no write that would show it
-	// that it is deposed.
+	// An unreachable driver gets no reports. An idle driver plans no moves. It therefore attempts no write whose
+	// failure would reveal that another driver has taken over.
 	unreachable, idle bool
 	// A frozen driver instructs the stores, but neither reads nor writes etcd.
 	frozen bool
 
 	verifier *cluster.Verifier
 
-	heard map[ident.StoreID]bool // in this term
+	heard map[ident.StoreID]bool // the stores that have reported in this term
 	moves map[ident.ShardID]*move
 }
 
@@ -76,7 +76,7 @@ func (d *driver) round() {
 	d.pd.world.after(reportEvery, d.round)
 }
 
-// decide writes the records that the view asks for.
+// decide writes to etcd the shard records that the driver's cluster.View wants to change.
 func (d *driver) decide() {
 	for _, next := range d.due() {
 		if !d.write(next) {

@@ -58,7 +58,7 @@ func (n *node) stop(reboot bool, then func()) {
 	poll = func() {
 		switch {
 		case n.incarnation != incarnation || !n.up():
-			return // it died meanwhile
+			return // the store has crashed meanwhile
 		case n.stepper.Departing() && w.now-began < stopTimeout:
 			w.after(5*millisecond, poll)
 		default:
@@ -81,7 +81,7 @@ func (n *node) stopNow(reboot bool) {
 	case !errors.Is(err, errInjected):
 		w.fail("store %v does not stop: %v", n.id, err)
 	}
-	reboot = reboot && err == nil // otherwise the logs would be lost
+	reboot = reboot && err == nil // after a failed stop, a reboot would lose the logs
 	n.crash()
 	w.tracef("store %v has stopped; its machine reboots: %v", n.id, reboot)
 	if !reboot {
@@ -111,7 +111,7 @@ func (n *node) raftState() map[ident.PeerID]raftState {
 	for _, r := range n.reports() {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_RESERVED || r.State == pdpb.ReplicaState_REPLICA_STATE_SEALED ||
 			r.State == pdpb.ReplicaState_REPLICA_STATE_BUILDING {
-			continue // it has never acted
+			continue // a replica in these states does not run Raft
 		}
 		all[ident.PeerID(r.Peer)] = raftState{
 			term: r.Term, commit: r.Commit, left: r.State == pdpb.ReplicaState_REPLICA_STATE_REMOVED,
@@ -121,8 +121,8 @@ func (n *node) raftState() map[ident.PeerID]raftState {
 	return all
 }
 
-// checkRestart checks that no replica regressed over a clean stop, and records which kept
-// their IDs. A removed replica that lost its log never acts again and is exempt.
+// checkRestart checks that no replica has lost Raft state over a clean stop. It also records which replicas have kept
+// their IDs. A removed replica that lost its log never acts again, and is exempt.
 func (n *node) checkRestart() {
 	n.ticks = 0
 	is := n.raftState()
@@ -131,8 +131,9 @@ func (n *node) checkRestart() {
 		if !ok || now.left && n.lost {
 			continue
 		}
-		// The commit index may go back, because a change of it alone is not persisted (R29). It must still cover the
-		// entries that the stop has applied, unless the replica was removed or its data is damaged.
+		// The commit index may go back, because a change of the commit index alone is not persisted (R29). The index
+		// must still cover the entries that were applied during the stop, unless the replica was removed or its data
+		// is damaged.
 		mayForgetCommit := now.left || was.suspended || len(n.badBlocks) > 0
 		if now.term < was.term || now.commit < min(was.commit, was.applicable) && !mayForgetCommit {
 			n.world.fail("store %v stopped with %v at %+v and starts at %+v", n.id, peer, was, now)
@@ -146,8 +147,8 @@ func (n *node) checkRestart() {
 	}
 }
 
-// checkVote checks that a restarted replica grants no vote for an election timeout, because a
-// leader may still rely on that (P-13).
+// checkVote checks that a restarted replica grants no vote for an election timeout. A leader may still hold a lease
+// that the replica confirmed before the restart (P-13).
 func (n *node) checkVote(e *transport.Envelope) {
 	m := &e.Message
 	if (m.Type == raftpb.MsgVoteResp || m.Type == raftpb.MsgPreVoteResp) && !m.Reject && n.resumed[e.From] && n.ticks <= electionTicks {

@@ -12,9 +12,10 @@ import (
 // durabilityChanges holds the plan for changing the durability settings, as etcd would. The real cluster.Durability
 // advances the plan (R53).
 type durabilityChanges struct {
-	// enabled says that the run changes the durability. Its power failures then spare the logs on disk.
+	// enabled says that the run changes the durability settings. In such a run, power failures do not destroy Raft
+	// logs on disk.
 	enabled bool
-	// changesLeases says that the run turns leases on and off, with the same plan.
+	// changesLeases says that the run turns leases on and off. That change uses the field plan too.
 	changesLeases bool
 	plan          *metapb.DurabilityPlan // nil before the first change
 }
@@ -30,7 +31,8 @@ func (s *shape) created() *metapb.Durability {
 	return d.Settled()
 }
 
-// certain returns the durability that etcd's plan guarantees. The cluster's status never shows a stronger one.
+// certain returns the durability that the plan in etcd guarantees. The cluster's status never shows a stronger
+// durability.
 func (w *World) certain() *metapb.Durability {
 	if plan := w.durability.plan; plan != nil {
 		return plan.Certain

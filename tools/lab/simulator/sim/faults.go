@@ -82,7 +82,7 @@ func (p *injector) inject() {
 		w.pd.failover()
 	}
 	if w.odds(0.1) {
-		p.someLeader().refuseConnections() // a false alarm
+		p.someLeader().refuseConnections() // the other stores suspect this store without a crash
 	}
 	p.damageSomeCopy()
 	p.restartSome()

@@ -13,16 +13,16 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// consumer follows a shard's changes as a router's cursor does. Each page must continue exactly
-// where the last one ended, in a history that still has all that the consumer has seen (F5, F10).
+// consumer follows a shard's changes as a router does for a watch. Each page must continue exactly where the previous
+// page ended. The shard's history must also still contain all changes that the consumer has seen (F5, F10).
 type consumer struct {
 	world *World
 	shard ident.ShardID
 
 	at    *kvpb.FeedPosition // the consumer's position; nil makes it start over
 	hint  uint64
-	seen  []effect          // the history up to that position
-	state map[string]string // the state at its start, plus the changes
+	seen  []effect          // the shard's writes up to the consumer's position
+	state map[string]string // the shard's state when the consumer began, plus the changes since
 
 	asked  int   // identifies the request whose response is awaited
 	store  *node // the store to ask next; nil means any
@@ -33,7 +33,7 @@ type consumer struct {
 // trims reports whether this run trims the histories of changes so early that consumers may miss changes.
 func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
 
-// watched says whether a run has consumers.
+// watched reports whether a run has consumers that follow the shards' changes, as watches do.
 func (w *World) watched() bool {
 	if w.shape.splits && !w.shape.bank {
 		return w.seed%2 == 0
@@ -41,7 +41,7 @@ func (w *World) watched() bool {
 	return w.seed%4 == 1
 }
 
-// feedLimits are a store's FeedRetain and FeedShardBytes. Zero is the default.
+// feedLimits returns the values for a store's settings FeedRetain and FeedShardBytes. Zero selects the default.
 func (w *World) feedLimits() (time.Duration, int64) {
 	if w.trims() {
 		return 300 * time.Millisecond, 4 << 10
@@ -58,7 +58,7 @@ func (w *World) startConsumers() {
 	}
 }
 
-// askPage sends a request for a page to a store. respond runs when the store responds.
+// askPage sends a request for a page of changes to a store, and passes the store's response to the callback.
 func (w *World) askPage(n *node, id ident.ShardID, page *kvpb.FeedPageRequest, respond func(*kvpb.Response)) {
 	if !n.up() {
 		return
@@ -164,7 +164,7 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 		want := h.at(due)
 		got := effect{key: string(change.Key), value: string(change.Value), deleted: change.Deleted, expiry: change.Expiry}
 		if change.LacksValue() && change.Length > keys.MaxStoredValue && change.Length == len(want.value) {
-			got.value = want.value // a router would read it
+			got.value = want.value // a router would fetch the omitted value
 		}
 		if change.Type == want.typ && got.value == want.shownValue() {
 			got.value = want.value // a change does not include a collection's head
@@ -221,7 +221,8 @@ func (w *World) pauseConsumers(paused bool) {
 	}
 }
 
-// withConsumers adds consumers to a scenario, or replaces it with one about them.
+// withConsumers adds consumers of the shards' changes to a scenario. It may also replace the scenario with one that
+// is aimed at such consumers.
 func (w *World) withConsumers(p scenario) scenario {
 	if !w.watched() {
 		return p
@@ -286,8 +287,8 @@ func trimmedHistory(w *World) {
 	w.spreadClients()
 }
 
-// quiescedLeaderCutOff checks that requests for pages of changes do not wake a quiesced group, and that they do not
-// keep waiting at a leader that is cut off (F7).
+// quiescedLeaderCutOff checks that a request for a page of changes does not wake a quiesced group. It also checks
+// that such a request stops waiting when the leader is cut off (F7).
 func quiescedLeaderCutOff(w *World) {
 	defer func() { w.clientsPaused = false; w.pauseConsumers(false) }()
 	c := w.consumers[0]

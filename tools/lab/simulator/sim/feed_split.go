@@ -7,11 +7,11 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// A consumer takes its position to both children of a split, as a watch does (S21). They must serve
-// it the rest of the parent's changes of their own keys, and may not answer HISTORY_GONE.
+// After a split, a consumer continues from its position in both children, as a watch does (S21). Each child must
+// serve the parent's remaining changes to the child's own keys, and may not answer HISTORY_GONE.
 
-// followSplits moves the consumer to the first child of a shard that has ended, and starts another
-// for the second.
+// followSplits moves the consumer to the first child if its shard has split, and starts another consumer for the
+// second child.
 func (c *consumer) followSplits() {
 	w := c.world
 	for split := w.pd.records[c.shard-1].GetSplit(); split.Ended(); split = w.pd.records[c.shard-1].GetSplit() {

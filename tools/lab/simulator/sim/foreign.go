@@ -22,14 +22,15 @@ const (
 // store.
 type foreignDriver struct {
 	view *cluster.View
-	// share is the fraction of the stores' new streams that reach the foreign driver. At 1, it has replaced all of
-	// the cluster's own drivers.
+	// share is the fraction of the stores' new streams that reach the foreign driver. A share of 1 means that the
+	// foreign driver has replaced all of the cluster's own drivers.
 	share float64
 	// older simulates a driver of an earlier release, whose refusals do not carry its cluster ID.
 	older bool
 }
 
-// planForeign starts a foreign driver during the faults and stops it before they end.
+// planForeign schedules a placement driver of another cluster, in some seeds. That driver starts during the faults,
+// and stops before the faults end.
 func (p *pd) planForeign() {
 	w := p.world
 	if w.seed%foreignEvery != 0 {
@@ -43,8 +44,8 @@ func (p *pd) planForeign() {
 	})
 }
 
-// startForeign starts a driver that has forgotten everything, or one whose own
-// stores have the same IDs as ours.
+// startForeign starts a placement driver of another cluster. The driver either has no records, or has stores with the
+// same IDs as the stores of this cluster.
 func (p *pd) startForeign() {
 	w := p.world
 	settings := &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas)}
@@ -89,13 +90,13 @@ func (p *pd) reachesForeign(n *node) bool {
 	return true
 }
 
-// discoverForeign answers a store that asks who has refused it.
+// discoverForeign answers the Discover call with which a refused store asks for the foreign driver's cluster ID.
 func (p *pd) discoverForeign() (*pdpb.DiscoverResponse, error) {
 	switch p.world.rng.IntN(4) {
 	case 0:
 		return nil, status.Error(codes.Unavailable, "the connection broke")
 	case 1:
-		return &pdpb.DiscoverResponse{}, nil // it has just lost its leadership
+		return &pdpb.DiscoverResponse{}, nil // the driver has just lost its leadership
 	}
 	return &pdpb.DiscoverResponse{Cluster: uint64(foreignCluster)}, nil
 }

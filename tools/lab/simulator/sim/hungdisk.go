@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// A store whose disk hangs gives up its leaderships, unless the other disks hang too (R50). The
-// watchdog checks once a tick here, so it needs half a second.
+// A store whose disk hangs gives up its leaderships, unless the other disks hang too (R50). In the simulator, the
+// watchdog checks once per tick, and needs half a second to detect a hang.
 const (
 	// hungTimeout is the time for the watchdog to detect a hung disk, for a failed transfer, and for several elections.
 	hungTimeout = 2500 * millisecond
@@ -54,8 +54,8 @@ func (n *node) hangDisk() (resume func()) {
 	return n.hang(n.stepper.HangSync, n.loopsOf(applierLoop, recorderLoop, readerLoop, logSyncLoop, syncerLoop, copierLoop)...)
 }
 
-// mustReplace fails the run unless another store soon leads in place of the hung one. It then lets the disk
-// resume its blocked work.
+// mustReplace fails the run unless another store soon takes over the leadership from the hung store. It then lets the
+// hung store resume its blocked work.
 func (w *World) mustReplace(hung *node, resume func()) {
 	defer resume()
 	if !w.poll(hungTimeout, func() bool { l := w.leader(targetShard); return l != nil && l != hung }) {
@@ -110,7 +110,8 @@ func hungWorker(w *World) {
 	w.clientsPaused = false
 }
 
-// allDisksHang lets the syncs of all stores hang and return, a few ticks apart. No leader may transfer.
+// allDisksHang makes the syncs of all stores hang for a second. The hangs begin a few ticks apart. No leader may
+// transfer its leadership.
 func allDisksHang(w *World) {
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
 		if m.Message.Type == raftpb.MsgTimeoutNow {

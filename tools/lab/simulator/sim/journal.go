@@ -28,7 +28,7 @@ func powerFailsAgain(w *World) {
 	}
 	w.network.heal()
 	w.spreadClients()
-	exempt := w.installed > installed // a journal lacks what a snapshot has skipped
+	exempt := w.installed > installed // a journal lacks the entries that a snapshot has skipped
 	behind := func(n *node) bool { return n.reached(targetShard).generation < w.pd.generation(targetShard) }
 	w.until(2*second, func() bool { return !slices.ContainsFunc(followers, behind) })
 	for _, n := range followers {

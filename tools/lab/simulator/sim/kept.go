@@ -25,8 +25,8 @@ type keptSpace struct {
 	space engine.Space
 }
 
-// recordKept inspects a write to the store's local records, and remembers it if it says that a replica's old data is
-// kept.
+// recordKept inspects a write to the store's local records. If the write is a localpb.Kept record, which says that
+// the store keeps a replica's old data, the batch remembers that record.
 func (b *tappedBatch) recordKept(key, value []byte) {
 	if record := new(localpb.Kept); bytes.HasPrefix(key, []byte("kept/")) && proto.Unmarshal(value, record) == nil {
 		b.kept = record

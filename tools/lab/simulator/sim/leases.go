@@ -23,7 +23,7 @@ func (n *node) boottime() shard.Instant {
 	return shard.Instant(int64(n.id)*1_000_000_000 + int64(n.world.now*1000*100/(100+n.drift())))
 }
 
-// leaseScenarios depose a leader that has a lease, before it can know.
+// leaseScenarios returns scenarios that depose a leader with a lease, without that leader noticing.
 func leaseScenarios() []scenario {
 	return []scenario{
 		{name: "expired lease", act: expiredLease},
@@ -118,7 +118,7 @@ func leaseAfterTransfer(w *World) {
 	leader.kick()
 	w.readAcrossFailover(leader)
 	if leader.incarnation == incarnation {
-		leader.crash() // otherwise it would keep transferring leaderships
+		leader.crash() // otherwise the store would keep transferring leaderships
 	}
 	leader.start()
 }

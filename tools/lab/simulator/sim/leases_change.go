@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// leaseChanges turns leases on and off under faults (R80), and then lets the stores disagree (R81).
+// leaseChanges is a scenario that turns leases on and off under faults (R80). It then lets the stores disagree about
+// whether leases are on (R81).
 type leaseChanges struct {
 	*World
 	// planLost turns off checkStages, once the scenario has made the stores disagree about leases.
@@ -82,7 +83,7 @@ func (c *leaseChanges) cutPowerAfterConfirmation(on bool) {
 	c.advance(2 * reportEvery)
 }
 
-// delayOneStore keeps the next plan from a store for a while.
+// delayOneStore usually makes one random store apply the next change of the lease setting late.
 func (c *leaseChanges) delayOneStore() {
 	n, delay := pick(c.World, c.nodes...), c.between(50*millisecond, 600*millisecond)
 	switch c.rng.IntN(4) {
@@ -111,8 +112,8 @@ func (c *leaseChanges) set(on bool) {
 	d.writeDurability(next)
 }
 
-// cutPower restarts a store while it cannot reach the placement driver. The restart follows a power failure if the
-// store's shards can survive that.
+// cutPower restarts a store, and keeps the store from reaching the placement driver for a while. The store loses
+// power if its shards can survive that. Otherwise only its process crashes.
 func (c *leaseChanges) cutPower(n *node) {
 	switch {
 	case n.logOnDisk:

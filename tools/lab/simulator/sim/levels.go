@@ -11,12 +11,12 @@ import (
 )
 
 // releases decides which release each process runs. Half of the runs start at the newest feature level, and the
-// others at the first level. In those, any restart may upgrade or downgrade a store or driver, until the cluster's
-// level is raised.
+// others at the first level. In a run that starts at the first level, any restart may upgrade or downgrade a store or
+// driver, until the cluster's level is raised.
 type releases struct {
-	// rng is separate, so that releases do not change the faults of a seed.
+	// rng is separate from World.rng, so that drawing releases does not change the faults of a seed.
 	rng   *rand.Rand
-	level level.Level // in etcd
+	level level.Level // the cluster's feature level, as stored in etcd
 	// finishing is set once processes may start only with the newest release.
 	finishing bool
 }
@@ -47,7 +47,7 @@ func (r *releases) install(d *driver) {
 	}
 }
 
-// raiseLevel raises the cluster's level when the view says so.
+// raiseLevel raises the cluster's feature level when the driver's cluster.View says that a raise is due.
 func (d *driver) raiseLevel() {
 	w := d.pd.world
 	due := d.view.DueLevel(w.wallTime())
@@ -64,7 +64,7 @@ func (d *driver) raiseLevel() {
 	d.view.SetLevel(due)
 }
 
-// peerLevel stands in for the handshake between stores.
+// peerLevel returns the highest feature level that a store supports. Real stores learn that level in their handshake.
 func (w *World) peerLevel(id ident.StoreID) level.Level { return w.nodes[id-1].newest }
 
 // checkLevel fails the run if written data needs a higher feature level than the cluster has. Such data would prevent
@@ -103,7 +103,7 @@ func (w *World) shardsAtLevel() bool {
 }
 
 // twoReleases restarts stores under load, each with an old or the new release. The last restart comes close to the
-// raise of the feature level. It then upgrades all processes.
+// raise of the feature level. Finally the scenario upgrades all processes.
 func twoReleases(w *World) {
 	for range 2 + w.rng.IntN(5) {
 		n := pick(w, w.nodes...)
@@ -129,7 +129,7 @@ func twoReleases(w *World) {
 // sequence returns a version minus its generation's base. Unlike versions, these numbers continue without a jump
 // across generations.
 func (x *Checker) sequence(id ident.ShardID, version uint64) uint64 {
-	base := version &^ (1<<48 - 1) // of a shard that was created at the first level
+	base := version &^ (1<<48 - 1) // the base that a shard created at the first feature level uses
 	for b := range x.versionBases[id] {
 		if b <= version {
 			base = max(base, b)

@@ -11,7 +11,8 @@ import (
 // store's process does (R82). All other work goes on between the steps of that read.
 func (n *node) submit(r *store.Request) {
 	var read *store.LocalRead
-	if bits.OnesCount64(n.world.seed)%2 == 1 { // the seed modulo 2 would exclude whole scenarios
+	// Choose by the parity of the seed's bits. With the seed modulo 2, some scenarios would never have local reads.
+	if bits.OnesCount64(n.world.seed)%2 == 1 {
 		read = n.store.LocalReads.Begin(r.Call)
 	}
 	if read == nil {
@@ -54,7 +55,8 @@ func (n *node) finishLocalRead(r *store.Request) {
 	r.Respond(r, response)
 }
 
-// dropLocalRead ends the read in progress without a response, because a store's Close waits for it.
+// dropLocalRead ends the local read in progress without a response. The store's Close would otherwise wait for that
+// read.
 func (n *node) dropLocalRead() {
 	if n.localRead != nil {
 		n.localRead.Finish()

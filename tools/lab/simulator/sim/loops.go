@@ -12,8 +12,8 @@ type loop struct {
 	body  func() bool
 	run   func()
 	due   bool
-	stall Time // until it runs again
-	hung  bool // it waits for the disk
+	stall Time // the time before which the loop does not run
+	hung  bool // the loop is blocked by a hung disk
 }
 
 type loopKind int

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// membership checks the membership rules (R7a, R23). A violation may not have lost a write
-// yet, but a crash could turn it into a loss.
+// membership checks the membership rules (R7a, R23). A violation counts even if no write is lost yet, because a later
+// crash could cause a loss.
 type membership struct {
 	world *World
 	// newest is each shard's newest configuration that any replica has applied.
@@ -123,7 +123,7 @@ func (w *World) members(id ident.ShardID, voters []uint64) {
 	}
 }
 
-// mayHave reports whether a store is one of the shard's allowed stores.
+// mayHave reports whether the shard's record in etcd allows a store to hold a replica.
 func (b *membership) mayHave(id ident.ShardID, store ident.StoreID) bool {
 	record := b.world.pd.records[id-1]
 	if record.Parent != 0 && record.Generation == 0 { // the child of a split that has not ended
@@ -170,8 +170,8 @@ func (b *membership) checkDiscarded(n *node, id ident.ShardID) {
 	delete(n.rows, id)
 }
 
-// obsolete reports whether a replica is only reserved, or belongs to an ended generation while
-// its store is no member of the newest one.
+// obsolete reports whether a replica is only reserved, or belongs to an ended generation while its store is not a
+// member of the newest generation.
 func (b *membership) obsolete(n *node, row *localpb.Replica) bool {
 	is := row.Shard.Generation
 	switch row.State {
@@ -188,8 +188,8 @@ func (b *membership) obsolete(n *node, row *localpb.Replica) bool {
 	return is < records && newest.generation == records && !on(newest.Members(), n.id)
 }
 
-// checkRemovedSender checks that a replica neither leads nor campaigns after applying its
-// removal. Its worker gets a second to finish.
+// checkRemovedSender checks that a replica neither leads nor campaigns after applying its removal. The check begins a
+// second after the removal, so that the replica's worker has time to learn of it.
 func (b *membership) checkRemovedSender(n *node, e *transport.Envelope) {
 	at, left := n.leftAt[e.From]
 	if !left || b.world.now-at < second || e.Join {
@@ -220,7 +220,8 @@ func (n *node) shardIn(s engine.Space) ident.ShardID {
 	return 0
 }
 
-// DropSpace forgets what was known of a space, except how far its replica had come.
+// DropSpace drops a space and the simulator's records of it. Only the progress of the space's replica is kept, in
+// node.discarded.
 func (t tap) DropSpace(s engine.Space) error {
 	delete(t.node.badBlocks, s)
 	if err := t.Engine.DropSpace(s); err != nil {

@@ -66,7 +66,8 @@ func withoutFastFollower(w *World) {
 	w.recoverWithout(fast, []*node{leader, other})
 }
 
-// rolesOfThree is like roles, but needs three replicas and waits until they have caught up.
+// rolesOfThree returns the leader and the followers of the target shard, once all have caught up. It returns nil
+// unless the shard has three replicas.
 func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	if w.shape.replicas != 3 {
 		return nil, nil

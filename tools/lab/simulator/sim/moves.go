@@ -30,7 +30,7 @@ type move struct {
 // startMoving enables moves. The shards must be formed.
 func startMoving(w *World) { w.pd.moving = true }
 
-// move takes the next step of every shard.
+// move takes the next step in moving the replicas of each shard.
 func (d *driver) move() {
 	for _, id := range d.pd.world.shardIDs() {
 		if d.dead {
@@ -56,12 +56,12 @@ func (d *driver) writeStores(id ident.ShardID, stores []uint64) bool {
 // state is what the driver knows of a shard.
 type state struct {
 	id      ident.ShardID
-	leader  *pdpb.ReplicaReport // nil: none
+	leader  *pdpb.ReplicaReport // nil if the driver knows no leader
 	reports map[ident.StoreID]*pdpb.ReplicaReport
-	stores  []uint64 // the allowed stores
+	stores  []uint64 // the stores that are allowed to hold a replica
 	move    *move
 	voters  []*metapb.Peer
-	learner *metapb.Peer // nil: none
+	learner *metapb.Peer // nil if the shard has no learner
 }
 
 func (d *driver) shardState(id ident.ShardID) *state {
@@ -86,7 +86,7 @@ func (d *driver) shardState(id ident.ShardID) *state {
 		case metapb.PeerRole_PEER_ROLE_LEARNER:
 			s.learner = p
 		default:
-			return s // joint
+			return s // the configuration is joint
 		}
 	}
 	s.leader = l
@@ -105,7 +105,7 @@ func (s *state) member(store uint64) bool {
 	return slices.ContainsFunc(s.leader.Peers, func(p *metapb.Peer) bool { return p.Store == store })
 }
 
-// stepShard takes the next step of a shard.
+// stepShard takes the next step in moving the replicas of one shard.
 func (d *driver) stepShard(id ident.ShardID) {
 	w, s := d.pd.world, d.shardState(id)
 	if s.leader == nil || s.leader.ConfPending {
@@ -171,7 +171,7 @@ func (d *driver) addMember(s *state, r *pdpb.ReplicaReport) bool {
 	return d.addVoter(s, r.Peer)
 }
 
-// cancelMove sends a delayed instruction and cancels the move before it arrives.
+// cancelMove sends a delayed instruction to add a learner, and cancels the move before that instruction arrives.
 func (d *driver) cancelMove(s *state, r *pdpb.ReplicaReport) bool {
 	w, to := d.pd.world, d.pd.world.nodes[ident.PeerID(s.leader.Peer).Store()-1]
 	late := &pdpb.Order{Shard: d.known[s.id-1].Shard, Step: &pdpb.Order_Change{Change: &pdpb.Change{

@@ -12,7 +12,7 @@ import (
 // network carries messages between stores.
 type network struct {
 	world  *World
-	cut    map[link]bool // one way
+	cut    map[link]bool // the partitioned links; each link is one direction
 	faulty bool          // drops, duplicates and delays messages
 	// filter, if a scenario sets one, sees each message first.
 	filter func(l link, m *transport.Envelope) verdict
@@ -32,7 +32,7 @@ type verdict int
 const (
 	deliver verdict = iota
 	drop
-	hold // until release
+	hold // the message waits until network.release delivers it
 )
 
 func newNetwork(w *World) *network { return &network{world: w, cut: map[link]bool{}} }

@@ -35,11 +35,11 @@ type node struct {
 	id    ident.StoreID
 
 	// The following fields survive a restart of the process.
-	driverCopy *pdpb.RecordsCopy // without its records; see etcdLoss
+	driverCopy *pdpb.RecordsCopy // the store's copy of etcd, without the records themselves (see etcdLoss)
 	engine     *mem.Engine
-	dir        string // of the segments
+	dir        string // the directory of the Raft log's segments
 	osBoot     int    // counts reboots
-	logOnDisk  bool   // at its last start
+	logOnDisk  bool   // whether the Raft log was on disk at the last start
 	spaces     map[uint32]*progress
 	discarded  map[ident.ShardID]*progress        // the last state of the replicas that this process has dropped
 	rows       map[ident.ShardID]*localpb.Replica // the catalog
@@ -47,7 +47,7 @@ type node struct {
 	// rejoiningAtCrash lists the shards whose replica was already rejoining with a new ID when the store crashed.
 	// These new IDs must not be blamed on the next start.
 	rejoiningAtCrash []uint64
-	replicaIDs       map[ident.PeerID]bool // of its replicas since the last start
+	replicaIDs       map[ident.PeerID]bool // the IDs of the store's replicas since the last start
 	badBlocks        map[engine.Space]badBlocks
 	smallDisk        smallDisk
 	// stoppedAt is the replicas' state at the last clean stop.
@@ -65,18 +65,18 @@ type node struct {
 	observed map[writeID]*effect
 	reading  bool // its reader is running
 
-	newest level.Level // of the release that it last started with
+	newest level.Level // the highest feature level of the release that the store last started with
 
-	// The following fields belong to the running process. The store is nil while that is down.
+	// The following fields belong to the running process. The field store is nil while the process is down.
 	incarnation int
 	store       *store.Store
 	stepper     store.StepDriver
 	local       *localspace.Records
 	files       *segment.Dir
 	loops       []*loop
-	localRead   *store.LocalRead // in progress; the store has one slot
+	localRead   *store.LocalRead // the local read in progress; the store allows one at a time
 
-	ticks           int                   // since the last start
+	ticks           int                   // the ticks since the last start
 	resumed         map[ident.PeerID]bool // replicas that kept their IDs over the restart
 	slowTicks       Time                  // added to every tick
 	ticksPaused     bool
@@ -85,9 +85,9 @@ type node struct {
 	fault           *mem.Fault
 	faultAt         mem.Operation // the operation that fails
 	struck          bool          // the fault fired: the engine rejects writes
-	sending         int           // outgoing snapshots
-	lost            bool          // it lost its log and has not rejoined all shards
-	mute            bool          // it reports to no placement driver
+	sending         int           // the number of outgoing snapshots
+	lost            bool          // the store has lost its log, and has not rejoined all shards
+	mute            bool          // the store reports to no placement driver
 	stream          *stream       // its heartbeat stream to a driver, or nil
 	// powerLosses lists the machine's power failures.
 	powerLosses []powerLoss
@@ -206,8 +206,8 @@ func (n *node) open() error {
 	return err
 }
 
-// faulted returns the store's fault handler, which crashes it. Only injected faults are
-// expected.
+// faulted returns the store's fault handler, which crashes the store. A fault that was not injected also fails the
+// run.
 func (n *node) faulted(incarnation int) func(error) {
 	return func(err error) {
 		if n.incarnation != incarnation || !n.up() {
@@ -220,7 +220,8 @@ func (n *node) faulted(incarnation int) func(error) {
 	}
 }
 
-// inject is asked by the engine before every operation.
+// inject is the hook that the engine calls before every operation. It returns the planned fault once, for the planned
+// operation.
 func (n *node) inject(o mem.Operation) mem.Fault {
 	if n.fault == nil || o != n.faultAt {
 		return mem.Fault{}
@@ -246,7 +247,9 @@ func (n *node) crash() {
 	if n.world.odds(0.3) {
 		n.tear()
 	}
-	if !n.world.clientsPaused && n.world.odds(0.5) { // scenarios without clients control what wakes a group
+	// Refused connections can wake a group. Skip them in a scenario that pauses the clients, because such a scenario
+	// controls what wakes a group.
+	if !n.world.clientsPaused && n.world.odds(0.5) {
 		n.refuseConnections()
 	}
 }

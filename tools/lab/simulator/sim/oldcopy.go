@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// proveLineage checks a starting store for an old copy of its directory, as a peer would that has received all
-// its heartbeats (R1). Every start of every run thus also tests that a current directory is never taken for an
-// old copy. tools/lab/model/copies.pml covers peers that have missed heartbeats.
+// proveLineage checks whether a starting store runs on an old copy of its directory (R1). It acts as a peer that has
+// received all of the store's heartbeats. Every start of every run thus also tests that a current directory is never
+// taken for an old copy. tools/lab/model/copies.pml covers peers that have missed heartbeats.
 func (n *node) proveLineage() error {
 	boot := n.local.Boot
 	err := lineage.Check(n.witnessed, lineage.Claim{Boot: boot.Boot, Nonce: boot.Nonce, Ancestors: boot.Ancestors})
@@ -20,7 +20,7 @@ func (n *node) proveLineage() error {
 		n.witnessed = &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce}
 		return err
 	}
-	if n.world.odds(0.5) { // otherwise it is killed before it has recorded the refusal
+	if n.world.odds(0.5) { // otherwise the store is killed before it has recorded the refusal
 		if err := n.local.RecordRefusal(old.Detail); err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func restoreOldCopy(w *World) bool {
 	leader.crash()
 	victim.crash()
 	restore()
-	for range 3 { // as a supervisor does
+	for range 3 { // restart the store repeatedly, as a supervisor does
 		victim.start()
 	}
 	w.advance(w.between(500*millisecond, second))
@@ -91,8 +91,8 @@ func (n *node) copyDirectory() (restore func()) {
 	}
 }
 
-// rejoinFromOldCopy restarts a store that was refused as an old copy with --copied-raft-log=discard, as an
-// administrator would.
+// rejoinFromOldCopy restarts a store with --copied-raft-log=discard, as an administrator would after the store was
+// refused as an old copy.
 func (n *node) rejoinFromOldCopy() {
 	const maxStarts = 64 // each start records the refusal with a probability of one half
 	n.rejoinOldCopy, n.lost = true, true

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// operation is one client call with all its retries. Its effect is identifiable: a put writes
-// its number, an increment adds it, and a delete returns the deleted record.
+// operation is one client call with all its retries. The checker can tell which operation made a write: a put writes
+// the operation's number, an increment adds that number, and a delete returns the deleted record.
 type operation struct {
 	number  int
 	shard   ident.ShardID // the shard that owns the key now
@@ -17,28 +17,31 @@ type operation struct {
 	kind    operationKind
 	key     string
 	guard   *kvpb.Condition
-	expect  string // the value that guard demands; with guard only
+	expect  string // the value that the condition in the field guard demands, if there is a condition
 	padding int    // bytes of padding in a put's value
-	ttl     uint64 // of a put, in ms; 0: none
-	merged  bool   // a scan names other shards too
-	patient bool   // it never gets a short timeout
+	ttl     uint64 // the TTL of a put in ms, or 0 for none
+	merged  bool   // set if the request of a scan names other shards too
+	patient bool   // set if the operation never gets a short timeout
 
-	transfer *transfer // if the operation is sent as a transaction
-	call     *bankCall // if it only carries a call on collections
+	transfer *transfer // set if the operation is sent as a transaction
+	call     *bankCall // set if the operation only carries a call on collections
 
-	session *kvpb.Session // nil: it is sent once
+	session *kvpb.Session // nil if the operation is not retried after an unknown outcome
 
 	began, ended Time
 	outcome      outcome
-	answer       *kvpb.Response // if answered
+	answer       *kvpb.Response // the response, once the operation is answered
 	// floor is the sequence number of the key's newest write that any client had observed when the operation began.
-	floor   uint64
-	expired uint64            // expired is like floor, for the newest record that had been observed as expired.
-	floors  map[string]floors // for a scan: floor and expired of every key of the shard
-	effect  uint64            // the sequence number of the operation's write, 0 for none
+	floor uint64
+	// expired is the sequence number of the key's newest record that any client had observed as expired when the
+	// operation began.
+	expired uint64
+	// floors is set for a scan. It has the values of the two fields above for every key of the shard.
+	floors map[string]floors
+	effect uint64 // the sequence number of the operation's write, 0 for none
 
 	returned    sentResponse // the store's response, delivered or not
-	lossAllowed bool         // its result was lost in a way that the guarantees allow
+	lossAllowed bool         // the operation's result was lost in a way that the guarantees allow
 }
 
 type operationKind int
@@ -48,7 +51,7 @@ const (
 	put
 	remove
 	increment
-	scan // all keys of the shard
+	scan // reads all keys of the shard
 )
 
 func (k operationKind) String() string {
@@ -61,7 +64,7 @@ type outcome int
 const (
 	pending outcome = iota
 	answered
-	refused // surely no effect
+	refused // the operation certainly had no effect
 	unknown
 )
 
@@ -131,9 +134,9 @@ func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 
 // observation is the state of a key that a response shows.
 type observation struct {
-	version uint64 // of the state that the operation found or made; 0: none known
+	version uint64 // the version that the operation found or wrote; 0 if unknown
 	value   string
-	absent  bool // it found no record
+	absent  bool // the operation found no record
 	effect  bool // the operation itself wrote this state
 }
 

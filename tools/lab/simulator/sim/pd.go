@@ -17,19 +17,19 @@ import (
 // shard's allowed stores, a driver must also be the leader (R23).
 type pd struct {
 	world *World
-	// records holds the record of shard i at i-1.
+	// records holds the record of shard i at index i-1.
 	records  []shardRecord
-	registry []registered // in the order of versions
-	versions uint64       // of the registry
+	registry []registered // the stores' records, in the order of their versions
+	versions uint64       // the newest version in the field registry
 	drivers  []*driver    // the newest last
 	terms    uint64
-	foreign  *foreignDriver // nil if none runs
+	foreign  *foreignDriver // a driver of another cluster; nil if none runs
 	loss     etcdLoss
 
-	shards map[ident.PeerID]ident.ShardID // by replica ID
+	shards map[ident.PeerID]ident.ShardID // the shard of each replica ID
 	formed bool                           // every member acts in the newest generation
-	// While moving, drivers move replicas and fail over at random. While settling, they only
-	// finish started moves.
+	// moving makes the drivers move replicas and fail over at random. While the field settling is set, they only
+	// finish the moves that have begun.
 	moving, settling bool
 }
 
@@ -71,7 +71,7 @@ func (p *pd) start() {
 	p.watch()
 }
 
-// newest is the driver that leads, unless it is dead and none has followed yet.
+// newest returns the driver that started last. That driver leads, unless it is dead.
 func (p *pd) newest() *driver { return p.drivers[len(p.drivers)-1] }
 
 // watch periodically updates p.formed, and makes the stores report.
@@ -123,8 +123,8 @@ func (p shardRecord) sealing() bool {
 	return p.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING
 }
 
-// register registers a started store with the leading driver. Deposed drivers see it when they
-// reload.
+// register registers a started store with the leading driver. Deposed drivers see the registration when they reload
+// their records.
 func (p *pd) register(n *node) {
 	p.versions++
 	r := registered{&metapb.Store{
@@ -159,13 +159,13 @@ func (p *pd) lead() {
 	d.round()
 }
 
-// driverTiming fits elections of 100 to 200 ms.
+// driverTiming holds the placement driver's timeouts, scaled to the simulator's elections of 100 to 200 ms.
 var driverTiming = cluster.Timing{
 	Disconnected: 200 * time.Millisecond,
 	Leaderless:   500 * time.Millisecond, Gone: 900 * time.Millisecond, Grace: 450 * time.Millisecond, AbandonAfter: 1200 * time.Millisecond,
 }
 
-// wallTime converts virtual time for the view.
+// wallTime returns the virtual time as a time.Time, which cluster.View needs.
 func (w *World) wallTime() time.Time {
 	return time.Unix(1_700_000_000, 0).Add(time.Duration(w.now) * time.Microsecond)
 }

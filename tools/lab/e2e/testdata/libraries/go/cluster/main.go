@@ -26,7 +26,7 @@ func main() {
 		DialTimeout: 3 * time.Second, DialerRetries: 1, ClusterStateReloadInterval: 2 * time.Second,
 	})
 	ctx := context.Background()
-	must(client.MSet(ctx, "foo", 1, "bar", 2).Result()) // two slots
+	must(client.MSet(ctx, "foo", 1, "bar", 2).Result()) // the two keys are in different hash slots
 	ledger := must(os.OpenFile(os.Getenv("LEDGER"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
 	for first := 1; ; first += batch {
 		time.Sleep(100 * time.Millisecond)
