@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// notifier is the stream of a router. Notify reports whether it took the response.
+// notifier is the stream of a router. Notify reports whether the stream has accepted the response.
 type notifier interface{ Notify(*kvpb.Response) bool }
 
 // announcer passes the store's lists of abandoned transactions to routers, which then resolve them. Each list goes to
@@ -23,7 +23,7 @@ type announcer struct {
 	next    int // index of the stream whose turn is next
 }
 
-// add includes a stream until remove is called.
+// add registers a router's stream to receive announcements, until the returned function is called.
 func (a *announcer) add(stream notifier) (remove func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -35,8 +35,8 @@ func (a *announcer) add(stream notifier) (remove func()) {
 	}
 }
 
-// announce sends a list of abandoned transactions to one router. If no stream accepts the list, it is dropped, and
-// the store announces it again later.
+// announce sends a list of abandoned transactions to one router. If no stream accepts the list, the list is dropped.
+// The store announces the transactions again later.
 func (a *announcer) announce(list *kvpb.Response) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

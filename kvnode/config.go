@@ -26,7 +26,7 @@ import (
 
 // Config configures a storage node.
 type Config struct {
-	// DataDir holds the engine and with it the node's identity. Required.
+	// DataDir holds the engine's files, which include the node's identity. Required.
 	DataDir string
 	// Addr is where routers and other stores reach the node. Default
 	// 127.0.0.1:7610; port 0 takes a free one.
@@ -42,27 +42,29 @@ type Config struct {
 	PDs []string
 	// RaftLogDir holds the Raft log. With raft.log=memory the default is in /dev/shm, per user, cluster and store, so
 	// that the log survives a process crash. With raft.log=disk the default is DataDir/raft, and a directory on a
-	// tmpfs is refused. If the cluster changed to raft.log=disk after its creation, such a directory is ignored
+	// tmpfs is refused. If the cluster changed to raft.log=disk after its creation, a directory on a tmpfs is ignored
 	// instead.
 	RaftLogDir string
-	// logSuffix is appended to the default RaftLogDir if DataDir is a clone, so that clone and original do not
-	// share a log. The node sets it at its start.
+	// logSuffix is appended to the default RaftLogDir if DataDir is a clone, so that clone and original do not share
+	// a log. The node sets this field when it starts.
 	logSuffix string
 	// CopiedRaftLog says what to do if the files of a log on disk were copied.
 	CopiedRaftLog segment.CopyPolicy
-	// RestoreAs makes a data directory from a volume snapshot part of a new cluster, whose ID derives from
-	// this name. It has no effect on an empty directory, or on one that belongs to that cluster already.
+	// RestoreAs makes a data directory from a volume snapshot part of a new cluster, whose ID derives from this name.
+	// The setting has no effect on an empty directory, or on a directory that already belongs to the new cluster.
 	RestoreAs string
-	// RetainBytes bounds the log entries kept for followers to catch up from. The daemon derives
-	// it from --memory (internal/process/memory/plans.go); zero means 256 MiB. The files in RaftLogDir
-	// take up to twice as much and 64 MiB.
+	// RetainBytes bounds the log entries that are kept for followers to catch up from. The daemon derives this limit
+	// from --memory (internal/process/memory/plans.go). Zero means 256 MiB. The files in RaftLogDir take up to twice
+	// this limit plus 64 MiB.
 	RetainBytes int64
-	// RequestBytes bounds unanswered requests, and separately the replies that are being built
-	// or await sending. The daemon derives it from --memory; zero means 256 MiB.
+	// RequestBytes is the size of two separate budgets: one for unanswered requests, and one for replies that are
+	// being built or await sending. The daemon derives the size from --memory. Zero means 256 MiB.
 	RequestBytes int64
-	// CollectionCacheBytes: see store.Config. The daemon derives it from --memory.
+	// CollectionCacheBytes bounds the caches of collection data (see store.Config). The daemon derives the size from
+	// --memory.
 	CollectionCacheBytes int
-	// RecencyBytes: see store.Config. The daemon derives it from --memory.
+	// RecencyBytes is the size of the table that tracks recently used keys for eviction (see store.Config). The
+	// daemon derives the size from --memory.
 	RecencyBytes int
 	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots, and the rate at which splits copy data.
 	// Default 64 MiB.
@@ -71,8 +73,8 @@ type Config struct {
 	NoQuiesce bool
 	// NoReadBoost leaves GOMAXPROCS unchanged while reads or syncs wait for the disk.
 	NoReadBoost bool
-	// MaxClockSkew is how far the clock may differ from the median of the reachable nodes before
-	// this node stops leading: 500 ms.
+	// MaxClockSkew is how far this node's clock may differ from the median clock of the reachable nodes, before this
+	// node stops leading. Default 500 ms.
 	MaxClockSkew time.Duration
 	// Now replaces the wall clock of the shards, for tests.
 	Now func() time.Time
@@ -81,20 +83,21 @@ type Config struct {
 	// Listen and Dial replace TCP, for the simulator.
 	Listen listen.Func
 	Dial   dial.Func
-	// FeedRetain is how long changes are kept for watches: 10 min.
+	// FeedRetain is how long changes are kept for watches. Default 10 min.
 	FeedRetain time.Duration
-	// Labels place the node, such as zone=a.
+	// Labels describe the node's location for the placement of replicas, such as zone=a.
 	Labels map[string]string
 	TLS    tlsconfig.Files
 
 	// OpenEngine opens the engine in a directory. Required. If its metrics argument is nil, the directory is that
 	// of a replaced store. That engine is only read, and must take little memory.
 	OpenEngine func(dir string, metrics prometheus.Registerer) (engine.Engine, error)
-	// MaxReplicas is the engine's capacity, reported to the placement driver unless zero.
+	// MaxReplicas is how many replicas the engine can hold. Unless it is zero, the number is reported to the
+	// placement driver.
 	MaxReplicas int
-	// Workers, Readers: see store.Config.
+	// Workers and Readers are the numbers of the store's worker and reader goroutines (see store.Config).
 	Workers, Readers int
-	// StopTimeout bounds a graceful stop: 4 s. Leader transfers may take half of it.
+	// StopTimeout bounds a graceful stop. Leader transfers may take half of this time. Default 4 s.
 	StopTimeout time.Duration
 
 	Log     *slog.Logger
@@ -149,7 +152,7 @@ func (c Config) validate() error {
 		return fmt.Errorf("--workers is %d: the Raft log has room for the files of %d", c.Workers, segment.MaxWorkers(c.segmentBytes()))
 	case c.MaxClockSkew < 10*time.Millisecond:
 		return fmt.Errorf("--max-clock-skew is %v: it must be at least 10ms", c.MaxClockSkew)
-	case c.FeedRetain < time.Minute: // the token of an idle watch may be 20 s old
+	case c.FeedRetain < time.Minute: // the resume token of an idle watch may be 20 s old
 		return fmt.Errorf("--feed-retain is %v: it must be at least 1m", c.FeedRetain)
 	case c.SnapshotBytesPerSecond < 1<<20:
 		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be at least 1 MiB", c.SnapshotBytesPerSecond)
@@ -162,7 +165,7 @@ func (c Config) validate() error {
 	return nil
 }
 
-// segmentBytes is the budget of the log files.
+// segmentBytes returns how many bytes the Raft log's files may take.
 func (c *Config) segmentBytes() int64 { return int64(memory.LogFiles(memory.Size(c.RetainBytes))) }
 
 // restoredCluster derives a cluster ID from the name in RestoreAs, so all stores get the same ID without a placement

@@ -8,20 +8,20 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// diskGuard judges the free space of a store's directories. The monitor owns it.
+// diskGuard checks the free space of a store's data and log directories. Only the node's monitor uses it.
 type diskGuard struct {
 	dataDir, logDir string
 	measure         func(dir string) (diskspace.Space, error)
 	// reserve returns the free disk space that the engine needs now. The function may be nil.
 	reserve func() diskspace.Reserve
 
-	// The data disk at the last check.
+	// These fields describe the data disk as of the last check.
 	space diskspace.Space
 	low   bool
 	room  peerpb.DiskRoom
 }
 
-// check measures both directories. An error means that the store must stop.
+// check measures the free space of the data and log directories. An error means that the store must stop.
 func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 	if g.space, err = g.measure(g.dataDir); err != nil {
 		problems = append(problems, &pdpb.StoreProblem{
@@ -37,7 +37,7 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 	if p := g.judgeRoom(); p != nil {
 		problems = append(problems, p)
 	}
-	// The store itself reports a log directory that is gone.
+	// An error is ignored here, because the store itself reports a missing log directory.
 	if log, err := g.measure(g.logDir); err == nil && log.Below(fullBytes) {
 		problems = append(problems, &pdpb.StoreProblem{
 			Kind: pdpb.ProblemLogSpaceLow,

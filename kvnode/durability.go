@@ -41,7 +41,8 @@ func (n *Node) stalled() bool {
 	return stopped
 }
 
-// cacheFull reports that iterators hold too much of the engine's cache, if it has one.
+// cacheFull reports whether iterators hold too much of the engine's cache. It returns false for an engine without a
+// cache.
 func (n *Node) cacheFull() bool {
 	e, ok := n.engine.(interface{ CacheFull() bool })
 	return ok && e.CacheFull()
@@ -65,7 +66,8 @@ func (n *Node) checkDataLoss() error {
 	return err
 }
 
-// transferLeaderships is the first step of a graceful stop, while all loops still run.
+// transferLeaderships hands this store's leaderships to other stores. It is the first step of a graceful stop, and
+// runs while all the node's goroutines are still working.
 func (n *Node) transferLeaderships() {
 	ctx, cancel := context.WithTimeout(context.Background(), n.config.StopTimeout/2)
 	defer cancel()

@@ -53,9 +53,9 @@ func (n *Node) join(ctx context.Context) error {
 	return n.checkOwner()
 }
 
-// registerInBackground registers a boot of a store that has an ID. Its replicas start once the
-// placement driver or enough peers have accepted the boot (R1). The store must be open: only then
-// will its later boots list this one as an ancestor.
+// registerInBackground registers this boot with the placement driver, for a store that already has an ID. The store's
+// replicas start once the placement driver or enough peers have accepted the boot (R1). The store must already be
+// open, because only then will later boots list this boot as an ancestor.
 func (n *Node) registerInBackground(ctx context.Context) {
 	n.loops.Go(func() {
 		if err := n.register(ctx); err != nil && ctx.Err() == nil {
@@ -65,7 +65,7 @@ func (n *Node) registerInBackground(ctx context.Context) {
 }
 
 func (n *Node) register(ctx context.Context) error {
-	n.pd.Bind(ident.ClusterID(n.local.Identity.Cluster)) // zero in a new directory
+	n.pd.Bind(ident.ClusterID(n.local.Identity.Cluster)) // the cluster ID is zero in a new data directory
 	r, err := n.pd.Register(ctx, n.registration())
 	if verdict := verdictOfPD(err); verdict != nil {
 		return n.refusedAsOldCopy("the placement driver", verdict)
@@ -139,8 +139,8 @@ func (n *Node) workers() int {
 	return max(1, min(runtime.GOMAXPROCS(0)/2, int(n.config.RetainBytes/WorkerLogBytes)))
 }
 
-// readers returns the number of reader goroutines. By default it grows with the cores, but only as far as the
-// memory allows, because each reader holds a value before any budget counts it.
+// readers returns the number of reader goroutines. By default the number grows with the cores, but only as far as the
+// memory allows. Each reader can hold a value that no budget has counted yet.
 func (n *Node) readers() int {
 	const requestBytesPerReader, forASlowDisk = 2 << 20, 16
 	if n.config.Readers > 0 {
@@ -210,7 +210,7 @@ func (n *Node) openTransport() error {
 		Cluster: ident.ClusterID(n.local.Identity.Cluster), Store: ident.StoreID(n.local.Identity.Store),
 		Life:      transport.Life{Boot: ident.Boot(n.local.Boot.Boot), Nonce: n.local.Boot.Nonce},
 		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence, Addr: n.Addr(),
-		// The store is open before the first handshake.
+		// n.store is set before the transport's first handshake calls this function.
 		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
 		Host:         host{n}, Known: known, Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
@@ -228,8 +228,9 @@ func (n *Node) setPeerAddresses(stores []*metapb.Store) {
 	n.transport.SetStores(addresses)
 }
 
-// permit reports whether this process is known to be the only one with its store ID: the
-// placement driver, or a majority of a group's other stores, has accepted this boot (R1).
+// permit reports whether this process is known to be the only one with its store ID (R1). That is the case once the
+// placement driver, or a majority of the given stores, has accepted this boot. The argument lists the other stores of
+// a Raft group.
 func (n *Node) permit(others []ident.StoreID) bool {
 	select {
 	case <-n.admitted:

@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// maxKeptCalls bounds the queue of an administrator's calls to read or discard kept copies (see package kept).
+	// maxKeptCalls bounds the queue of an administrator's calls to read or discard kept copies, which are old data
+	// that the store could not prove safe to delete.
 	maxKeptCalls = 8
-	// keptAnswerTimeout ends the attempts to deliver an answer. The caller has asked again by then.
+	// keptAnswerTimeout limits the attempts to deliver the answer to such a call. By then the caller has asked again.
 	keptAnswerTimeout = 10 * time.Second
 )
 
@@ -19,11 +20,13 @@ const (
 // directories of replaced stores.
 func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside} }
 
-// keptCalls queues an administrator's calls to read or discard kept copies (see package kept). The calls arrive with
-// the placement driver's instructions, and must not delay those instructions.
+// keptCalls queues an administrator's calls to read or discard kept copies, which are old data that the store could
+// not prove safe to delete. The calls arrive with the placement driver's instructions, and must not delay those
+// instructions.
 type keptCalls chan *pdpb.KeptCall
 
-// answerKeptCalls starts the loop that answers one call at a time, so that at most one page is in memory.
+// answerKeptCalls starts a goroutine that answers an administrator's calls about kept copies, and returns its queue.
+// The goroutine answers one call at a time, so that at most one page of data is in memory.
 func (n *Node) answerKeptCalls(ctx context.Context) keptCalls {
 	calls := make(keptCalls, maxKeptCalls)
 	n.loops.Go(func() {

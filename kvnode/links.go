@@ -21,7 +21,8 @@ var (
 // linkWatcher finds the store's broken links: streams that it cannot open, and stores whose heartbeats do not arrive.
 // Both symptoms appear even when the shards are idle.
 type linkWatcher struct {
-	// inbound has an entry for each store that shares a group with this one. check owns it.
+	// inbound has an entry for each store that shares a Raft group with this store. Only the check method uses the
+	// map.
 	inbound map[ident.StoreID]inboundLink
 	// latest is the result of the last check; immutable.
 	latest atomic.Pointer[[]*pdpb.BrokenLink]
@@ -32,7 +33,7 @@ type inboundLink struct {
 	silentChecks int
 }
 
-// watchLinks makes the first check, and goes on checking until ctx ends.
+// watchLinks checks the links to other stores once, and then periodically in the background until ctx ends.
 func (n *Node) watchLinks(ctx context.Context) *linkWatcher {
 	w := &linkWatcher{}
 	w.check(n.transport.Peers(), n.store.PeerStores(), time.Now())
@@ -53,8 +54,8 @@ func (n *Node) watchLinks(ctx context.Context) *linkWatcher {
 	return w
 }
 
-// check updates the list of broken links. sharing lists the stores that have a Raft group in common with this store;
-// only they send heartbeats.
+// check updates the list of broken links. The argument sharing lists the stores that have a Raft group in common with
+// this store. Only those stores send heartbeats.
 func (w *linkWatcher) check(peers []transport.Peer, sharing []ident.StoreID, now time.Time) {
 	var broken []*pdpb.BrokenLink
 	inbound := make(map[ident.StoreID]inboundLink, len(sharing))

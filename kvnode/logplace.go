@@ -14,14 +14,16 @@ type logPlaces struct {
 	config  *Config
 	cluster ident.ClusterID
 	store   ident.StoreID
-	// mayHaveMoved says that raft.log may have changed since the cluster was created. Any revision of the durability
-	// plan counts, also one for wal.sync or reads.lease: the plan keeps no history, so a store cannot rule out that
-	// raft.log changed before it joined, or changed and changed back. If the log has never moved, the store only
-	// looks for leftover files in vain, and reports a --raft-log-dir on a tmpfs instead of refusing to start.
+	// mayHaveMoved says that the setting raft.log may have changed since the cluster was created. Any revision of the
+	// durability plan counts, even a revision of wal.sync or reads.lease. The plan keeps no history, so a store
+	// cannot rule out that raft.log changed before the store joined, or changed and changed back.
+	//
+	// A false positive does little harm. The store looks for leftover files in vain, and reports a --raft-log-dir on
+	// a tmpfs instead of refusing to start.
 	mayHaveMoved bool
 }
 
-// dir returns the directory for one kind of log.
+// dir returns the directory for a Raft log on disk if its argument is true, and otherwise for a log in memory.
 func (p logPlaces) dir(disk bool) string {
 	switch {
 	case p.config.RaftLogDir != "" && !p.ignoresFlag(disk):
@@ -57,7 +59,8 @@ type logPlace struct {
 	// unusedDir is the directory for the kind of log, memory or disk, that is not in use. This boot removes leftover
 	// files there once it has resumed the logs.
 	unusedDir string
-	// obstacle is why the log could not move to its assigned place. ignoredDir is an outdated --raft-log-dir.
+	// obstacle says why the log could not move to its assigned place. The field ignoredDir is the value of
+	// --raft-log-dir, if that flag is outdated and ignored.
 	obstacle, ignoredDir string
 }
 

@@ -21,9 +21,9 @@ type dirPlace struct {
 	LogSuffix string `json:"log_suffix,omitempty"`
 }
 
-// logSuffix returns the suffix for the default directory of a log in memory. If the data directory has a new path,
-// and its former path still holds a directory of the same store, it is a clone and gets a new random suffix. The
-// returned suffix is valid even if saving it has failed.
+// logSuffix returns the suffix for the default directory of a log in memory. A clone of a data directory gets a new
+// random suffix. A directory counts as a clone if its path has changed, and the former path still holds a directory
+// of the same store. The returned suffix is valid even if it could not be saved.
 func (d dataDir) logSuffix() (string, error) {
 	path, err := filepath.Abs(string(d))
 	if err != nil {

@@ -27,8 +27,8 @@ type monitored interface {
 	Fail(error)
 }
 
-// monitor is the one source of a store's problems for its log, /readyz, the
-// metric miruvor_store_problem and the placement driver.
+// monitor collects a store's problems. The log, /readyz, the metric miruvor_store_problem and the reports to the
+// placement driver all take the problems from the monitor.
 type monitor struct {
 	store monitored
 	disk  diskGuard
@@ -40,11 +40,11 @@ type monitor struct {
 
 	// latest holds the disk figures and problems of the last check; immutable.
 	latest atomic.Pointer[pdpb.StoreStats]
-	// failure is the fault that stops the store, nil while it runs.
+	// failure is the fault that stops the store. It is nil while the store runs.
 	failure atomic.Pointer[error]
 }
 
-// startMonitor makes the first check, and goes on checking until ctx ends.
+// startMonitor checks the store for problems once, and then periodically in the background until ctx ends.
 func (n *Node) startMonitor(ctx context.Context) {
 	n.monitor = &monitor{
 		store: withConflicts{n.store, &n.refusals}, log: n.config.Log, changed: func() { signal(n.reportNow) },

@@ -34,7 +34,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Node is one storage node. Run it once.
+// Node is one storage node. Its Run method may be called only once.
 type Node struct {
 	config    Config
 	dir       dataDir
@@ -43,7 +43,7 @@ type Node struct {
 	telemetry *telemetry.Server
 	listener  net.Listener
 	server    *grpc.Server
-	hops      *hop.Server // for routers and stores
+	hops      *hop.Server // serves the streams of routers and of other stores
 	health    *health.Server
 	engine    engine.Engine
 	local     *localspace.Records
@@ -57,22 +57,24 @@ type Node struct {
 	readiness readiness
 	records   *pdcopy.Copy
 	refusals  peerRefusals
-	monitor   *monitor // set before phase becomes ""
+	monitor   *monitor // set before the field phase becomes ""
 
 	// admitted is closed when the placement driver has accepted this boot.
 	admitted chan struct{}
-	// phase says what the node waits for, "" when it serves.
+	// phase says what the node is waiting for. It is "" while the node serves.
 	phase atomic.Pointer[string]
-	// reportNow asks for an early report; answered signals the response to a report.
+	// reportNow asks for an early report to the placement driver. The channel answered signals that the driver has
+	// responded to a report.
 	reportNow, answered chan struct{}
-	// fatal ends Run.
+	// fatal receives the error that makes Run end.
 	fatal    chan error
 	stopping chan struct{}
-	drainer  *drainer // the streams of routers
+	drainer  *drainer // lets the routers' streams finish their requests at a stop
 	loops    sync.WaitGroup
 }
 
-// New binds the node's ports, so that a port conflict is reported first.
+// New returns a Node. It binds the node's ports at once, so that a port conflict is reported before other failures of
+// the start.
 func New(c Config) (*Node, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -139,13 +141,13 @@ func (n *Node) Run(ctx context.Context) error {
 		err = n.requestReplacement(ctx, err)
 	}
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		err = nil // told to stop before it served
+		err = nil // the node was told to stop before it began to serve
 	}
 	cancel()
 	return errors.Join(err, n.close())
 }
 
-// fail makes Run end with the error. Only the first one counts.
+// fail makes Run end with the given error. If fail is called several times, only the first error counts.
 func (n *Node) fail(err error) {
 	select {
 	case n.fatal <- err:
@@ -242,7 +244,7 @@ func (n *Node) serve(ctx context.Context) error {
 }
 
 func (n *Node) listenAndServe() {
-	creds, _ := n.config.TLS.InternalServer() // no error is expected: join has already read the files
+	creds, _ := n.config.TLS.InternalServer() // no error is expected: an earlier step of the start has read the files
 	n.hops = hop.NewServer()
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.enableRelay()
@@ -297,8 +299,8 @@ func (n *Node) close() error {
 	if n.local != nil {
 		n.local.Close()
 	}
-	// After a fault the engine stays open, as in a crash: closing RocksDB writes,
-	// and a write after a failed one aborts the process.
+	// After a fault the engine is left open, as in a crash. Closing RocksDB would write to the disk, and a write that
+	// follows a failed write aborts the process.
 	if n.engine != nil && (n.store == nil || !n.store.Failed()) {
 		err = errors.Join(err, n.engine.Close())
 	}

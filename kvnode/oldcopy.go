@@ -35,7 +35,8 @@ func verdictOfPD(err error) *metapb.OldCopy {
 	return nil
 }
 
-// verdictOfPeer returns the details if another store refuses this one as an old copy, and otherwise nil.
+// verdictOfPeer returns the details if another store refuses this store for running on an old copy of its data
+// directory. Otherwise it returns nil.
 func verdictOfPeer(r *transport.Refused) *metapb.OldCopy {
 	stale := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT || r.Reason == peerpb.Refusal_REFUSAL_SECOND_NONCE
 	if stale && r.OldCopy == nil { // releases up to 0.4 send only the text

@@ -22,7 +22,7 @@ import (
 // without that peer, and reports the conflict.
 type peerRefusals struct {
 	mu sync.Mutex
-	// accepted is when the placement driver or enough peers first accepted this boot, zero before.
+	// accepted is when the placement driver or enough peers first accepted this boot. It is zero until then.
 	accepted time.Time
 	byPeer   map[ident.StoreID]peerRefusal
 }
@@ -42,8 +42,8 @@ func (p *peerRefusals) noteServing(now time.Time) {
 	}
 }
 
-// mustStop records a peer's answer to this store's handshake, and reports whether the store must stop. r is nil
-// if the peer has accepted the store.
+// mustStop records a peer's answer to this store's handshake, and reports whether the store must stop. The refusal is
+// nil if the peer has accepted the store.
 func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot uint64, peers int, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -59,8 +59,8 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 
 	starting := p.accepted.IsZero() || now.Sub(p.accepted) < servingAfter
 	outvoted := p.credible() > max(1, peers/2)
-	// The peer has seen this same boot report more synced data than it has now. So this store has lost data, even
-	// if the peer runs on a copy.
+	// This same boot has earlier reported more synced data to the peer than this store has now. This store has
+	// therefore lost data, even if the peer itself runs on an old copy.
 	reverted := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT && r.OldCopy.GetSeenBoot() == boot
 	return starting && !r.Mutual || outvoted || reverted
 }
@@ -98,7 +98,7 @@ func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
 	}}
 }
 
-// withConflicts adds the refusals to the problems that the monitor finds in a store.
+// withConflicts wraps a store for the monitor, and adds refusals by other stores to the store's own problems.
 type withConflicts struct {
 	*store.Store
 	refusals *peerRefusals

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// openEngineWhenRoom waits while the disk is too full to open the store's data. A new store
-// fails instead, because its directory is probably the wrong one.
+// openEngineWhenRoom opens the engine, and waits while the disk is too full for that. A new store fails instead of
+// waiting, because it has probably been given the wrong directory.
 func (n *Node) openEngineWhenRoom(ctx context.Context) error {
 	files, _ := os.ReadDir(filepath.Join(n.config.DataDir, "db")) // opening the engine reports any error
 	for attempt := 0; ; attempt++ {
@@ -37,14 +37,14 @@ func (n *Node) openEngineWhenRoom(ctx context.Context) error {
 	}
 }
 
-// checkLogPlace refuses an unfit place for the Raft log before a new store
-// registers, so that the cluster keeps no record of a store that cannot start.
+// checkLogPlace fails if the directory for the Raft log is unsuitable. It runs before a new store registers, so that
+// the cluster keeps no record of a store that cannot start.
 func (n *Node) checkLogPlace(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
 	status, err := n.pd.ClusterStatus(ctx)
 	if err != nil {
-		return nil // openSegments checks again
+		return nil // openSegments checks the directory later anyway
 	}
 	places := logPlaces{config: &n.config, cluster: ident.ClusterID(status.Cluster), mayHaveMoved: status.Durability != nil}
 	return places.check(cmp.Or(status.Durability.GetAssigned(), status.GetSettings().GetDurability()).LogOnDisk())

@@ -12,24 +12,24 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// fillingName is an empty file in the data directory of a store that may still lack the replicas of
-// an earlier store at its address.
+// fillingName is an empty marker file in the data directory. It says that the store may still have to receive the
+// replicas of an earlier store at the same address.
 const fillingName = "FILLING"
 
-// readiness holds the placement driver's verdict on whether the store's shards can count on it (R76).
-// It affects only /readyz: the store serves in any case.
+// readiness holds the placement driver's verdict on whether the store is ready, so that its shards can rely on it
+// (R76). The verdict affects only /readyz: the store serves in any case.
 //
-// Without a placement driver the last verdict holds. A process that has not received any verdict becomes ready
-// after a short wait, unless it is still receiving the replicas of a replaced store. That state is recorded in a
-// file, so that a restart does not hide it.
+// Without a placement driver the last verdict holds. A process that has not received any verdict becomes ready after
+// a short wait, unless it is still receiving the replicas of a replaced store. A file records that these replicas are
+// outstanding, so that a restart does not hide the fact.
 type readiness struct {
 	dir dataDir
 	log *slog.Logger
 
-	// hold is nil while the store is ready.
+	// hold says why the store is not ready. It is nil while the store is ready.
 	hold atomic.Pointer[readinessHold]
 
-	// Owned by the heartbeat loop, once that runs.
+	// Once the heartbeat loop has started, only that loop uses the fields below.
 	filling bool
 	readyAt time.Time // when the placement driver last judged the store ready
 }
@@ -42,8 +42,8 @@ type readinessHold struct {
 	until time.Time
 }
 
-// markFilling records that the store may still have to receive the replicas of a replaced store. Call it before
-// a new store registers, when it cannot know yet whether it replaces one.
+// markFilling records that the store may still have to receive the replicas of a replaced store. Call it before a new
+// store registers. At that point the store cannot know yet whether it replaces another store.
 func (r *readiness) markFilling() error {
 	if err := durable.WriteFile(r.dir.path(fillingName), nil, 0o600); err != nil {
 		return fmt.Errorf("record that the store is empty: %w", err)

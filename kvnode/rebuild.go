@@ -11,19 +11,20 @@ import (
 )
 
 const (
-	// copyTimeout is how long the placement driver's instructions wait until the copy of its records is synced. The
-	// store's reports wait meanwhile too.
+	// copyTimeout is how long the store delays the placement driver's instructions while it syncs its copy of the
+	// driver's records. The store's reports are delayed meanwhile too.
 	copyTimeout = 250 * time.Millisecond
-	// offerInterval is how often a store without a leading placement driver offers its copy of the records. It
-	// exceeds the interval of heartbeats, so a store whose driver responds makes no offers.
+	// offerInterval is how often a store offers its copy of the placement driver's records while no driver leads. The
+	// interval is longer than that of heartbeats, so a store whose driver responds makes no offers.
 	offerInterval = 2 * time.Second
 )
 
-// driverRecords is the store's part in rebuilding the placement drivers (R51).
+// driverRecords keeps the store's copy of the placement driver's records, and offers that copy for rebuilding the
+// drivers (R51).
 type driverRecords struct {
 	*pdcopy.Copy
-	// seenTerm is the highest term of a placement driver that this boot has seen. answered says that a driver has
-	// responded since the last iteration of the offer loop.
+	// seenTerm is the highest term of a placement driver that this boot has seen. The field answered says that a
+	// driver has responded since the offer method last checked.
 	seenTerm atomic.Uint64
 	answered atomic.Bool
 }

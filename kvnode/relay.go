@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// enableRelay lets routers reach other stores through this one.
+// enableRelay lets routers reach other stores through this store.
 func (n *Node) enableRelay() {
 	n.hops.Locate = n.connectedPeer
 	n.config.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{

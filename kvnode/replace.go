@@ -32,8 +32,8 @@ import (
 // If a crash loses the record of the driver's agreement, the next start fails too, at the latest when the driver
 // refuses the removed store. That start asks again, and gets the same response.
 
-// isUnusable reports whether a start has failed on the content of the data directory, and not on
-// its settings, permissions, free space or release.
+// isUnusable reports whether a start has failed because of the content of the data directory. It returns false for
+// failures that are due to settings, permissions, free space or the release.
 func isUnusable(err error) bool {
 	if file, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(file, syscall.EIO) && (file.Op == "read" || file.Op == "open") {
 		return true
@@ -95,7 +95,8 @@ func (n *Node) awaitRemoval(ctx context.Context, cause error) error {
 	}
 }
 
-// predecessor returns the store whose files were set aside here last, zero if that is unknown.
+// predecessor returns the identity of the store that was last replaced in this data directory, or zero if that is
+// unknown.
 func (n *Node) predecessor() dirOwner {
 	all, _ := n.dir.setAside()
 	if len(all) == 0 {
@@ -105,7 +106,8 @@ func (n *Node) predecessor() dirOwner {
 	return owner
 }
 
-// prepareDir completes a replacement before the engine is opened.
+// prepareDir creates the data directory, and finishes setting aside the files of a replaced store. It runs before the
+// engine is opened.
 func (n *Node) prepareDir() error {
 	if err := os.MkdirAll(n.config.DataDir, 0o750); err != nil {
 		return fmt.Errorf("make the data directory: %w", err)
@@ -130,7 +132,7 @@ func (n *Node) prepareDir() error {
 func (n *Node) checkOwner() error {
 	id := n.local.Identity
 	owner := dirOwner{Cluster: id.Cluster, Store: id.Store, Directory: id.DirectoryId}
-	recorded, _ := n.dir.owner() // a damaged copy is written again
+	recorded, _ := n.dir.owner() // if the file is damaged, it is written again below
 	if owner.Store == 0 && recorded.Store != 0 {
 		return fmt.Errorf("%w: it has lost the records of store %d", engine.ErrUnusable, recorded.Store)
 	}

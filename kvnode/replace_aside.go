@@ -22,15 +22,17 @@ import (
 // makes that decision final, because the evidence for it can vanish from the placement driver's records.
 const keptName = "KEPT"
 
-// asideDirs owns the directories of replaced stores. It asks the placement driver about each, until the driver
-// says to delete it or to keep it (R66). Only an administrator reads or discards a kept directory.
+// asideDirs owns the directories that hold the files of replaced stores. It asks the placement driver about each
+// directory, until the driver decides that the directory is deleted or kept (R66). Only an administrator reads or
+// discards a kept directory.
 type asideDirs struct {
 	dir     dataDir
 	cluster uint64
 	log     *slog.Logger
 	ask     func(context.Context, *pdpb.CheckRebuiltRequest) (*pdpb.CheckRebuiltResponse, error)
 
-	// kept is replaced as a whole, so that a heartbeat never waits for the disk.
+	// kept lists the directories that are kept for an administrator. The list is replaced as a whole, so that a
+	// heartbeat can read it without waiting for the disk.
 	kept atomic.Pointer[[]*pdpb.KeptCopy]
 	// files is held while a directory is read or changed.
 	files  sync.Mutex
@@ -54,7 +56,7 @@ func (n *Node) openAsideDirs() {
 	n.aside.refresh()
 }
 
-// run returns when ctx ends or no directory is left.
+// run periodically checks the directories of replaced stores. It returns when ctx ends or no such directory is left.
 func (a *asideDirs) run(ctx context.Context) {
 	defer a.closeReader(0)
 	for a.runOnce(ctx) {
@@ -107,13 +109,14 @@ func (a *asideDirs) follow(dir dataDir, verdict *pdpb.CheckRebuiltResponse) erro
 	return nil
 }
 
-// refresh lists the kept directories. It measures each only once.
+// refresh updates the list of the directories that are kept for an administrator. It measures the size of each
+// directory only once.
 func (a *asideDirs) refresh() {
 	a.files.Lock()
 	defer a.files.Unlock()
 	all, err := a.dir.setAside()
 	if err != nil {
-		return // the last list stays
+		return // keep the previous list
 	}
 	var kept []*pdpb.KeptCopy
 	for _, dir := range all {

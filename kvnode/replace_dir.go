@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	// ownerName is a copy of the store's identity, for a start that cannot read the database.
+	// ownerName is the file with a copy of the store's identity, for a start that cannot read the database.
 	ownerName = "STORE"
-	// setAsideName, followed by a dot and a number, names a directory with the files of a replaced store. It lies
-	// within the data directory, because that is often a mount point. Releases up to 0.5 use the name without a
-	// number, and delete only that directory.
+	// setAsideName, followed by a dot and a number, names a directory with the files of a replaced store. That
+	// directory lies within the data directory, because the data directory is often a mount point. Releases up to 0.5
+	// use the name without a number, and delete only the directory of that name.
 	setAsideName = "set-aside"
 	// partialName is the directory that receives the files while they are being set aside. It is renamed once it is
 	// complete. Its existence records that the store was removed from the cluster.
@@ -38,11 +38,12 @@ const (
 // storeFiles are the entries of a data directory that belong to one store ID.
 var storeFiles = []string{"db", "db.synced", "raft", "quarantine", summaryName, ownerName}
 
-// dataDir is the path of a data directory. Each change of it can be repeated after a crash.
+// dataDir is the path of a data directory. The methods that change the directory can safely be repeated after a
+// crash.
 type dataDir string
 
-// dirOwner is the content of the file ownerName. It needs no checksum, because the placement driver compares it
-// with its own record.
+// dirOwner identifies the store that a data directory belongs to. It is saved in the file ownerName. The file needs
+// no checksum, because the placement driver compares the content with its own record.
 type dirOwner struct {
 	Cluster   uint64 `json:"cluster"`
 	Store     uint64 `json:"store"`
@@ -94,7 +95,8 @@ func (d dataDir) writeOwner(owner dirOwner) error {
 	return durable.WriteFile(d.path(ownerName), text, 0o600)
 }
 
-// forgetOwnerIfEmptied lets a directory join as a new store if its database was deleted as a whole.
+// forgetOwnerIfEmptied removes the store's identity and summary files if the whole database was deleted. The
+// directory can then join as a new store.
 func (d dataDir) forgetOwnerIfEmptied() error {
 	if files, err := os.ReadDir(d.path("db")); len(files) == 0 && ignoreMissing(err) == nil {
 		return errors.Join(ignoreMissing(os.Remove(d.path(summaryName))), ignoreMissing(os.Remove(d.path(ownerName))))
@@ -102,13 +104,13 @@ func (d dataDir) forgetOwnerIfEmptied() error {
 	return nil
 }
 
-// checkMovable fails if a part of the store lies on another disk. A mount point cannot be renamed.
-// A symbolic link can, but the new store would then fill the wrong disk.
+// checkMovable fails if one of the store's files or directories is a mount point or a symbolic link, and so cannot be
+// set aside. A mount point cannot be renamed. A symbolic link can, but the new store would then fill the wrong disk.
 func (d dataDir) checkMovable() error {
 	for _, name := range storeFiles {
 		var stat unix.Statx_t
 		if unix.Statx(unix.AT_FDCWD, d.path(name), unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE, &stat) != nil {
-			continue // it is missing, or the move reports the error
+			continue // the entry is missing, or else the later move will report the error
 		}
 		if stat.Mode&unix.S_IFMT == unix.S_IFLNK || stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
 			return fmt.Errorf("%s is a symbolic link or a mount point, and cannot be set aside", d.path(name))
@@ -159,7 +161,7 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger
 	return durable.SyncDir(string(d))
 }
 
-// deleteSetAside deletes one of the directories that setAside lists.
+// deleteSetAside deletes one directory with the files of a replaced store.
 func (d dataDir) deleteSetAside(dir dataDir) error {
 	if err := d.emptyTrash(); err != nil {
 		return err

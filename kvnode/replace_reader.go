@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// asideReader holds the database of one kept directory open between the pages of an export.
+// asideReader keeps the database of a replaced store open while an administrator exports its data page by page.
 type asideReader struct {
 	openEngine func(dir string) (engine.Engine, error)
 
@@ -40,8 +40,9 @@ func (r *asideReader) open(dir dataDir) (err error) {
 	if err != nil {
 		return err
 	}
-	// If several copies have a key, the first one wins. Kept copies come first, because they hold writes that the
-	// cluster may lack. The parent of a split is older than its children, so it follows them.
+	// If several copies have a key, the first copy wins. The copies that were kept for an administrator come first,
+	// because they hold writes that the cluster may lack. The parent of a split comes last, because its data is older
+	// than that of its children.
 	rank := func(c localspace.Copy) int {
 		switch {
 		case c.Kept:

@@ -26,19 +26,20 @@ const (
 	summaryFormat = 1
 )
 
-// summaryWriter keeps the file from which the placement driver decides whether a directory may be deleted after
-// its store was replaced (R66). The database cannot serve for that, because it is often unreadable by then.
+// summaryWriter maintains the summary file, from which the placement driver decides whether a directory may be
+// deleted after its store was replaced (R66). The database cannot serve for that decision, because it is often
+// unreadable by then.
 //
-// A boot is added to the file before any replica takes part in its group. If none ever does, the boot is called
-// passive, and is removed again at its end. An old copy must start once to be refused, and that boot must not
-// make it look like a directory with writes of its own.
+// A boot is added to the file before any replica takes part in its Raft group. If no replica ever does, the boot is
+// called passive, and is removed from the file when it ends. This matters for an old copy of a directory, which must
+// start once to be refused. That boot must not make the copy look like a directory with writes of its own.
 //
-// Begin, the updates and end run one after the other.
+// The methods begin, update and end never run concurrently.
 type summaryWriter struct {
 	dir dataDir
-	// written is the content of the file, nil before begin.
+	// written is the content of the summary file. It is nil until the begin method has run.
 	written *metapb.DirectorySummary
-	// passive is what end writes to the file if no replica has taken part in its group during this boot.
+	// passive is the summary to write when this boot ends, if no replica has taken part in its Raft group by then.
 	passive *metapb.DirectorySummary
 	acted   atomic.Bool
 }
@@ -54,7 +55,8 @@ func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.
 	}
 }
 
-// begin records a boot, with the state and the contents in which it has found the database.
+// begin records a new boot in the summary file. The last two arguments describe the database as this boot has found
+// it.
 func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, contents *metapb.DirectorySummary) error {
 	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
 	w.passive = w.dir.summary()
@@ -68,8 +70,8 @@ func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, conten
 }
 
 // knowsBetter reports whether the summary file describes the directory's past boots better than the database does.
-// That can happen for two reasons: the database does not record that no replica was active in its last boot, and
-// damage can erase whole boots from it (R39).
+// That can happen for two reasons. The database does not record that no replica was active in the last boot. And
+// damage can erase whole boots from the database (R39).
 func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, found *metapb.BootMark) bool {
 	if len(file.GetBoots()) == 0 || len(ancestors) == 0 {
 		return false
@@ -79,7 +81,8 @@ func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, fo
 		return true
 	}
 	return file.Boots[len(file.Boots)-1].Boot > parent.Boot && slices.ContainsFunc(file.Boots, func(b *metapb.BootMark) bool {
-		return lineage.SameBoot(b, found) && b.Sequence >= found.Sequence // else the database is from another directory
+		// If no boot in the file matches, the database comes from another directory.
+		return lineage.SameBoot(b, found) && b.Sequence >= found.Sequence
 	})
 }
 
@@ -114,7 +117,7 @@ func (w *summaryWriter) write(s *metapb.DirectorySummary) error {
 	return nil
 }
 
-// summary returns nil if the file is missing, damaged or of a later format.
+// summary reads the directory's summary file. It returns nil if the file is missing, damaged or of a later format.
 func (d dataDir) summary() *metapb.DirectorySummary {
 	data, err := os.ReadFile(d.path(summaryName))
 	if err != nil || len(data) <= crc32.Size {
@@ -132,8 +135,8 @@ func (n *Node) beginSummary() error {
 	return n.summary.begin(n.local.Boot, n.local.Found, n.contents())
 }
 
-// updateSummary keeps the summary current until ctx ends. If it cannot update the file, it removes it. That is
-// safe, because a directory without a summary is never deleted automatically.
+// updateSummary keeps the directory's summary file current until ctx ends. If an update fails, the file is removed.
+// That is safe, because a directory without a summary is never deleted automatically.
 func (n *Node) updateSummary(ctx context.Context) {
 	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()
@@ -153,7 +156,8 @@ func (n *Node) updateSummary(ctx context.Context) {
 	}
 }
 
-// contents returns a summary without boots, or nil if the store is stopping.
+// contents describes what the data directory holds now, as a summary without the list of boots. It returns nil if the
+// store is stopping.
 func (n *Node) contents() *metapb.DirectorySummary {
 	replicas := n.store.Report()
 	if replicas == nil {
@@ -161,8 +165,8 @@ func (n *Node) contents() *metapb.DirectorySummary {
 	}
 	s := &metapb.DirectorySummary{
 		Witnessed: map[uint64]*metapb.BootMark{}, Generations: map[uint64]uint32{},
-		// Read this after the report of the replicas. An old copy is recorded as kept before the replica that
-		// replaces it runs, so this order cannot miss it.
+		// List the kept copies only after the replicas have been reported. A copy is recorded as kept before its
+		// replacement starts to run, so a summary that shows the replacement also shows the kept copy.
 		HasKeptCopies: len(n.store.Kept.List()) > 0,
 		ReliesOnLog:   (n.log.disk || n.local.LogWasOnDisk()) && n.durabilityReport().GetRunning().GetWalSync() != metapb.WalSync_WAL_SYNC_ALWAYS,
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reporter sends changes to the placement driver and passes its instructions to the store.
+// reporter sends the store's changes to the placement driver, and passes the driver's instructions to the store.
 type reporter struct {
 	node    *Node
 	links   *linkWatcher
@@ -21,7 +21,7 @@ type reporter struct {
 	kept    keptCalls
 	// reported is the last report sent for each replica.
 	reported map[uint64]*pdpb.ReplicaReport
-	// verified is the last answer to a verification that was sent.
+	// verified is the verification result that was last sent to the placement driver.
 	verified *pdpb.VerifyReport
 	// stores is the version of the store list that this node has.
 	stores uint64
@@ -75,7 +75,8 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// report builds the next heartbeat. It has what has changed since the last one, or everything if full is set.
+// report builds the next heartbeat. The heartbeat holds everything if the argument is true, and otherwise only what
+// has changed since the previous heartbeat.
 func (r *reporter) report(full bool) *pdpb.StoreReport {
 	if full {
 		r.reported, r.stores = map[uint64]*pdpb.ReplicaReport{}, 0
@@ -129,7 +130,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 	}
 }
 
-// stats are the node's own figures.
+// stats returns the store-wide statistics for a heartbeat.
 func (n *Node) stats() *pdpb.StoreStats {
 	s := n.monitor.stats()
 	s.LogBytes, s.LogLimitBytes, s.LogState = n.store.LogBytes(), uint64(n.config.RetainBytes), n.store.LogState()

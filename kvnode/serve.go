@@ -27,8 +27,8 @@ type drainer struct {
 	mu      sync.Mutex
 	active  int
 	closed  bool
-	drained chan struct{} // closed when no stream is left after close
-	aborted chan struct{} // closed and replaced by abort
+	drained chan struct{} // closed once the drainer is closed and no stream is left
+	aborted chan struct{} // each call of abort closes this channel and creates a new one
 }
 
 func newDrainer() *drainer {
@@ -49,7 +49,7 @@ func (d *drainer) nextAbort() <-chan struct{} {
 	return d.aborted
 }
 
-// tryAdd counts a new stream. It returns false after close.
+// tryAdd counts a new stream. It returns false if the drainer is closed.
 func (d *drainer) tryAdd() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,8 +99,8 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 	return serving.Serve(stream)
 }
 
-// accept registers a new stream with the drainer, and returns its server. The caller must run that server,
-// because the stream counts until it ends.
+// accept counts a new stream as active, and returns the server for that stream. The caller must run the server,
+// because a stopping node waits for the stream to end.
 func (s *shardsServer) accept() (*callstream.Serving, error) {
 	if !s.node.drainer.tryAdd() {
 		return nil, status.Error(codes.Unavailable, "this store is stopping")
@@ -123,7 +123,7 @@ func (s *shardsServer) opened(answers *callstream.Answers) (closed func()) {
 type requestBatch struct {
 	answers  *callstream.Answers
 	received time.Time
-	ended    <-chan struct{} // closed with the stream
+	ended    <-chan struct{} // closed when the router's stream ends
 }
 
 // Gone implements store.Origin.
@@ -142,7 +142,8 @@ func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
 		batch[i] = &requests[i]
-		// A Wait request can last long. It must not keep the batch's shared array, with all its values, in memory.
+		// A Wait request can last long, so it gets an allocation of its own. Otherwise it would keep the batch's
+		// shared array, with all the other requests' values, in memory.
 		if call.GetWait() != nil {
 			batch[i] = &store.Request{}
 		}

@@ -32,7 +32,8 @@ func (n *Node) Connect(ctx context.Context) (callstream.Wire, error) {
 	return serving.Connect(ctx), nil
 }
 
-// ReadNow serves a read on the caller's goroutine, or returns nil. See store.LocalReads.
+// ReadNow serves a read on the caller's goroutine. It returns nil if the read cannot be served in this way (see
+// store.LocalReads).
 func (n *Node) ReadNow(call *kvpb.Request) *kvpb.Response {
 	if !n.serves() {
 		return nil
@@ -40,6 +41,6 @@ func (n *Node) ReadNow(call *kvpb.Request) *kvpb.Response {
 	return n.store.LocalReads.Read(call)
 }
 
-// serves reports whether the node serves requests. If so, its atomic load also makes it safe to read the node's
-// store and identity.
+// serves reports whether the node serves requests. The check is an atomic load, so after a true result any goroutine
+// may read the node's store and identity.
 func (n *Node) serves() bool { return *n.phase.Load() == "" }

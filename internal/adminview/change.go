@@ -10,12 +10,13 @@ import (
 type Change struct {
 	// Kind is "move", "add", "remove", "transfer" or "split"; empty for any other effect.
 	Kind string `json:"kind"`
-	// The stores that lose and gain a replica, or the leadership. Zero means none.
+	// From is the store that loses a replica or the leadership, and To is the store that gains it. Zero means no
+	// store.
 	From uint64 `json:"from"`
 	To   uint64 `json:"to"`
 }
 
-// Change compares the layouts before and after the operation.
+// Change derives the operation's main effect by comparing the shard's voters and leader before and after.
 func (op Operation) Change() Change {
 	from, to := parseLayout(op.From), parseLayout(op.To)
 	lost, gained := from.firstNotIn(to), to.firstNotIn(from)

@@ -29,7 +29,7 @@ type Cluster struct {
 	Findings []string `json:"findings"`
 }
 
-// RefusesWrites reports whether clients can only read in a mode.
+// RefusesWrites reports whether a cluster in the given mode serves only reads.
 func RefusesWrites(mode string) bool { return mode == pdpb.ModeReadOnly || mode == pdpb.ModeStandby }
 
 // Router holds the addresses of a router.
@@ -57,7 +57,7 @@ type Standby struct {
 	LagSeconds float64 `json:"lag_seconds"`
 }
 
-// StandbyOf returns the view of a status whose Standby is set.
+// StandbyOf returns the view of a standby's status. The field b.Standby must be set.
 func StandbyOf(b *pdpb.BackupStatus) *Standby {
 	v := &Standby{Location: b.Location, State: "current", LagSeconds: float64(b.AgeMs) / 1000}
 	switch {
@@ -65,7 +65,7 @@ func StandbyOf(b *pdpb.BackupStatus) *Standby {
 		v.State = "stopped"
 	case b.LacksBase && b.NewestMs == 0:
 		v.State = "seeding"
-	case b.Late, b.LacksBase: // during a reload
+	case b.Late, b.LacksBase: // a standby also lacks a base backup while it reloads its data
 		v.State = "late"
 	}
 	return v

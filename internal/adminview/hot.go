@@ -23,7 +23,7 @@ type Traffic struct {
 	Writes float64 `json:"writes_per_second"`
 }
 
-// Served holds the counters of each shard's leader at one time.
+// Served maps a shard's ID to the read and write counters of its leader, sampled at one time.
 type Served map[uint64]served
 
 type served struct{ peer, reads, writes uint64 }
@@ -41,7 +41,7 @@ func ServedOf(shards []*pdpb.ShardStatus) Served {
 	return all
 }
 
-// HotOf returns the traffic between two readings.
+// HotOf computes the read and write rates from two samples of the counters and the time between the samples.
 func HotOf(before, after Served, took time.Duration) Hot {
 	v := Hot{Shards: []Traffic{}, Stores: []Traffic{}}
 	stores := map[uint64]*Traffic{}

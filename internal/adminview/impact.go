@@ -15,7 +15,7 @@ type Condition string
 
 // The conditions of a shard, best first.
 const (
-	// Whole: all voters are on stores that report.
+	// Whole means that all voters are on stores that report to the placement driver.
 	Whole Condition = "ok"
 	// Degraded: a voter is missing, and a majority remains.
 	Degraded Condition = "degraded"
@@ -90,7 +90,7 @@ func (m Impact) Clients() string {
 	return m.describe(func(*pdpb.ShardStatus) bool { return true })
 }
 
-// describe says what clients can expect from the shards for which matches returns true.
+// describe says what clients can expect from the shards that the given function selects.
 func (m Impact) describe(matches func(*pdpb.ShardStatus) bool) string {
 	shards := map[Condition]int{}
 	atRisk := 0
@@ -135,7 +135,7 @@ type Explanation struct {
 	Advice string `json:"advice,omitempty"`
 }
 
-// Explain adds the consequences to issues. Those that require action come first.
+// Explain adds to each issue what it means for clients. The issues that require action come first in the result.
 func (m Impact) Explain(issues []Issue) []Explanation {
 	all := []Explanation{}
 	for _, issue := range issues {

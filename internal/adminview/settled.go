@@ -9,7 +9,7 @@ import (
 type Settled struct {
 	RaftLog           string `json:"raft_log"`
 	WALSync           string `json:"wal_sync"`
-	WALSyncIntervalMS uint32 `json:"wal_sync_interval_ms,omitempty"` // with "interval" only
+	WALSyncIntervalMS uint32 `json:"wal_sync_interval_ms,omitempty"` // set only if WALSync is "interval"
 	ReadsLease        bool   `json:"reads_lease"`
 }
 

@@ -16,12 +16,12 @@ type Shard struct {
 	Generation  uint32   `json:"generation"`
 	Version     uint64   `json:"version"`
 	Stores      []uint64 `json:"stores"`
-	LeaderStore uint64   `json:"leader_store"` // 0: none known
+	LeaderStore uint64   `json:"leader_store"` // 0 if no leader is known
 	Leader      string   `json:"leader"`
 	RaftTerm
 	Keys     uint64    `json:"keys"`
 	Bytes    uint64    `json:"bytes"`
-	Outage   string    `json:"outage,omitempty"` // why it is down
+	Outage   string    `json:"outage,omitempty"` // why the shard is down
 	Replicas []Replica `json:"replicas"`
 	// Parent is the shard whose split created this one.
 	Parent uint64 `json:"parent,omitempty"`

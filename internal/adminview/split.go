@@ -4,7 +4,8 @@ import "github.com/miruvor/miruvor/proto/pdpb"
 
 // Split is the latest attempt to split a shard.
 type Split struct {
-	// State is building, ready, ended, done or void. The children serve once the state is ended or done.
+	// State is "building", "ready", "ended", "done" or "void". The child shards serve requests once the state is
+	// "ended" or "done".
 	State     string   `json:"state"`
 	Attempt   uint64   `json:"attempt"`
 	Children  []uint64 `json:"children"`
@@ -13,10 +14,10 @@ type Split struct {
 	Why       string   `json:"why"`
 	Began     string   `json:"began,omitempty"`
 	Ended     string   `json:"ended,omitempty"`
-	// Reason says why the attempt is void, or is being cancelled.
+	// Reason says why the attempt has been given up (state "void"), or is being cancelled.
 	Reason string `json:"reason,omitempty"`
 
-	// The progress of a running split, as in Operation.
+	// The fields below show the progress of a running split. They mean the same as in the type Operation.
 	Steps      []string `json:"steps,omitempty"`
 	Step       uint32   `json:"step,omitempty"`
 	Waits      string   `json:"waits,omitempty"`

@@ -11,7 +11,7 @@ import (
 type Transactions struct {
 	// Shards lists the shards with a stuck transaction first, and then those whose requests meet the most locks.
 	Shards []ShardTransactions `json:"shards"`
-	// Leaderless are the shards whose transactions are unknown.
+	// Leaderless lists the shards that have no leader, and whose transactions are therefore unknown.
 	Leaderless []uint64 `json:"shards_without_leader"`
 }
 
@@ -32,7 +32,7 @@ type ShardTransactions struct {
 	LockWaits float64 `json:"lock_waits_per_second"`
 }
 
-// TransactionsOf returns the view of a list.
+// TransactionsOf returns the view of the placement driver's list of transactions.
 func TransactionsOf(list *pdpb.ListTransactionsResponse) Transactions {
 	v := Transactions{Shards: []ShardTransactions{}, Leaderless: append([]uint64{}, list.Leaderless...)}
 	for _, s := range list.Shards {

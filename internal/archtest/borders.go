@@ -32,12 +32,13 @@ var borders = []border{
 	},
 	{
 		imported: "go.etcd.io/etcd",
-		only:     []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "tools/miructl/importer", "tools/lab/simulator/daemons"}, // the last simulates it
-		why:      "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
+		// The last of these packages simulates etcd.
+		only: []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "tools/miructl/importer", "tools/lab/simulator/daemons"},
+		why:  "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
 	},
 	{
 		imported: "github.com/minio/minio-go",
-		only:     []string{"tools/miructl/backup/s3", "tools/lab/e2e"}, // the last makes buckets
+		only:     []string{"tools/miructl/backup/s3", "tools/lab/e2e"}, // the end-to-end tests create buckets
 		why:      "only the backups of miructl speak S3",
 	},
 	{
@@ -54,8 +55,9 @@ var borders = []border{
 	{
 		imported: "router",
 		except:   []string{"router/client", "router/coord", "router/routing"},
-		only:     []string{"router", "kvnode/cmd", "tools/internal/clustertest"}, // these run one beside a store, and for tests
-		why:      "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
+		// kvnode/cmd runs a router beside a store, and clustertest runs routers for tests.
+		only: []string{"router", "kvnode/cmd", "tools/internal/clustertest"},
+		why:  "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{
 		imported: "router/routing",

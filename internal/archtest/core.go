@@ -10,7 +10,7 @@ import (
 // goroutine, clock, socket, file or random source. Otherwise it could behave differently in the simulator and in a
 // store.
 
-// impureImports lists imports that reach out of the pure core.
+// impureImports lists the packages that the pure core must not import.
 var impureImports = []string{
 	"net", "os", "syscall", "golang.org/x/sys", "C", "unsafe", "crypto/rand", "math/rand",
 	"log", "google.golang.org/grpc", "github.com/prometheus",
@@ -40,7 +40,7 @@ func PureCore(packages []Package) []Violation {
 func impureImportsImports(f *File) []Violation {
 	var found []Violation
 	for _, imported := range f.imports() {
-		// The second version of math/rand takes its source as an argument.
+		// math/rand/v2 is allowed, because its generators take their random source as an argument.
 		if imported != "math/rand/v2" && withinAny(imported, impureImports) {
 			found = append(found, Violation{f.Name, fmt.Sprintf("imports %s: the pure core has no goroutine, clock, socket, file or chance", imported)})
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Dials finds gRPC connections that are made without the options that all of them need.
+// Dials finds gRPC connections that bypass dial.GRPC, and so lack the options that every connection needs.
 func Dials(packages []Package) []Violation {
 	var found []Violation
 	for _, f := range written(packages) {

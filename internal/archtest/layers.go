@@ -8,7 +8,7 @@ import (
 const module = "github.com/miruvor/miruvor/"
 
 // layers lists the packages by layer, lowest first. An entry includes its subpackages, and the longest matching entry
-// applies. A package may import any lower layer. Imports within a layer must be listed in neighbours.
+// applies. A package may import any lower layer. Imports within a layer must be listed in the map neighbours.
 var layers = [][]string{
 	{"proto", "internal"},
 	{
@@ -25,7 +25,7 @@ var layers = [][]string{
 	{"kvnode/cmd", "router/cmd", "pd/cmd", "tools", "docs/examples"},
 }
 
-// neighbours are the imports allowed within a layer: importer to imported.
+// neighbours maps a package to the packages of its own layer that it may import.
 var neighbours = map[string][]string{
 	"proto":            {"proto"},
 	"internal":         {"proto", "internal"},
@@ -150,7 +150,7 @@ func standsBelow(imported, importer string) bool {
 	return false
 }
 
-// layerOf returns the index of a package's layer, or -1 if layers does not list the package.
+// layerOf returns the index of a package's layer, or -1 if the package has no layer.
 func layerOf(pkg string) int {
 	height, longest := -1, 0
 	for i, names := range layers {

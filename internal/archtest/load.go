@@ -16,13 +16,13 @@ import (
 
 // Package is one directory of Go source.
 type Package struct {
-	Path  string // from the module's root, such as "shard/engine"
+	Path  string // relative to the module's root, such as "shard/engine"
 	Files []*File
 }
 
 // File is one parsed source file, whatever its build constraints are.
 type File struct {
-	Name      string // from the module's root
+	Name      string // the file's path, relative to the module's root
 	Test      bool
 	Generated bool
 	Lines     int
@@ -35,8 +35,8 @@ type Violation struct{ Where, What string }
 
 func (v Violation) String() string { return v.Where + ": " + v.What }
 
-// Load parses the Go files of the module at root; nested modules, test data
-// and hidden directories are not part of it.
+// Load parses the Go files of the module in the given directory. It skips nested modules, test data and hidden
+// directories.
 func Load(root string) ([]Package, error) {
 	var packages []Package
 	err := filepath.WalkDir(root, func(dir string, entry fs.DirEntry, err error) error {
@@ -121,7 +121,7 @@ func ours(imported string) bool { return layerOf(imported) >= 0 }
 // forTests reports whether only tests run the file.
 func (f *File) forTests() bool { return f.Test || suite(path.Dir(f.Name)) }
 
-// suite reports whether a package, by its name, serves tests alone.
+// suite reports whether a package is a test helper, which is the case if its name ends in "test".
 func suite(pkg string) bool { return strings.HasSuffix(pkg, "test") }
 
 // source lists the files that are built into a binary.
@@ -134,7 +134,7 @@ func (f *File) at(n ast.Node) string {
 	return fmt.Sprintf("%s:%d", f.Name, f.fset.Position(n.Pos()).Line)
 }
 
-// within reports whether a package is the named one or lies below it.
+// within reports whether the package pkg is the package top or one of its subpackages.
 func within(pkg, top string) bool { return pkg == top || strings.HasPrefix(pkg, top+"/") }
 
 func withinAny(pkg string, tops []string) bool {

@@ -53,7 +53,7 @@ func Readers(packages []Package) []Violation {
 	return found
 }
 
-// qualifiedName returns package.Name, or "" for any other node.
+// qualifiedName returns the text of an expression of the form package.Name, or "" for any other node.
 func qualifiedName(n ast.Node) string {
 	if selector, ok := n.(*ast.SelectorExpr); ok {
 		if pkg, ok := selector.X.(*ast.Ident); ok {

@@ -24,7 +24,7 @@ func Numbers(page string) map[string]bool {
 	return known
 }
 
-// References finds comments that name a number which nothing explains.
+// References returns a check that finds comments which cite an unknown rule or pitfall number.
 func References(known map[string]bool) func(packages []Package) []Violation {
 	return func(packages []Package) []Violation {
 		var found []Violation

@@ -35,7 +35,7 @@ var replacements = map[string]string{
 	"founders":     "initial stores",
 }
 
-// serverReplacements applies to pd and kvnode only. Elsewhere these words have their plain
+// serverReplacements lists the words that are banned in pd and kvnode only. Elsewhere these words have their plain
 // meaning, or are part of a released name.
 var serverReplacements = map[string]string{
 	"picture":  "cluster snapshot",
@@ -52,7 +52,7 @@ var serverReplacements = map[string]string{
 }
 
 var (
-	// word also splits identifiers in camel case.
+	// word matches one word of a text, or one part of an identifier in camel case.
 	word = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]`)
 	// releasedName matches names that scripts rely on.
 	releasedName = regexp.MustCompile(`--doors|"doors"|"needs a person"|NobodyRetries|nobody: change the request|writes: nobody blindly`)

@@ -27,10 +27,10 @@ func Cost(size int) int { return max(0, size-FreeBytes) }
 
 // Budget counts bytes, or other units, against a limit. It is safe for concurrent use. Only AwaitRoom waits.
 type Budget struct {
-	Max  int64 // constant after the first use
+	Max  int64 // the limit, which must not change once the budget is in use
 	used atomic.Int64
 
-	account *Account // nil without a ceiling
+	account *Account // nil unless the budget has joined a Ceiling
 	queue   queue
 }
 
@@ -76,7 +76,7 @@ func (b *Budget) tryAcquire(n int, sparing bool) bool {
 	return false
 }
 
-// TryGrow acquires the additional Cost of a message that grows.
+// TryGrow acquires the difference in Cost when a message grows from the first size to the second.
 func (b *Budget) TryGrow(from, to int) bool { return b.TryAcquire(Cost(to) - Cost(from)) }
 
 // ForceAcquire counts n bytes that cannot be refused, even above the limit.
@@ -99,7 +99,7 @@ func (b *Budget) Limit() int64 { return b.account.Limit(b.Max) }
 // Explain returns a remark for the text of a refusal if the ceiling has lowered the limit. See Account.Explain.
 func (b *Budget) Explain() string { return b.account.Explain() }
 
-// Overdrawn reports whether ForceAcquire has counted more than fits.
+// Overdrawn reports whether the usage exceeds what Max or the Ceiling allows, as it can after ForceAcquire.
 func (b *Budget) Overdrawn() bool {
 	used := b.Used()
 	return used > b.Max || !b.account.Allows(used)

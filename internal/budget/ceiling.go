@@ -67,7 +67,8 @@ func (c *Ceiling) SetFrozen(frozen bool) {
 // Frozen returns what SetFrozen has set.
 func (c *Ceiling) Frozen() bool { return c.frozen.Load() }
 
-// FreeBytes returns by how much the budgets can still grow together, beyond their reserves.
+// FreeBytes returns by how many bytes the budgets under the ceiling can still grow in total. Their guaranteed
+// reserves do not count as free.
 func (c *Ceiling) FreeBytes() int64 {
 	if c.Frozen() {
 		return 0

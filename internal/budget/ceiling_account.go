@@ -5,19 +5,19 @@ import "sync/atomic"
 // Account records how much of a Ceiling one budget may use, in the units of that budget. Track, Allows, Limit and
 // Explain accept a nil Account, which stands for a process without a ceiling.
 type Account struct {
-	// These are constant after Track.
+	// The fields of this group do not change after the call of Track.
 	ceiling      *Ceiling
 	name         string
 	unitBytes    int64
 	reserve, max int64
 	used         *atomic.Int64 // the budget's own usage counter
 
-	grant   atomic.Int64 // changes under Ceiling.mu
+	grant   atomic.Int64 // the units that the budget may hold now; changes under Ceiling.mu
 	denials atomic.Int64
 }
 
-// Track gives the account the counter and the limit of its budget. It must precede the use of any budget under
-// the ceiling.
+// Track gives the account the usage counter and the limit of its budget. Call Track before using any budget under the
+// ceiling.
 func (a *Account) Track(used *atomic.Int64, limit int64) {
 	if a == nil {
 		return
@@ -49,7 +49,8 @@ func (a *Account) Limit(own int64) int64 {
 	return min(own, max(a.grant.Load(), a.needed()+a.ceiling.FreeBytes()/a.unitBytes))
 }
 
-// Explain returns a remark for the text of a refusal, if the ceiling has lowered the limit. It starts with a space.
+// Explain returns a remark to append to the text of a refusal, if the ceiling has lowered the budget's limit. The
+// remark starts with a space.
 func (a *Account) Explain() string {
 	if a == nil || a.Limit(a.max) == a.max {
 		return ""
@@ -76,5 +77,6 @@ func (a *Account) needed() int64 {
 	return max(a.reserve, used, min(a.grant.Load(), used+Spare(used)))
 }
 
-// Spare returns the headroom that must stay free beside n units, so that they take seven eighths of the total.
+// Spare returns the headroom that must stay free when n units are in use. The headroom is one eighth of the sum of
+// both.
 func Spare(n int64) int64 { return n / (sparedPart - 1) }

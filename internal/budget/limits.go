@@ -4,8 +4,8 @@ import "time"
 
 // For budget.go.
 const (
-	// FreeBytes of each message are not charged. Small messages therefore pass a full budget, and never touch the
-	// shared counter. The limits on connections and calls bound their memory.
+	// FreeBytes is how many bytes of each message are not charged to a budget. Small messages therefore pass a full
+	// budget, and never touch the shared counter. The limits on connections and calls bound their memory.
 	FreeBytes = 32 << 10
 )
 

@@ -48,8 +48,8 @@ func (b *Budget) AwaitRoom(ctx context.Context, size int) bool {
 	return true
 }
 
-// hasRoom reports whether half of the budget is free, counting announced bytes and ignoring those of stalled
-// clients. Only the caller at the head of the queue may call it.
+// hasRoom reports whether half of the budget is free. The sizes that were lately passed to AwaitRoom count as used,
+// and the bytes of stalled clients are ignored. Only the caller at the head of the queue may call hasRoom.
 func (b *Budget) hasRoom() bool {
 	q, used, now := &b.queue, b.Used(), time.Now()
 	if halvings := now.Sub(q.decayedAt) / halfLife; halvings > 0 {

@@ -15,12 +15,12 @@ import (
 // A cache evicts instead of refusing: it calls ForceAcquire, and then evicts entries of the owner that Largest
 // returns.
 type Shared struct {
-	Max int64 // constant after the first use
+	Max int64 // the limit, which must not change once the budget is in use
 
-	account *Account // nil without a ceiling
+	account *Account // nil unless the budget has joined a Ceiling
 
 	mu   sync.Mutex
-	used atomic.Int64     // the ceiling reads it without mu
+	used atomic.Int64     // the units of all owners; atomic because the Ceiling reads it without the mutex
 	held map[string]int64 // units by owner; an owner that holds none has no entry
 }
 
@@ -78,8 +78,8 @@ func (s *Shared) Largest() (owner string) {
 	return owner
 }
 
-// Explain returns a remark on the owner's share and on the ceiling, for the text of a refusal. It starts
-// with a space, or is empty.
+// Explain returns a remark on the owner's share and on the ceiling, to append to the text of a refusal. The remark
+// starts with a space, or is empty.
 func (s *Shared) Explain(owner, unit string) string {
 	if owner == "" {
 		return s.account.Explain()

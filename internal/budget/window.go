@@ -11,8 +11,8 @@ import (
 // Window bounds the bytes of large transfers in flight. Transfers that do not fit wait in FIFO order. Small calls
 // bypass the window.
 //
-// All servers share one window, so the slowest sets the pace. With a window each, the faster stores would commit more
-// than the slowest store can follow, and that store would need snapshots.
+// The transfers to all servers share one window, so the slowest server sets the pace. With a window for each store,
+// the faster stores would commit more than the slowest store can follow, and that store would need snapshots.
 type Window struct {
 	room           *semaphore.Weighted
 	bytesPerServer int64

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Others describes the copies that go on serving a shard.
+// Others describes the copies of a shard that remain in service if the judged copy is deleted.
 type Others struct {
 	// Shard is the shard's current record. Its Formation field says where the earlier generations ended.
 	Shard *metapb.Shard
@@ -49,7 +49,8 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 	case beganElsewhere(c, others.Shard.Formation):
 		return keep("it belongs to another branch of the shard's history")
 	case c.Unreadable && c.Generation == current:
-		return Verdict{Covered: true} // no recovery has ended its generation, so Raft has kept all its entries
+		// No recovery has ended the copy's generation, so Raft has kept all the entries of the copy.
+		return Verdict{Covered: true}
 	case c.Unreadable && others.Continuous && others.Shard.Formation.NewestLoss() <= c.Generation && c.Generation < current:
 		return Verdict{Covered: true}
 	case c.Unreadable:
@@ -73,12 +74,12 @@ func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
 	return own != nil && recorded != nil && (own.Index != recorded.Index || own.Term != recorded.Term || own.AtMs != recorded.AtMs)
 }
 
-// judgeEnded decides on a copy of a generation that has ended. It follows the
-// bases back from the current one, because a forced recovery can skip generations.
+// judgeEnded decides whether a copy from an ended generation may be deleted. A forced recovery can skip generations,
+// so judgeEnded follows the chain of bases backwards from the current generation.
 func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	written, base := ident.GenerationOf(c.Term), f.BaseOf(f.GetGeneration())
-	// The copy's generation differs from that of its last entry if it has applied nothing since its generation
-	// began.
+	// A copy that has applied nothing since its generation began has a last entry from an earlier generation. A base
+	// from either of the two generations continues the copy.
 	continuesCopy := func(b *metapb.Base) bool {
 		return ident.GenerationOf(b.Term) == c.Generation || ident.GenerationOf(b.Term) == written
 	}
@@ -96,8 +97,8 @@ func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 		return keep("it belongs to another branch of the shard's history")
 	case !base.Lossy && c.Term == base.Term && c.Acknowledged <= base.Index:
 		// The copy is ahead of the base, because a follower can apply entries before its leader does. That leader
-		// took part in the recovery (R22), so the base includes all that it had applied. It has therefore
-		// acknowledged none of the extra entries, unless its disk went back in time (R64).
+		// took part in the recovery (R22), so the base includes all that the leader had applied. The leader has
+		// therefore acknowledged none of the extra entries, unless its disk went back in time (R64).
 		return Verdict{Covered: true}
 	}
 	return keep("it has applied up to %d, and generation %d began with only %d", c.Index, base.Generation, base.Index)

@@ -1,8 +1,8 @@
-// Package fitness has the one table that says which conditions keep a replica from leading, from counting as
-// ready, or its store from receiving replicas (R72).
+// Package fitness has the one table that says which conditions keep a replica from leading or from counting as ready,
+// and which keep a store from receiving replicas (R72).
 //
-// A store and the placement driver observe different things, so each derives the conditions that it
-// can see. Neither decides what follows from them: both ask this package. It is pure, and holds no state.
+// A store and the placement driver observe different things, so each derives the conditions that it can see. Both
+// then ask this package what the conditions rule out. The package is pure, and holds no state.
 package fitness
 
 import "github.com/miruvor/miruvor/proto/pdpb"
@@ -10,7 +10,7 @@ import "github.com/miruvor/miruvor/proto/pdpb"
 // Conditions is a set of things that are wrong with a replica or its store. The values are neither stored nor sent.
 type Conditions uint32
 
-// The table in table.go describes each condition.
+// These are the conditions that a replica or its store can have. The table in table.go describes each of them.
 const (
 	Unresponsive Conditions = 1 << iota
 	Unsteady
@@ -51,11 +51,12 @@ const (
 	Host
 	// Split means copying a shard for an automatic split.
 	Split
-	// Count means counting as ready, for health and for the majority that must stay when a store stops.
+	// Count means that a replica counts as ready, both in the cluster's health and in the majority that must remain
+	// when a store stops.
 	Count
 	// Commit means acknowledging writes at all, however slowly.
 	Commit
-	// Sync means syncing new writes soon, so that a leader has reason to wait for it (R73).
+	// Sync means that a replica syncs new writes soon, so that its leader has reason to wait for that replica (R73).
 	Sync
 	// Upkeep means proposing background work that reads the data: expiry, reclaiming, trimming and counting.
 	Upkeep
@@ -114,5 +115,5 @@ func (c Conditions) Reason() Reason {
 	return Reason{}
 }
 
-// String returns the text of the Reason.
+// String describes the condition in c that comes first in the table.
 func (c Conditions) String() string { return c.Reason().Text }

@@ -15,8 +15,8 @@ var table = [...]struct {
 	reason    Reason
 }{
 	{Unresponsive, takeOver | copying | Count | Commit | Sync, Reason{"state", "does not report"}},
-	// The store works at the moment, so it keeps its leaders and replicas. Splits check for recent trouble
-	// themselves, over a longer time.
+	// An unsteady store works at the moment, so it keeps its leaders and replicas. This row does not block splits,
+	// because splits have their own check for recent trouble, which looks further back.
 	{Unsteady, takeOver | Host, Reason{"steady", "reconnected or was unresponsive several times lately; it must be stable for a while first"}},
 	{DiskHung, leading | copying | Count | Commit | Heartbeat, Reason{"slow", "has a disk that hangs"}},
 	{LogFull, leading | copying | Count | Commit | Heartbeat, Reason{"log", "cannot write its full Raft log"}},
@@ -25,16 +25,16 @@ var table = [...]struct {
 	// The store keeps its leaders, because their refusals slow the writers that cause the stall.
 	{WritesStalled, takeOver | copying | Count | Commit | Upkeep, Reason{"writes", "cannot write"}},
 	{NotVoting, takeOver | Count | Commit, Reason{"voter", "has no running voter"}},
-	// Upkeep, the background work that reads the data, could meet the damage again. That could stop the only copy
-	// that still serves.
+	// A suspended replica does no Upkeep (background work that reads the data), because a read could hit the damaged
+	// data again. That could stop the only copy that still serves.
 	{Suspended, leading | Count | Upkeep, Reason{"voter", "has suspended its replica"}},
 	{Frozen, leading | Count | Sync | Upkeep, Reason{"voter", "applies nothing while it rebuilds its replica"}},
 	{Lagging, takeOver | Count | Sync, Reason{"voter", "has not caught up"}},
 	{CutOff, takeOver | Count | Commit, Reason{"link", "is cut off from the leader"}},
 	{AppliesLate, Lead | Count, Reason{"backlog", "has not applied what was committed seconds ago"}},
 	{DiskSlow, leading | copying | Count, Reason{"slow", "has a slow disk"}},
-	// Whether the store should lead or host depends on the shard's size and on the shard's other stores, so
-	// placement decides that.
+	// Whether a store with little free space should lead or receive a replica depends on the shard's size and on the
+	// shard's other stores. The placement code decides that, not this table.
 	{DiskLow, Count | Sync, Reason{"disk", "has an almost full disk"}},
 	// The store still counts as ready, because it is fast enough to serve if another store stops.
 	{SlowerThanOthers, leading | copying, Reason{"slow", "is slow: its writes take far longer than those of other stores"}},
@@ -43,12 +43,14 @@ var table = [...]struct {
 	{LogMissing, leading | copying, Reason{"log", "has lost the files of its Raft log"}},
 	// Only a leader's clock matters. A store with a skewed clock still leads if no other store can (R34a).
 	{ClockSkew, leading, Reason{"clock", "has a clock that differs from those of the other stores"}},
-	// Each request to such a leader would wait for the whole backlog, which can take seconds.
+	// If a replica with a backlog of missed writes became the leader, each request would wait for the whole backlog,
+	// which can take seconds.
 	{Backlog, Lead, Reason{"backlog", "is still receiving or applying writes that it has missed"}},
 	// A stopping replica may still be elected, because it can have the only complete log. Once elected, it transfers
 	// the leadership immediately (R9).
 	{Stopping, takeOver | Upkeep, Reason{"state", "is stopping"}},
-	// A follower tells its leader that it should not lead, but not which condition is the cause.
+	// Declines is the condition of a follower that has asked its leader not to transfer the leadership to it. The
+	// follower does not tell the cause.
 	{Declines, takeOver, Reason{"voter", "avoids leading"}},
 	// One slow write causes a warning (R50), which is too little evidence to rule a store out.
 	{SlowWarning, Lead, Reason{"slow", "may have a slow disk"}},

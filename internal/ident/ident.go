@@ -21,7 +21,7 @@ type StoreID uint64
 // ShardID identifies a shard. The placement driver allocates it, from 1.
 type ShardID uint64
 
-// Boot counts the process starts of a store, from 1. At most MaxBoot.
+// Boot counts the starts of a store's process, from 1 up to MaxBoot.
 type Boot uint64
 
 const (
@@ -29,11 +29,10 @@ const (
 	bootBits  = 22
 	seqBits   = 20
 
-	// MaxStore is the greatest store id that fits a peer id. The last store
-	// number is left out, so no peer id collides with the ids near 2^64 that
-	// etcd-raft keeps for its local threads.
+	// MaxStore is the largest store ID that a PeerID can hold. The highest bit pattern is left out, so that no PeerID
+	// collides with the IDs near 2^64 that etcd-raft reserves for its local threads.
 	MaxStore = 1<<storeBits - 2
-	// MaxBoot is the greatest boot that fits a peer id: 4 million restarts.
+	// MaxBoot is the largest boot number that a PeerID can hold. It allows 4 million restarts.
 	MaxBoot = 1<<bootBits - 1
 	// MaxSequence is how many replica IDs a store can allocate in one boot.
 	MaxSequence = 1<<seqBits - 1
@@ -44,8 +43,8 @@ const (
 // with the lower ID is therefore dead.
 type PeerID uint64
 
-// NewPeerID composes a replica ID. It panics if a part does not fit: a store must stop before
-// it allocates a duplicate.
+// NewPeerID composes a replica ID. It panics if an argument is out of range, because a store must stop rather than
+// allocate a duplicate ID.
 func NewPeerID(store StoreID, boot Boot, seq uint64) PeerID {
 	if store == 0 || store > MaxStore || boot == 0 || boot > MaxBoot || seq == 0 || seq > MaxSequence {
 		panic(fmt.Sprintf("ident: no peer id for store %d, boot %d, sequence %d", store, boot, seq))

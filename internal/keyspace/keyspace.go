@@ -25,14 +25,14 @@ import (
 // Databases is how many databases each namespace has. Their numbers begin with 0.
 const Databases = 16
 
-// Keyspace is one database of a namespace. The zero value is the root's database 0.
+// Keyspace is one database of a namespace. The zero value is database 0 of the root namespace.
 type Keyspace struct {
 	Namespace Namespace
 	DB        int
 }
 
-// Parse splits a full key into its keyspace and the key that a Redis client sees. It fails for a key
-// that is reserved but belongs to no keyspace. The result shares the memory of full.
+// Parse splits a full key into its keyspace and the key that a Redis client sees. It fails for a key that has a
+// reserved prefix but belongs to no keyspace. The returned key shares the argument's memory.
 func Parse(full []byte) (k Keyspace, key []byte, ok bool) {
 	k.Namespace, _, ok = NamespaceOf(full)
 	if !ok {
@@ -58,7 +58,7 @@ func InDatabase0(full []byte) []byte {
 	return k.Namespace.Database(0).Key(key)
 }
 
-// Prefix returns what precedes each key. It is empty for the root's database 0.
+// Prefix returns the bytes that precede each key of the keyspace. Database 0 of the root namespace has no prefix.
 func (k Keyspace) Prefix() []byte {
 	switch {
 	case !k.Namespace.IsRoot():
@@ -69,7 +69,7 @@ func (k Keyspace) Prefix() []byte {
 	return append(strconv.AppendInt([]byte(databaseStart), int64(k.DB), 10), databaseEnd...)
 }
 
-// Key returns key with the keyspace's prefix, which is the form that stores see.
+// Key adds the keyspace's prefix to a key. The result is the full key, which stores see.
 func (k Keyspace) Key(key []byte) []byte { return append(k.Prefix(), key...) }
 
 // Ranges returns the key ranges of the keyspace, in key order. Database 0 of the root namespace consists of the gaps
@@ -81,10 +81,10 @@ func (k Keyspace) Ranges() []Range {
 	return []Range{withPrefix(k.Prefix())}
 }
 
-// Range is the keys from Start up to, but without, End. An empty bound is open.
+// Range is the keys from Start (inclusive) to End (exclusive). An empty bound means no limit on that side.
 type Range struct{ Start, End []byte }
 
-// Contains reports whether the range has a key.
+// Contains reports whether the key lies in the range.
 func (r Range) Contains(key []byte) bool {
 	return bytes.Compare(r.Start, key) <= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
 }

@@ -13,7 +13,8 @@ const MaxNameBytes = 64
 // namespace.
 type Namespace struct {
 	Name string
-	// Spread lets the keys' own tags decide their shards. Otherwise all keys have one hash.
+	// Spread distributes the namespace's keys over the shards, each key by its own hash or hash tag. Otherwise all
+	// keys have the same hash, and so lie in one shard.
 	Spread bool
 }
 
@@ -64,13 +65,15 @@ func CutNamespace(full []byte) (prefix, rest []byte, ok bool) {
 // IsRoot reports whether n is the root namespace, which connections use by default.
 func (n Namespace) IsRoot() bool { return n.Name == "" }
 
-// OneShard reports whether all keys have one hash, which is that of Prefix.
+// OneShard reports whether all keys of the namespace lie in one shard. They then all have the hash of the namespace's
+// prefix.
 func (n Namespace) OneShard() bool { return !n.IsRoot() && !n.Spread }
 
 // Database returns one of the namespace's keyspaces.
 func (n Namespace) Database(db int) Keyspace { return Keyspace{Namespace: n, DB: db} }
 
-// Prefix returns what precedes the keys of all databases, and each channel. It is empty for the root.
+// Prefix returns the bytes that precede each key and each pub/sub channel of the namespace. The root namespace has no
+// prefix.
 func (n Namespace) Prefix() []byte {
 	if n.IsRoot() {
 		return nil
@@ -128,8 +131,8 @@ func (n Namespace) marks() (start, end string) {
 	return oneShardStart, oneShardEnd
 }
 
-// cutNumber parses a database number and the terminator end at the start of b, and returns the remaining bytes. The
-// number must have no leading zero.
+// cutNumber parses a database number, followed by the given terminator, at the start of b. It also returns the
+// remaining bytes. The number must have no leading zero.
 func cutNumber(b []byte, end string) (db int, rest []byte, ok bool) {
 	digits := 0
 	for digits < min(len(b), 2) && '0' <= b[digits] && b[digits] <= '9' {

@@ -9,7 +9,7 @@ const (
 	numberEnd                  = ":" // numberEnd follows the database number in the keys of a namespace.
 )
 
-// reservedPrefixes is sorted.
+// reservedPrefixes lists the key prefixes that are reserved for databases and namespaces, in key order.
 var reservedPrefixes = [...]string{databaseStart, spreadStart, oneShardStart}
 
 // ReservedRanges returns the key ranges that are reserved for namespaces and for databases other than 0, in key
@@ -22,7 +22,7 @@ func ReservedRanges() []Range {
 	return ranges
 }
 
-// NamespaceRanges returns the keys with the prefixes that are reserved for namespaces, in key order.
+// NamespaceRanges returns the key ranges that are reserved for namespaces, in key order.
 func NamespaceRanges() []Range {
 	return []Range{withPrefix([]byte(spreadStart)), withPrefix([]byte(oneShardStart))}
 }
@@ -40,14 +40,14 @@ func InNamespace(full []byte) bool {
 	return hasPrefix(full, spreadStart) || hasPrefix(full, oneShardStart)
 }
 
-// InOneShard reports whether a full key has the prefix of a namespace of one shard.
+// InOneShard reports whether a full key has the prefix of a namespace that keeps all its keys in one shard.
 func InOneShard(full []byte) bool { return hasPrefix(full, oneShardStart) }
 
 func hasPrefix(b []byte, prefix string) bool {
 	return len(b) >= len(prefix) && string(b[:len(prefix)]) == prefix
 }
 
-// cutPrefixes removes the concatenation of some prefixes.
+// cutPrefixes removes the given prefixes from b, one after another. It reports false if a prefix does not match.
 func cutPrefixes(b []byte, prefixes ...string) (rest []byte, ok bool) {
 	for _, prefix := range prefixes {
 		if !hasPrefix(b, prefix) {

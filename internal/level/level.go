@@ -15,8 +15,8 @@ type Level uint16
 const (
 	// First is the level of the formats that releases without feature levels use.
 	First Level = 1
-	// Replicated makes the level part of a shard's state. A shard that is
-	// created at this level derives its versions from the time of its creation.
+	// Replicated makes the feature level part of a shard's state. A shard that is created at this level derives the
+	// versions of its keys from the shard's creation time.
 	Replicated Level = 2
 	// Txn adds transactions on keys of one hash, and users and roles.
 	Txn Level = 3
@@ -39,21 +39,22 @@ const (
 	Renames Level = 8
 	// FieldExpiry adds the expiry of the fields of a hash.
 	FieldExpiry Level = 8
-	// WideTxns adds the comparison of a range, and room for more operations in a transaction of one shard.
+	// WideTxns lets a transaction compare a key range, and allows more operations in a transaction within one shard.
 	WideTxns Level = 8
 	// Verify adds the log command that marks the position at which the replicas of a shard compare their data.
 	Verify Level = 9
-	// Durability adds the records with which wal.sync and raft.log change in a running cluster.
+	// Durability adds the records that are needed to change the settings wal.sync and raft.log in a running cluster.
 	Durability Level = 9
 	// Counters adds the counters of the keys and bytes of namespaces.
 	Counters Level = 9
 	// Eviction adds the namespaces that are caches, and the command that evicts a key.
 	Eviction Level = 9
-	// Settings adds notify-keyspace-events to the records of the namespaces and of the root.
+	// Settings adds Redis's setting notify-keyspace-events to the record of each namespace, including the root
+	// namespace.
 	Settings Level = 9
 	// Repair adds the records that let recoveries and replacements keep data that they cannot prove safe to delete.
 	Repair Level = 10
-	// Leases adds the records with which reads.lease changes in a running cluster.
+	// Leases adds the records that are needed to change the setting reads.lease in a running cluster.
 	Leases Level = 10
 
 	// Newest is the highest level that this build reads and writes.
@@ -61,13 +62,13 @@ const (
 )
 
 // Of converts a number from a message or a record to a Level. Zero becomes First, because a process that reports no
-// level supports only that one (L7).
+// level supports only the first level (L7).
 func Of[N ~uint16 | ~uint32 | ~uint64](n N) Level {
 	return Level(min(max(uint64(n), uint64(First)), math.MaxUint16))
 }
 
-// Check returns an error with the remedy if a process is too old for its cluster (L10). newest is the highest level
-// that the process supports, and required is the cluster's level.
+// Check returns an error with the remedy if a process is too old for its cluster (L10). Its arguments are the name of
+// the process, the highest level that the process supports, and the cluster's level.
 func Check(process string, newest, required Level) error {
 	if newest >= required {
 		return nil

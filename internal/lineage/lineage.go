@@ -24,14 +24,14 @@ const MaxAncestors = 256
 const Remedy = "start the store on its current data directory; on this copy it is replaced once its shards are safe without it, " +
 	"or rejoins with --copied-raft-log=discard (docs/operations/disasters.md)"
 
-// Claim is what a running store says about itself.
+// Claim is what a running store reports about its current boot and the earlier boots of its data directory.
 type Claim struct {
 	Boot, Nonce uint64
 	// Synced is the last database sequence number that this boot has synced. It is left zero in any message that
 	// could arrive after a later report of the same process.
 	Synced uint64
-	// Ancestors are the earlier boots of the directory, oldest first. Each has the sequence number at
-	// which the next start found the database. Releases up to 0.4 list none.
+	// Ancestors lists the earlier boots of the data directory, oldest first. Each entry has the sequence number that
+	// the database had when the following boot opened it. Stores of releases up to 0.4 send an empty list.
 	Ancestors []*metapb.BootMark
 }
 
@@ -43,8 +43,8 @@ func (e *OldCopyError) Error() string {
 	return "its data directory is an old copy: " + e.Detail.GetCause()
 }
 
-// Check returns an *OldCopyError unless the store's claim is consistent with seen, the last boot of that store that
-// the caller knows. seen is nil if the caller has never met the store.
+// Check returns an *OldCopyError if what a store reports about itself contradicts the argument seen. That argument is
+// the last boot of the store that the caller knows, or nil if the caller knows none.
 func Check(seen *metapb.BootMark, c Claim) error {
 	cause := contradiction(seen, c)
 	if cause == "" {
@@ -71,7 +71,7 @@ func contradiction(seen *metapb.BootMark, c Claim) string {
 
 func missingAncestor(seen *metapb.BootMark, ancestors []*metapb.BootMark) string {
 	if len(ancestors) == 0 || seen.Boot < ancestors[0].Boot {
-		return "" // the seen boot is older than all listed ancestors
+		return "" // the last known boot is older than all ancestors that the store lists
 	}
 	i := slices.IndexFunc(ancestors, func(a *metapb.BootMark) bool { return a.Boot == seen.Boot && a.Nonce == seen.Nonce })
 	switch {
@@ -89,9 +89,9 @@ func Extend(ancestors []*metapb.BootMark, newest *metapb.BootMark) []*metapb.Boo
 	return all[max(0, len(all)-MaxAncestors):]
 }
 
-// WithoutSequences returns a copy of ancestors whose sequence numbers pass the check of any witness. A store
-// uses it after it has noticed a loss of synced data by itself. That is safe, because the store then gives up
-// all its replica IDs (R39).
+// WithoutSequences returns a copy of the given boots in which each sequence number is the maximum, so that Check
+// objects to none of these numbers. A store calls it after noticing by itself that it has lost synced data. That is
+// safe, because the store then gives up all its replica IDs (R39).
 func WithoutSequences(ancestors []*metapb.BootMark) []*metapb.BootMark {
 	all := make([]*metapb.BootMark, len(ancestors))
 	for i, a := range ancestors {

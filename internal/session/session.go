@@ -1,8 +1,7 @@
-// Package session numbers the writes of a client or router, so that each takes effect once
-// however often it is sent (R36).
+// Package session numbers the writes of a client or router, so that each write takes effect once, no matter how often
+// it is sent (R36).
 //
-// A Session is safe for concurrent use. It starts no goroutine and sends
-// nothing.
+// A Session is safe for concurrent use. It starts no goroutine and sends nothing.
 package session
 
 import (
@@ -16,17 +15,19 @@ import (
 // Session is the identity under which writes are sent.
 type Session struct {
 	client uint64
-	// ahead is by how many ms the cluster's time is ahead of this clock.
+	// ahead is by how many milliseconds the cluster's time is ahead of the local clock.
 	ahead atomic.Int64
 
 	mu sync.Mutex
-	// ended[i] reports whether the write with sequence number low+i has ended. All writes below low have ended. The
-	// slice's length is bounded by the limit on writes in flight and by the timeout of the oldest write.
+	// ended[i] reports whether the write with sequence number low+i has ended. All writes with a number below the
+	// field low have ended. The slice's length is bounded by the limit on writes in flight and by the timeout of the
+	// oldest write.
 	low   uint64
 	ended []bool
 }
 
-// New begins a session with a random client ID, which must not be 0.
+// New begins a session. The caller should draw the client ID at random. An ID of 0 is not valid, and is replaced by
+// 1.
 func New(client uint64) *Session { return &Session{client: max(client, 1), low: 1} }
 
 // Write is one write of a session, over all its attempts.
@@ -66,8 +67,8 @@ func (w *Write) Stamp() *kvpb.Session {
 	return w.stamped
 }
 
-// Restamp renews the header with a store's time. It is allowed only if all attempts so far were refused, and so
-// had no effect.
+// Restamp makes the next call of Stamp build a new session header, based on the time that a store has reported. It is
+// allowed only if all attempts so far were refused, and so had no effect.
 func (w *Write) Restamp(nowMs uint64) {
 	w.session.SyncClock(nowMs)
 	w.stamped = nil

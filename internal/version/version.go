@@ -21,7 +21,9 @@ var versionFile string
 
 // Only the linker sets these variables.
 var (
-	release = "" // release is the version that scripts/dist gives its package. It has a suffix if the commit has no tag.
+	// release is the version that scripts/dist gives the package that it builds. The version has a suffix if the
+	// commit has no tag.
+	release = ""
 	commit  = ""
 )
 
@@ -39,8 +41,8 @@ func Module() string {
 	return cmp.Or(strings.TrimSuffix(moduleVersion(buildInfo()), "+dirty"), "latest")
 }
 
-// Commit is the source that was built, as far as the build knew it. It ends in
-// "-dirty" if the tree had changes of its own.
+// Commit returns the commit that was built, if the build recorded it. The result ends in "-dirty" if the tree had
+// uncommitted changes.
 func Commit() string { return cmp.Or(commit, commitOf(buildInfo())) }
 
 func buildInfo() *debug.BuildInfo {
@@ -66,7 +68,7 @@ func commitOf(info *debug.BuildInfo) string {
 	return fromSettings(info.Settings)
 }
 
-// fromSettings reads what the go command stamps into a plain "go build".
+// fromSettings returns the commit from the build settings that a plain "go build" records.
 func fromSettings(settings []debug.BuildSetting) string {
 	revision, dirty := "", false
 	for _, s := range settings {

@@ -18,33 +18,35 @@ import (
 // safe for concurrent use. A nil Detector, which a store has in the simulator, only runs the calls.
 type Detector struct {
 	callKind
-	boost bool // false: only measure
+	boost bool // if false, the Detector measures but never raises GOMAXPROCS
 	calls atomic.Uint32
-	waits atomic.Int64 // per mille of recent calls that waited
+	waits atomic.Int64 // how many of 1,000 recent calls waited for the disk
 	slow  atomic.Bool  // true while many calls wait for the disk; changed under mu
 
 	mu      sync.Mutex
-	changed time.Time // last change of slow, under mu
+	changed time.Time // when the field slow last changed; guarded by the mutex
 }
 
 // callKind describes one kind of call.
 type callKind struct {
-	// procs is added to GOMAXPROCS while many calls wait at least as long as longWait.
+	// procs is added to GOMAXPROCS while many calls wait for the disk. The field longWait is the shortest wait that
+	// counts.
 	procs    int
 	longWait time.Duration
-	// sumsWaits adds up all waits within a call. A sync needs this, because it waits first for the data and then for
-	// the file system's journal.
+	// sumsWaits says that the waits within one call are added up instead of averaged. A sync needs this, because it
+	// waits first for the data and then for the file system's journal.
 	sumsWaits bool
-	// sampleEvery is the number of calls per sample, which costs about 20 us.
+	// sampleEvery says that one in this many calls is measured. A measurement costs about 20 us.
 	sampleEvery uint32
 }
 
-// ForSyncs returns a detector for synced commits. Unless boost is set, it never raises GOMAXPROCS.
+// ForSyncs returns a detector for synced commits. The detector raises GOMAXPROCS only if the argument is true.
 func ForSyncs(boost bool) *Detector {
 	return &Detector{callKind: callKind{procs: 1, longWait: longSyncWait, sumsWaits: true, sampleEvery: sampleSyncEvery}, boost: boost}
 }
 
-// ForReads returns a detector for reads, and registers its metric. Unless boost is set, it only measures.
+// ForReads returns a detector for reads, and registers the detector's metric. If the argument boost is false, the
+// detector measures but never raises GOMAXPROCS.
 func ForReads(r prometheus.Registerer, boost bool) *Detector {
 	d := &Detector{callKind: callKind{procs: DiskReads, longWait: longReadWait, sampleEvery: sampleReadEvery}, boost: boost}
 	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
@@ -102,7 +104,8 @@ func (d *Detector) observe(waited bool) {
 	}
 }
 
-// setSlow switches the mode, unless the last switch was less than minAge ago.
+// setSlow raises GOMAXPROCS if its first argument is true, and otherwise undoes the raise. It does nothing if the
+// last change was less than the given duration ago.
 func (d *Detector) setSlow(slow bool, minAge time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -118,8 +121,8 @@ func (d *Detector) setSlow(slow bool, minAge time.Duration) {
 	sched.AddProcs(more)
 }
 
-// threadTimes counts a thread's time slices and its time running or runnable. The rest is disk
-// wait, because engines hold no lock for long while they read.
+// threadTimes counts a thread's time slices, and the time for which the thread was running or runnable. All other
+// time counts as waiting for the disk, because engines hold no lock for long while they read.
 type threadTimes struct {
 	busy   time.Duration
 	slices int64
@@ -139,7 +142,7 @@ func openThreadStat() threadStat {
 
 func (s threadStat) close() { _ = unix.Close(int(s)) } // nothing was written
 
-// read returns zero where the kernel does not count the times.
+// read returns the thread's times, or zero if the kernel does not count them.
 func (s threadStat) read() (t threadTimes) {
 	var buffer [64]byte
 	n, err := unix.Pread(int(s), buffer[:], 0)

@@ -10,7 +10,7 @@ const (
 	// Detector.slow is set when more than manyWaits of 1,000 calls wait for the disk, and cleared when fewer than
 	// fewWaits do.
 	manyWaits, fewWaits = 200, 20
-	// These are the shortest waits that count. A fast disk needs less for a read and for a sync.
+	// These are the shortest waits that count as slow, for a read and for a sync. A fast disk needs less time.
 	longReadWait, longSyncWait = 200 * time.Microsecond, time.Millisecond
 	// minSwitchInterval spaces changes of GOMAXPROCS, which stop the world.
 	minSwitchInterval = time.Second

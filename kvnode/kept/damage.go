@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// probeExtraBytes sets the length of the keys that behindDamage seeks to: that of the last readable key plus this
-// many bytes. A key that differs from an unreadable key only beyond that length is skipped too.
+// probeExtraBytes sets how precisely behindDamage searches for the end of a damaged block. The keys that it tries are
+// this many bytes longer than the last readable key. A readable key is skipped too if it differs from an unreadable
+// key only beyond that length.
 const probeExtraBytes = 64
 
 // seek returns an iterator at the first user key that is not less than the given key.

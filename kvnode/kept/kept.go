@@ -15,18 +15,19 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Source holds one kind of kept copies. List may run beside the other methods, which run one at a time.
+// Source holds one kind of kept copies, such as former replicas. List may run concurrently with the other methods,
+// which run one at a time.
 type Source interface {
-	// List describes the copies. Each heartbeat calls it, so it must not wait for the disk.
+	// List describes the copies. It is called for each heartbeat, and so must not wait for the disk.
 	List() []*pdpb.KeptCopy
-	// Read passes views of the named copy's spaces to the callback. It is called once for each page. If several views
-	// have the same key, the first view wins.
+	// Read calls the callback with a view of each space of the named copy. Read is called once for each page of an
+	// export. If several views have the same key, the first view wins.
 	Read(name string, read func([]engine.View) error) error
 	// Discard deletes a copy for good.
 	Discard(name string) error
 }
 
-// Sources are all sources of a store. The names of their copies differ.
+// Sources lists every Source of a store. The names of copies are unique across all sources.
 type Sources []Source
 
 // List describes all copies.

@@ -20,7 +20,7 @@ const (
 	recordOverheadBytes = 128
 )
 
-// space is one of the spaces that a page merges.
+// space is the reading position in one engine space. A page merges the keys of several spaces.
 type space struct {
 	view engine.View
 	rows engine.Iterator
@@ -113,8 +113,8 @@ func (b *pageBuilder) skipDamage(s *space, reached []byte) error {
 	return rows.Err()
 }
 
-// add appends a string, or the piece of a collection at an offset. It returns the offset of the next
-// piece, or zero if the key is complete.
+// add appends a key to the page, with its string value or with the piece of its collection that starts at the offset.
+// It returns the offset of the next piece, or zero if the key is complete.
 func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err error) {
 	head, err := keys.ParseRecord(s.rows.Value())
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 )
 
 // A supervisor restarts a store at once, so anything that one start learns about the data directory must be saved for
-// the next start. The boot record saves the directory's earlier boots, any refusal of it as an old copy, and any loss
-// of synced data.
+// the next start. The boot record saves the directory's earlier boots, whether the directory was refused as an old
+// copy, and any loss of synced data.
 
 // Start is what a process knows when it opens the local space.
 type Start struct {
@@ -33,11 +33,11 @@ type Start struct {
 }
 
 // skippedBoots applies when a store rejoins on an old copy of its directory. The store's boot number jumps this far
-// beyond the last boot known to the process that refused it. That process may have missed some restarts, whose
+// beyond the last boot known to the process that refused the store. That process may have missed some restarts, whose
 // replica IDs must not be used again (R2).
 const skippedBoots = 1000
 
-// begin syncs the record of this boot.
+// begin reads the store's identity and previous boot, and durably writes the record of this boot.
 func (l *Records) begin(start Start) error {
 	known, err := l.read(identityKey, l.Identity)
 	if err != nil {
@@ -108,14 +108,16 @@ func (l *Records) restoreAs(b engine.Batch, cluster ident.ClusterID, previous *l
 	return &localpb.Boot{Boot: last + skippedBoots, Suspect: previous.Suspect, Unannounced: true}, nil
 }
 
-// bootAfter returns the record of this boot. Previous is empty in a new directory.
+// bootAfter builds the record of this boot from the record of the previous boot. In a new directory, the previous
+// record is empty.
 func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot, error) {
 	next := &localpb.Boot{
 		Format: Format, Boot: previous.Boot + 1, Nonce: start.Random(), OsBootId: start.OSBoot,
 		Ancestors: previous.Ancestors, Suspect: previous.Suspect,
-		Unannounced: l.Identity.Store != 0, // a new store registers before it resumes
+		Unannounced: l.Identity.Store != 0, // A new store announces its boot by registering, before it resumes any Raft log.
 	}
-	// Failed starts are not listed as ancestors, so that a crash loop cannot push the real ones out of the list.
+	// Failed starts are not listed as ancestors, so that a crash loop cannot push the boots that really ran out of
+	// the list.
 	if previous.Boot != 0 && !previous.Unannounced {
 		parent := &metapb.BootMark{Boot: previous.Boot, Nonce: previous.Nonce, Sequence: l.engine.Sequence()}
 		next.Ancestors = lineage.Extend(next.Ancestors, parent)

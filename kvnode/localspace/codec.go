@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Format is the format of every record in the local space. Newer ones are refused.
+// Format is the format version of every record in the local space. Records with a higher version are refused.
 const Format = 1
 
 // The keys of the records that exist once per store.

@@ -27,7 +27,7 @@ type Copy struct {
 }
 
 // Inventory lists the copies of shard data in a database that no store is running on. The replicas' copies come
-// first, followed by the copies that are kept for an administrator. It writes nothing.
+// first, followed by the copies that are kept for an administrator. Inventory writes nothing.
 func Inventory(e engine.Engine) ([]Copy, error) {
 	view, err := e.View(engine.Local)
 	if err != nil {
@@ -76,7 +76,7 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 		return Copy{}, fmt.Errorf("shard %d: %w", row.Shard.Id, err)
 	}
 	last := state.Applied
-	if conf.End != nil { // entries after the shard's end have no effect
+	if conf.End != nil { // entries after the split that ended the shard have no effect
 		c.Ended, last = true, conf.End.At
 	}
 	acknowledged, err := l.acknowledgedIndex(row, &state)
@@ -107,12 +107,12 @@ func PutKept(b engine.Batch, r *localpb.Kept) {
 	put(b, numberedKey(keptPrefix, uint64(r.Space)), r)
 }
 
-// DropKept deletes the record of a kept copy.
+// DropKept deletes the record that keeps a space for an administrator.
 func DropKept(b engine.Batch, space engine.Space) {
 	b.Delete(engine.Local, numberedKey(keptPrefix, uint64(space)))
 }
 
-// Kept reads the records of the kept copies, in the order of their spaces.
+// Kept reads the records of the spaces that are kept for an administrator, in the order of the spaces' numbers.
 func (l *Records) Kept() (all []*localpb.Kept, err error) {
 	err = l.each(keptPrefix, func(_ uint64, value []byte) error {
 		r := &localpb.Kept{}

@@ -22,9 +22,10 @@ type Records struct {
 	// Former is the last boot that got as far as resuming the Raft logs, or nil. Boots that ended earlier do not
 	// count, because they have not recorded the damage of a power loss.
 	Former *localpb.Boot
-	// Found is the boot record and the sequence number with which this start found the database.
+	// Found is the state in which this start found the database: the recorded boot, and the sequence number.
 	Found *metapb.BootMark
-	// plan is the durability record at this start, nil if there is none.
+	// plan is the durability plan that was saved before this start, or given to a new store. It is nil if there is
+	// none.
 	plan *metapb.DurabilityPlan
 	// bootRecord orders the changes that a running store makes to its boot record.
 	bootRecord sync.Mutex
@@ -63,11 +64,11 @@ func (l *Records) Admit(cluster ident.ClusterID, store ident.StoreID) error {
 	return nil
 }
 
-// SetDurability sets the durability of a new store; Admit persists it. The plan is nil if the cluster has
-// never changed it. A store that has been admitted learns of changes through store.Durability.
+// SetDurability sets the durability of a new store, which Admit then persists. The plan is nil if the cluster has
+// never changed its durability. A store that has been admitted learns of changes through store.Durability.
 func (l *Records) SetDurability(created *metapb.Durability, plan *metapb.DurabilityPlan) {
 	if l.Identity.Store != 0 {
-		return // no write: other goroutines already read the setting
+		return // do not write the fields, because other goroutines are already reading them
 	}
 	l.Identity.Durability = cmp.Or(plan.GetAssigned(), created).Settled()
 	l.plan = plan
@@ -94,13 +95,14 @@ func (l *Records) DurabilityPlan() *metapb.DurabilityPlan {
 	return cmp.Or(l.plan, metapb.FirstPlan(l.Identity.Durability))
 }
 
-// SaveDurabilityPlan syncs the plan that the store follows from now on. DurabilityPlan returns it after the
-// next start.
+// SaveDurabilityPlan syncs the plan that the store follows from now on. The method DurabilityPlan returns this plan
+// only after the next start.
 func (l *Records) SaveDurabilityPlan(plan *metapb.DurabilityPlan) error {
 	return l.save(durabilityKey, &localpb.Durability{Format: Format, Plan: plan}, true)
 }
 
-// LogWasOnDisk reports whether the log files that the manifest lists are those of raft.log=disk.
+// LogWasOnDisk reports whether the existing Raft log files, which the manifest lists, were written with
+// raft.log=disk.
 func (l *Records) LogWasOnDisk() bool {
 	return cmp.Or(l.Former.GetRaftLog(), l.Identity.Durability.GetRaftLog()) == metapb.RaftLog_RAFT_LOG_DISK
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Replicas reads the catalogue, in the order of shard ids.
+// Replicas reads the catalogue, which has one row for each replica of the store, in the order of shard IDs.
 func (l *Records) Replicas() ([]*localpb.Replica, error) {
 	var rows []*localpb.Replica
 	err := l.each(replicaPrefix, func(number uint64, value []byte) error {
@@ -51,7 +51,7 @@ func PutVote(b engine.Batch, shard ident.ShardID, v *localpb.Vote) {
 	put(b, numberedKey(votePrefix, uint64(shard)), v)
 }
 
-// Votes reads the newest votes of the store.
+// Votes reads the newest Raft vote of each of the store's replicas.
 func (l *Records) Votes() (map[ident.ShardID]*localpb.Vote, error) {
 	return byShard[localpb.Vote](l, votePrefix)
 }
@@ -67,7 +67,7 @@ func DropDamage(b engine.Batch, shard ident.ShardID) {
 	b.Delete(engine.Local, numberedKey(damagePrefix, uint64(shard)))
 }
 
-// Damages reads the damage records.
+// Damages reads the records of the replicas that may have lost data.
 func (l *Records) Damages() (map[ident.ShardID]*localpb.Damage, error) {
 	return byShard[localpb.Damage](l, damagePrefix)
 }
@@ -83,7 +83,7 @@ func (l *Records) Tails() (map[ident.ShardID]*localpb.Tail, error) {
 	return byShard[localpb.Tail](l, tailPrefix)
 }
 
-// DropTails deletes the saved tails, which must be used only once.
+// DropTails deletes the log tails that a clean stop saved. A tail must be used only once.
 func (l *Records) DropTails(b engine.Batch) error {
 	return l.each(tailPrefix, func(number uint64, _ []byte) error {
 		b.Delete(engine.Local, numberedKey(tailPrefix, number))

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// PutSplit records the progress of a split, under the ID of its parent.
+// PutSplit records the progress of a split, under the ID of the shard that splits.
 func PutSplit(b engine.Batch, record *localpb.Split) {
 	record.Format = Format
 	put(b, numberedKey(splitPrefix, record.Parent.Id), record)
@@ -38,7 +38,8 @@ func (l *Records) Splits() ([]*localpb.Split, error) {
 	return all, err
 }
 
-// CheckSplit returns an error if a split has the wrong number of children. Splits refuses such a record.
+// CheckSplit returns an error if a split has the wrong number of children. Records.Splits refuses to read such a
+// record.
 func CheckSplit(parent *metapb.Shard) error {
 	if n := len(parent.GetSplit().GetChildren()); n != fsm.Children {
 		return fmt.Errorf("a split of shard %d has %d children", parent.GetId(), n)

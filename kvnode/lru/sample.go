@@ -26,7 +26,8 @@ func (s *sample) forget(hash uint64) {
 	}
 }
 
-// threshold returns the rank of the newest key that is cold now. If the sample is empty, no key counts as cold.
+// threshold returns the rank of the newest key that counts as cold, which means in the oldest 1/coldPart of the
+// sample. If the sample is empty, no key counts as cold.
 func (s *sample) threshold(table *Table, lap uint64) rank {
 	ranks := make([]rank, 0, sampleSlots)
 	for i := range s {

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// MaxVictims bounds the result of one step.
+	// MaxVictims bounds the number of keys that one call of Choose returns for eviction.
 	MaxVictims = 1024
 	// One call of Choose reads at least minRows, so that it ranks all keys of a small cache. It stops at maxRows or
 	// maxReadBytes, because other shards are waiting.
@@ -38,11 +38,11 @@ type Row struct {
 	Evictable bool
 }
 
-// Rows calls visit for the keys of a cache in [from, to), in order, until it returns false. A nil bound is
-// open. The key of a row is valid only during the call.
+// Rows calls the callback for each key of a cache in the range [from, to), in order, until the callback returns
+// false. A nil bound is open. The key of a row is valid only during the callback.
 type Rows func(from, to []byte, visit func(Row) bool) error
 
-// Amount is some keys and their bytes.
+// Amount is a number of keys and their total size.
 type Amount struct{ Keys, Bytes uint64 }
 
 func (a *Amount) add(r *Row) {
@@ -62,7 +62,8 @@ type Goal struct {
 	NowMs, MinIdleMs uint64
 }
 
-// latestUse is the highest result of Table.lastUse that a victim may have.
+// latestUse returns the latest time of last use that a key may have and still be evicted, in the unit of
+// Table.lastUse.
 func (g Goal) latestUse() uint64 {
 	if g.MinIdleMs == 0 {
 		return math.MaxUint64
@@ -70,24 +71,26 @@ func (g Goal) latestUse() uint64 {
 	return g.NowMs - min(g.NowMs, g.MinIdleMs) + 1
 }
 
-// Sweep is a cursor that circles the keys of one cache in one shard. The zero value is ready.
+// Sweep is a cursor that cycles through the keys of one cache in one shard, to find keys to evict. The zero value is
+// ready for use.
 //
-// Redis samples random keys, but an engine can only read them in order, and neighbours are often equally
-// hot, such as all keys with one prefix. The oldest rows of a step may thus be among the newest of the
-// cache. So a sweep keeps a sample of all keys that it passes, and takes only rows that are cold by that
-// sample. In a steady state it reads about four rows for each victim.
+// Redis samples random keys, but an engine can only read keys in order. Neighbouring keys, such as all keys with one
+// prefix, are often equally hot. The oldest rows of one step may thus be among the newest of the cache. A sweep
+// therefore keeps a sample of all keys that it passes, and evicts only rows that are old compared with that sample.
+// In a steady state it reads about four rows for each evicted key.
 type Sweep struct {
-	next   []byte // where the next step begins; nil at the first key
+	next   []byte // the key at which the next step begins; nil means the first key
 	lap    uint64
-	sample *sample // nil before the first step, because a cache may never fill
+	sample *sample // allocated by the first step, because a cache that never fills needs no sample
 	// warm says that the sample is usable: the sweep has passed all keys once, or has reached maxEffort.
 	warm bool
-	// effort is the work of reading since the last victim; see effortBytes.
+	// effort counts the rows read since a key was last chosen for eviction, plus one for each effortBytes of their
+	// size.
 	effort int
 	cold   ColdKeys
 }
 
-// rank orders keys by their last use, and those that the table does not know by their last write.
+// rank orders keys by their last use. Keys whose last use is not in the Table are ordered by their last write.
 type rank struct{ lastUse, version uint64 }
 
 func (r rank) compare(other rank) int {
@@ -110,15 +113,15 @@ type step struct {
 	threshold rank
 
 	candidates      []candidate
-	keys            []byte // of the candidates
+	keys            []byte // the buffer that holds the candidates' keys
 	cold            Amount
 	rows, readBytes int
 	stopped         bool // the step ended before it had seen every key
 }
 
-// Choose reads the next rows, and returns the keys among them to evict. These free at most about what the goal
-// needs, and there may be none. Repeated calls find victims after a bounded effort, if any evictable key is idle
-// enough.
+// Choose reads the next rows, and returns the keys among them to evict. The returned keys free at most about what the
+// goal needs, and there may be none. If any evictable key is idle enough, repeated calls find a key to evict after a
+// bounded amount of reading.
 func (s *Sweep) Choose(table *Table, rows Rows, goal Goal) ([]Row, error) {
 	if s.sample == nil {
 		s.sample = new(sample)
@@ -178,12 +181,12 @@ func (st *step) isCold(c *candidate) bool {
 
 func (st *step) isIdle(c *candidate) bool { return c.rank.lastUse <= st.goal.latestUse() }
 
-// takeVictims takes the oldest candidates.
+// takeVictims sorts the candidates by age, and returns the oldest of them for eviction.
 func (st *step) takeVictims() (victims []Row) {
 	slices.SortFunc(st.candidates, func(a, b candidate) int { return a.rank.compare(b.rank) })
 	var evenIfHot int
 	switch {
-	case !st.stopped: // the shard has no older keys
+	case !st.stopped: // this step has seen every key, so the shard has no older keys
 		evenIfHot = len(st.candidates)
 	case st.sweep.effort >= maxEffort:
 		evenIfHot = max(1, len(st.candidates)/fallbackPart)

@@ -18,23 +18,24 @@ const (
 	// bucketSlots is chosen so that a bucket fills one CPU cache line.
 	bucketSlots = 8
 	slotBytes   = 8
-	// A slot has the high bits of a key's hash, and below them a time. 2^40 ms are 34 years.
+	// The upper bits of a slot hold part of a key's hash. The lower timeBits bits hold the time of the key's last
+	// use, in milliseconds. 2^40 ms are 34 years.
 	timeBits = 40
 	timeMask = 1<<timeBits - 1
 )
 
-// Table maps the hashes of keys to their last use. A full bucket forgets its oldest key, so the table
-// keeps about the most recently used ones. It is safe for concurrent use; a race can lose one use.
+// Table maps the hashes of keys to their last use. A full bucket forgets its oldest key, so the table keeps roughly
+// the most recently used keys. It is safe for concurrent use, but a race can lose the record of one use.
 type Table struct{ buckets []bucket }
 
 type bucket [bucketSlots]atomic.Uint64
 
-// NewTable returns a table of this size, which holds one key for each 8 bytes.
+// NewTable returns a table of the given size in bytes. Each key takes 8 bytes.
 func NewTable(bytes int) *Table {
 	return &Table{buckets: make([]bucket, max(1, bytes/(bucketSlots*slotBytes)))}
 }
 
-// Touch records a use of a key. nowMs counts from the start of the process.
+// Touch records a use of a key. The time is in milliseconds since the start of the process.
 func (t *Table) Touch(key []byte, nowMs uint64) {
 	hash := murmur3.Sum64(key)
 	b := t.bucketOf(hash)
@@ -52,7 +53,8 @@ func (t *Table) Touch(key []byte, nowMs uint64) {
 	b[target].Store(hash&^timeMask | (nowMs+1)&timeMask)
 }
 
-// lastUse is zero for a key that the table does not know, and higher for a later use.
+// lastUse returns a number that is higher the later the key with this hash was used. It returns zero for a key that
+// is not in the table.
 func (t *Table) lastUse(hash uint64) uint64 {
 	b := t.bucketOf(hash)
 	for i := range b {

@@ -6,11 +6,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// accessKey is the key of the access policy in etcd. It is part of a stored format, and so never changes.
+// accessKey is the key of the access policy in etcd. The key is part of a stored format, and so never changes.
 const accessKey = "/miruvor/access"
 
-// AccessRevision returns the revision of the access policy in a copy, or zero if the copy has no policy that
-// can be read. A restarted store learns from it which routers are too outdated to evict keys (R58).
+// AccessRevision returns the revision of the access policy in a copy of the placement driver's records, or zero if
+// the copy has no readable policy. A restarted store uses the revision to tell which routers are too outdated to
+// evict keys (R58).
 func AccessRevision(c *pdpb.RecordsCopy) uint64 {
 	var policy pdpb.AccessPolicy
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(c.Records[accessKey], &policy); err != nil {

@@ -17,15 +17,16 @@ import (
 )
 
 const (
-	// FileName is the name of the copy's file in a data directory.
+	// FileName names the file in a data directory that holds the copy of the placement driver's records.
 	FileName = "pd-records"
 	// Format is the version of the file's format.
 	Format = 1
-	// maxBytes bounds what a damaged file can make a store read. It is twice a heartbeat's limit.
+	// maxBytes bounds what a damaged file can make a store read. It is twice the size limit of a heartbeat message.
 	maxBytes = 32 << 20
 )
 
-// file is a pdpb.RecordsCopy in gzip, which adds a checksum. The gzip comment has format and owner.
+// file stores a pdpb.RecordsCopy in gzip format, which adds a checksum. The gzip comment holds the format version and
+// the ID of the data directory.
 type file struct{ dir, directoryID string }
 
 func (f file) path() string  { return filepath.Join(f.dir, FileName) }
@@ -61,7 +62,7 @@ func (f file) write(c *pdpb.RecordsCopy) error {
 		return err
 	}
 	var stored bytes.Buffer
-	packed, _ := gzip.NewWriterLevel(&stored, gzip.BestSpeed) // the level is valid
+	packed, _ := gzip.NewWriterLevel(&stored, gzip.BestSpeed) // cannot fail, because the compression level is valid
 	packed.Comment = f.label()
 	if _, err := packed.Write(plain); err != nil {
 		return err
@@ -69,7 +70,7 @@ func (f file) write(c *pdpb.RecordsCopy) error {
 	if err := packed.Close(); err != nil {
 		return err
 	}
-	return durable.WriteFile(f.path(), stored.Bytes(), 0o600) // it has the hashes of passwords
+	return durable.WriteFile(f.path(), stored.Bytes(), 0o600) // private, because the records hold password hashes
 }
 
 func (f file) remove() error {

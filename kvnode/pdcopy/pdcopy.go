@@ -28,7 +28,7 @@ type Copy struct {
 
 	mu            sync.Mutex
 	latest, saved *pdpb.RecordsCopy
-	// settled is closed once the file on disk either matches the latest field or has been removed.
+	// settled is closed once the file on disk either matches c.latest or has been removed.
 	settled chan struct{}
 	// overdue says that Apply has timed out waiting for a write, and that the file has not changed since.
 	overdue bool
@@ -50,9 +50,9 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 	return c
 }
 
-// Apply applies the update in a heartbeat response. A driver of an older release sends nil. The store may follow the
-// response's instructions only once the disk has no outdated copy. Apply waits for that, within the timeout, and
-// reports whether it has happened.
+// Apply applies the update of the records that a heartbeat response carries. A driver of an older release sends nil.
+// The store may follow the response's instructions only once the file on disk is up to date or removed. Apply waits
+// for that, within the timeout, and reports whether it has happened.
 //
 // After one timeout, Apply does not wait for the same write again. Waiting would delay later responses, which may
 // hold leader transfers.
@@ -111,7 +111,7 @@ func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	return next
 }
 
-// Latest returns the copy with its records.
+// Latest returns the newest copy of the records, which may not be on disk yet.
 func (c *Copy) Latest() *pdpb.RecordsCopy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +128,7 @@ func (c *Copy) Saved() *pdpb.RecordsCopy {
 // retryAfter is the pause after a failed write.
 const retryAfter = 10 * time.Second
 
-// Run saves each change until ctx ends, and calls saved after each attempt.
+// Run saves each change to disk until ctx ends. It calls the given function after each attempt to save.
 func (c *Copy) Run(ctx context.Context, saved func()) {
 	var retry <-chan time.Time
 	for {
@@ -171,7 +171,7 @@ func (c *Copy) save() error {
 	return failure
 }
 
-// Header returns a copy without its records.
+// Header returns the metadata of a RecordsCopy, without the records.
 func Header(c *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	return &pdpb.RecordsCopy{Term: c.Term, TermNonce: c.TermNonce, Version: c.Version, Abandoned: c.Abandoned}
 }

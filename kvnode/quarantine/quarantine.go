@@ -31,7 +31,7 @@ const (
 	causeName      = "CAUSE"
 )
 
-// Dir is the quarantine of one store. A nil Dir keeps nothing.
+// Dir is the directory in which a store saves files before a repair changes them. A nil Dir saves nothing.
 type Dir struct {
 	path    string
 	log     *slog.Logger
@@ -43,8 +43,8 @@ func In(dataDir string, log *slog.Logger) *Dir {
 	return &Dir{path: filepath.Join(dataDir, "quarantine"), log: log, measure: diskspace.Of}
 }
 
-// Keep makes a durable copy of files, and removes the oldest sets of that kind. After an error
-// the repair must not go on.
+// Keep makes a durable copy of the files that a repair will change. It then removes the oldest copies from repairs of
+// the same kind. If Keep returns an error, the repair must not go on.
 func (d *Dir) Keep(kind, cause string, files []string) error {
 	if d == nil || len(files) == 0 {
 		return nil
@@ -91,7 +91,8 @@ func (d *Dir) keep(kind, cause string, files []string) (name string, err error) 
 	return sets[len(sets)-1], nil
 }
 
-// list returns the sets of a kind, oldest first, and the highest serial number.
+// list returns the subdirectories that were saved for one kind of repair, oldest first, and their highest serial
+// number.
 func (d *Dir) list(kind string) (sets []string, highest int, err error) {
 	entries, err := os.ReadDir(d.path)
 	for _, entry := range entries {
@@ -138,7 +139,7 @@ func (d *Dir) add(name, cause string, files []string, bytes uint64) error {
 			return err
 		}
 	}
-	// This also syncs the names of the copies.
+	// durable.WriteFile syncs the directory, which also persists the names of the copied files.
 	if err := durable.WriteFile(filepath.Join(incomplete, causeName), []byte(cause+"\n"), 0o600); err != nil {
 		return err
 	}

@@ -31,10 +31,11 @@ import "C"
 
 import "time"
 
-// trimArenasEvery is long, because each trim causes page faults afterwards.
+// trimArenasEvery is how often free malloc memory is returned to the kernel. The interval is long, because each trim
+// causes page faults afterwards.
 const trimArenasEvery = 30 * time.Second
 
-// trimArenas returns free pages to the kernel. By itself glibc shrinks an arena only from its end. Cached
-// blocks and memtables move between the arenas with the threads that allocate them, so each arena would
-// stay as large as it ever was, and together they would grow for hours.
+// trimArenas returns the free pages of the malloc arenas to the kernel. By itself, glibc shrinks an arena only from
+// its end, so each arena would stay as large as it ever was. Cached blocks and memtables move between the arenas with
+// the threads that allocate them, so the total would grow for hours.
 func trimArenas() { C.trimArenas() }

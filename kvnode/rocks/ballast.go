@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ballast is a file that occupies disk space, which the engine can free if another program fills the disk. It grows
-// with the data, so a small store has none. Its content is never read.
+// ballast is a file that occupies disk space, which the engine can free if another program fills the disk. The file
+// grows with the data, and a small store has no such file. Its content is never read.
 type ballast struct {
 	config    *Config
 	fallocate func(fd int, mode uint32, offset, length int64) error
 	// breachedChecks counts the consecutive checks that found less free space than Reserve.Breached.
 	breachedChecks int
-	// mustWrite is set if the file system cannot allocate space in advance. ZFS reports success, and
-	// makes a sparse file.
+	// mustWrite is set if the file system cannot allocate space in advance, so that the file must be filled by
+	// writing. ZFS is an example: its fallocate reports success, but makes a sparse file.
 	mustWrite bool
 }
 
@@ -52,7 +52,7 @@ func (b *ballast) adjust(tableBytes uint64) {
 	}
 }
 
-// size returns the space that a release would free.
+// size returns the disk space that releasing the ballast file would free.
 func (b *ballast) size() uint64 {
 	var stat unix.Stat_t
 	if unix.Stat(b.path(), &stat) != nil {

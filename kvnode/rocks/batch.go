@@ -15,14 +15,14 @@ type batch struct {
 	engine   *Engine
 	image    *grocksdb.WriteBatch
 	families map[engine.Space]*family
-	counted  []counted // the cache counters of the written keys
+	counted  []counted // the read cache's write counters for the written keys
 	last     *family   // last is the column family of the latest write. Consecutive writes usually go to the same family.
 	err      error     // set by a write to an unknown space
 	writes   int
 	bytes    int
 	journal  journalWriter
 
-	changes  []keyChange  // of data keys
+	changes  []keyChange  // the puts and deletions of data keys
 	suspects []deletedKey // a sample of the deleted data keys and nodes
 }
 
@@ -77,7 +77,8 @@ func (b *batch) sample(among *tombstones, key []byte) {
 	}
 }
 
-// committed passes the writes that batch.note has recorded to their column families.
+// committed runs after the batch has been committed. It updates the key count and the sample of tombstones of each
+// column family that the batch has written to.
 func (b *batch) committed() {
 	for _, f := range b.families {
 		f.reclaimed.Store(false)
@@ -98,8 +99,8 @@ func (b *batch) committed() {
 	}
 }
 
-// family returns the family of a space, held by the batch. If there is none, it
-// returns nil, and the batch will be refused.
+// family returns the column family of a space, to which the batch then holds a reference. If the space does not
+// exist, the result is nil, and the commit of the batch will fail.
 func (b *batch) family(s engine.Space) *family {
 	if b.last != nil && b.last.space == s {
 		return b.last
@@ -117,7 +118,7 @@ func (b *batch) family(s engine.Space) *family {
 	return f
 }
 
-// check refuses a batch that names a space that is not there, or not any more.
+// check returns an error if the batch writes to a space that does not exist or has been dropped.
 func (b *batch) check() error {
 	if b.err != nil {
 		return b.err

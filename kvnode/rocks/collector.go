@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Collector returns the RocksDB metrics, read at each scrape. It may outlive the engine: a
-// closed one yields nothing.
+// Collector returns the RocksDB metrics, which are read at each scrape. The collector may outlive the engine, and
+// yields no metrics once the engine is closed.
 func (e *Engine) Collector() prometheus.Collector {
 	c := &collector{engine: e}
 	describe := func(name, help string, labels ...string) *prometheus.Desc {

@@ -32,20 +32,20 @@ type Config struct {
 	// range is empty.
 	NodeLower, NodeUpper []byte
 
-	// BlockCacheBytes is the one cache that all families share, index and
-	// filter blocks included. The daemon derives it and the next two from --memory
-	// (internal/process/memory/plans.go); zero means 256 MiB.
+	// BlockCacheBytes is the size of the block cache that all column families share, index and filter blocks
+	// included. Zero means 256 MiB. The daemon derives this field, HotBytes and DBWriteBufferBytes from --memory
+	// (internal/process/memory/plans.go).
 	BlockCacheBytes uint64
 	// HotBytes is the size of the read cache; zero means 64 MiB.
 	HotBytes uint64
-	// DBWriteBufferBytes bounds the memtables of all families together; zero means 128 MiB.
-	// Reaching it flushes.
+	// DBWriteBufferBytes bounds the memtables of all column families together. RocksDB flushes when they reach this
+	// size. Zero means 128 MiB.
 	DBWriteBufferBytes uint64
-	// FamilyWriteBufferBytes bounds one memtable. See withShape for its default, and for that of MaxTotalWALBytes.
+	// FamilyWriteBufferBytes bounds one memtable. Config.withShape derives the defaults of this field and of
+	// MaxTotalWALBytes.
 	FamilyWriteBufferBytes uint64
-	// MaxTotalWALBytes bounds the write-ahead log. Reaching it flushes
-	// the families that hold on to its oldest part. A restart after a crash
-	// replays it.
+	// MaxTotalWALBytes bounds the write-ahead log, which a restart after a crash must replay. When the log reaches
+	// this size, RocksDB flushes the column families that still need the log's oldest part.
 	MaxTotalWALBytes uint64
 
 	// MaxFamilies bounds the number of spaces besides Local. Default 256. Each is a column family and costs about 80
@@ -62,8 +62,8 @@ type Config struct {
 	// number of usable cores, clamped to between 2 and 7.
 	BackgroundJobs int
 
-	// Only tests set the rest.
-	tableBytes uint64 // at which a compaction or an import begins a new table file
+	// Only tests set the fields below.
+	tableBytes uint64 // the size at which a compaction or an import begins a new table file
 	reserve    diskspace.Reserve
 	measure    func(dir string) (diskspace.Space, error)
 }

@@ -17,13 +17,14 @@ import (
 	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
 )
 
-// createFamilies creates column families in order. Each is durable by itself, so a crash or an
-// error leaves the first few. Their handles are returned beside the error.
+// createFamilies creates column families in order. Each family is durable by itself, so after a crash or an error the
+// first few may exist. The handles of those families are returned even with an error.
 //
-// After each call that creates families, RocksDB writes the options of all families to a file
-// and parses it again, while writes wait. One call for many pays that once.
+// After each call that creates families, RocksDB writes the options of all families to a file and parses that file
+// again, while writes wait. Creating many families in one call pays that cost only once.
 func (e *Engine) createFamilies(names []string) ([]*grocksdb.ColumnFamilyHandle, error) {
-	if !memtable.Fits() { // If the memtable was compiled for another version of RocksDB, so was create.cpp.
+	// Our C++ code, including create.cpp, is usable only with the RocksDB version that it was compiled for.
+	if !memtable.Fits() {
 		return e.createFamiliesSingly(names)
 	}
 	cNames := make([]*C.char, len(names))

@@ -9,10 +9,10 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Damage in a table file costs only its column family (R47). A compaction that meets it stops all writes of
-// RocksDB until a restart. So the engine lists each family in which a read or a compaction has failed, starts no
-// compaction in it, and opens it without automatic compactions from then on. Such a family is never reused: it
-// is removed once its space is dropped.
+// Damage in a table file costs only the file's column family (R47). But a compaction that hits the damage stops all
+// writes of RocksDB until a restart. The engine therefore lists each family in which a read or a compaction has
+// failed. A listed family gets no manual compactions, and is opened without automatic compactions from then on. Such
+// a family is never reused, but is removed once its space is dropped.
 
 // RocksDB's C API returns errors only as text.
 var (
@@ -42,8 +42,8 @@ func (f *family) readFault(doing string, cause error) error {
 // writeFault classifies the error of a write. RocksDB also reports a failed compaction in this way, at the next
 // write.
 func (e *Engine) writeFault(doing string, cause error) error {
-	// Do not treat an error in an import's staged tables as damage. They are numbered from 1, so a staged table can
-	// have the same name as a live table.
+	// Do not treat an error in an import's staged tables as damage. Staged tables are numbered from 1, so a staged
+	// table can have the same name as a live table.
 	if !unreadable.MatchString(cause.Error()) || contains(cause, e.staged()) {
 		return faultOf(doing, cause)
 	}
@@ -116,7 +116,8 @@ func (e *Engine) DamagedSpaces() map[engine.Space]error {
 	return spaces
 }
 
-// DamagedFiles returns one path for each damaged space. It is the directory if RocksDB named no file.
+// DamagedFiles returns the path of one damaged file for each damaged space. If RocksDB named no file, the path is
+// that of the database directory.
 func (e *Engine) DamagedFiles() (paths []string) {
 	for _, found := range e.damageBySpace() {
 		paths = append(paths, filepath.Join(e.config.Dir, found.Table))

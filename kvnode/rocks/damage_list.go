@@ -19,14 +19,14 @@ import (
 // accepts no writes after a failed compaction.
 const damagedName = "DAMAGED"
 
-// damage is the first failure in a family.
+// damage describes the first failure that showed a column family to be damaged.
 type damage struct {
-	Table    string `json:"table"` // "" if RocksDB named none
+	Table    string `json:"table"` // the damaged table file, or "" if RocksDB named none
 	Checksum uint32 `json:"checksum"`
 	Cause    string `json:"cause"`
 }
 
-// damageList remembers the damaged families across starts, by their numbers.
+// damageList remembers the numbers of the damaged column families across restarts.
 type damageList struct {
 	dir string
 

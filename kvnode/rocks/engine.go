@@ -14,57 +14,57 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Engine is one open store. Locks are taken in the order upkeep, recycleMu,
-// familiesMu, gate, mu.
+// Engine is one open RocksDB database. Its mutex fields are locked in this order: upkeep, recycleMu, familiesMu,
+// gate, mu.
 type Engine struct {
 	config  Config
 	options *options
 	db      *grocksdb.DB
-	own     *family // the engine's own records
+	own     *family // the column family with the engine's own records
 	mark    *syncMark
 	hot     *hot
 	damaged *damageList
 
-	// These two implement engine.Journal.
+	// The next two embedded fields implement engine.Journal.
 	journalIndex
 	archive
 
-	compacting sync.Mutex // see compactWithinRoom
+	compacting sync.Mutex // allows only one call of compactWithinRoom at a time
 
 	manifest manifestRecorder
 	// regressed is set if Open found that synced data is missing.
 	regressed error
-	gap       string // see LogGap
+	gap       string // describes the gap that Open found in the write-ahead logs, if any
 
-	upkeep     sync.RWMutex // shared by the loops of upkeep.go while they hold a family
+	upkeep     sync.RWMutex // read-locked by a background loop while it uses a column family
 	recycleMu  sync.Mutex   // held while a family is emptied, which is slow
 	familiesMu sync.Mutex   // serializes changes to the set of families
-	gate       sync.RWMutex // see the package comment
+	gate       sync.RWMutex // read-locked to write; locked to remove a column family or to close
 
 	mu          sync.RWMutex // never held while RocksDB is called
 	spaces      map[engine.Space]*family
-	spares      []*family // empty, ready for CreateSpace
+	spares      []*family // empty column families, ready for CreateSpace
 	pendingDrop []*family // pendingDrop holds the column families of dropped spaces, in the order of the drops.
-	closed      bool      // set under upkeep, gate and mu
+	closed      bool      // set while the locks upkeep, gate and mu are all held
 
-	emptied *family // the pending drop being emptied; under familiesMu
+	emptied *family // the dropped column family that is being emptied; guarded by familiesMu
 
-	serial uint32 // the highest number of a family or space; under familiesMu
+	serial uint32 // the highest number of a column family or space; guarded by familiesMu
 
-	closing chan struct{} // ends the loops
+	closing chan struct{} // closed to end the background loops
 	loop    sync.WaitGroup
 
 	imports        atomic.Uint64 // numbers the directories of imports
 	runsCompacted  atomic.Uint64 // runs of tombstones that were compacted
-	compactionNeed atomic.Uint64 // see measureCompactions
+	compactionNeed atomic.Uint64 // bytes of the largest compactions that can run at once
 
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
 
-	snapshots atomic.Int64 // not yet released
+	snapshots atomic.Int64 // the number of snapshots that are not yet released
 
 	kept          atomic.Int64  // iterators kept for reuse, in all families
-	keptOver      atomic.Int64  // bytes written while iterators were kept
+	keptOver      atomic.Int64  // bytes written while idle iterators were kept for reuse
 	dataIterators atomic.Uint64 // counts the uses of iterators over data keys
 	cacheFull     atomic.Bool
 
@@ -94,7 +94,7 @@ func (e *Engine) View(s engine.Space) (engine.View, error) {
 	return f, nil
 }
 
-// pin returns the family of a space, retained.
+// pin returns the column family of a space, with a reference that the caller must release.
 func (e *Engine) pin(s engine.Space) (*family, error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -135,7 +135,7 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 		}
 		writes.committed()
 	case sync:
-		return e.flush() // an empty batch does not reach the log
+		return e.flush() // sync explicitly, because an empty batch is not written to the log
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (e *Engine) writable() error {
 	return nil
 }
 
-// fail records and returns the fault that ends writing.
+// fail records and returns the fault of a failed write. The engine accepts no more writes afterwards.
 func (e *Engine) fail(doing string, cause error) error {
 	err := e.writeFault(doing, cause)
 	e.broken.CompareAndSwap(nil, &err)

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// The errors of a database. Open wraps them with the directory and the remedy; a failed write wraps ErrDiskFull
-// where it fits. Package engine has the errors for damage.
+// These are the errors of a database. Open wraps them with the directory and the remedy. A write that fails for lack
+// of space wraps ErrDiskFull. Package engine has the errors for damage.
 var (
 	ErrLocked      = errors.New("rocks: the store is in use")
 	ErrNewerFormat = errors.New("rocks: the store was written by a newer version")
@@ -65,9 +65,8 @@ func contains(err error, words ...string) bool {
 	return true
 }
 
-// holder names the process that has the store open, as well as it can be found.
-// Never call it while this process holds the lock: closing any descriptor of a
-// locked file gives the lock up.
+// holder names the process that has the database open, if that process can be found. Never call this function while
+// this process holds the database's lock, because closing any descriptor of a locked file releases the lock.
 func holder(dir string) string {
 	f, err := os.Open(filepath.Join(dir, "LOCK"))
 	if err != nil {

@@ -13,19 +13,21 @@ import (
 
 // family is a reference-counted column family and the View of its space. Reads need no lock.
 type family struct {
-	engine  *Engine
-	number  uint32       // the number in the family's name
-	space   engine.Space // space is the space that the family holds. A spare family has the value Local too.
+	engine *Engine
+	number uint32 // the number in the family's name
+	// space is the space that the column family holds. In an unused (spare) family the value is engine.Local.
+	space   engine.Space
 	handle  *grocksdb.ColumnFamilyHandle
 	refs    atomic.Int64 // includes the engine's own reference
-	dropped atomic.Bool  // its space was dropped; a batch may still hold the family
+	dropped atomic.Bool  // the family's space was dropped, but a batch may still hold the family
 
 	keys           keyCount
 	kept           keptIterators
-	tombstones     tombstones // of data keys
+	tombstones     tombstones // tracks the deleted data keys
 	nodeTombstones tombstones
 
-	// For the reclaimer: whether nothing was written since its last visit, and how many keys were deleted.
+	// These two fields tell the reclaimer which families to compact when disk space is short. The first is true if
+	// nothing was written since the reclaimer's last visit. The second counts the deleted keys.
 	reclaimed atomic.Bool
 	deletions atomic.Uint64
 }
@@ -52,8 +54,8 @@ func (f *family) Release() {
 	invariant.True(f.engine.held.Add(-1) >= 0, "rocks: more releases than holders")
 }
 
-// unref drops one reference. The last one destroys the handle, and RocksDB then deletes the
-// files of a dropped family.
+// unref drops one reference to the family. Dropping the last reference destroys the handle. If the family has been
+// removed, RocksDB then deletes its files.
 func (f *family) unref() {
 	left := f.refs.Add(-1)
 	invariant.True(left >= 0, "rocks: view of space %d released more often than held", f.space)
@@ -87,13 +89,13 @@ func (f *family) Export() (engine.Iterator, error) { return newExport(f), nil }
 // idle reports whether only the engine holds the family.
 func (f *family) idle() bool { return f.refs.Load() == 1 }
 
-// holdsKeys says whether there is any key.
+// holdsKeys reports whether the column family has any key.
 func (f *family) holdsKeys() (bool, error) {
 	_, ok, err := f.lastKey()
 	return ok, err
 }
 
-// blank reports whether the family holds nothing, not even a tombstone. Every spare is blank.
+// blank reports whether the column family holds nothing, not even a tombstone. Every spare family is blank.
 func (f *family) blank() bool {
 	return f.property("rocksdb.num-entries-active-mem-table") == 0 &&
 		f.property("rocksdb.num-entries-imm-mem-tables") == 0 &&
@@ -113,8 +115,8 @@ func (f *family) lastKey() (key []byte, ok bool, err error) {
 	return nil, false, it.Err()
 }
 
-// compact flushes a range and compacts it down to the last level, beside other
-// compactions. RocksDB's C API does not report a failure; the next write does.
+// compact flushes a range and compacts it down to the last level, concurrently with other compactions. RocksDB's C
+// API does not report a failure here, but the next write then fails.
 func (f *family) compact(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) {
 	o := grocksdb.NewCompactRangeOptions()
 	defer o.Destroy()

@@ -13,12 +13,11 @@ import (
 	"github.com/miruvor/miruvor/kvnode/rocks/wal"
 )
 
-// trimLogs makes RocksDB's recovery end at the first gap of its write-ahead logs
-// (R39a). It runs before the database is opened, and describes the gap
-// if there was one.
+// trimLogs makes RocksDB's recovery end at the first gap in the write-ahead logs (R39a). It runs before the database
+// is opened, and returns a description of the gap, if there was one.
 //
-// A gap in unsynced commits is an ordinary power cut: the Raft log or the group supplies them again. A gap in
-// synced commits is a loss of data, which Engine.Regressed reports.
+// A gap in unsynced commits is normal after a power cut, and the Raft log or the other replicas supply those commits
+// again. A gap in synced commits is a loss of data, which Engine.Regressed reports.
 func trimLogs(dir string, copies *quarantine.Dir) (gap string, err error) {
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
 		return "", nil
@@ -52,7 +51,7 @@ func trimLogs(dir string, copies *quarantine.Dir) (gap string, err error) {
 	return prefix.Gap, nil
 }
 
-// lockDatabase takes RocksDB's own lock until the file is closed.
+// lockDatabase takes RocksDB's own file lock. Closing the returned file releases the lock.
 func lockDatabase(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "LOCK"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

@@ -9,20 +9,19 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// scratches pools the buffers for reads. Allocating one would be a large part of the cost of a call with few keys,
-// which is typical of a read over many shards.
+// scratches pools the buffers for reads. Allocating a buffer would be a large part of the cost of a call with few
+// keys. Such calls are typical when a read is spread over many shards.
 var scratches = sync.Pool{New: func() any { return new([2 * usualBytes]byte) }}
 
-// GetMany reads hot keys from memory and the others from RocksDB, one by one.
-// MultiGetCF of grocksdb costs about the same, and if one key fails it drops the values
-// of all others without freeing them.
+// GetMany reads each key from the read cache, or else from RocksDB, one key at a time. It avoids grocksdb's
+// MultiGetCF, which costs about the same, and which leaks the values of all other keys if one key fails.
 func (f *family) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error {
 	r := reading{family: f}
 	return r.getAll(keys, found)
 }
 
-// GetCached reads from the hot keys, the memtables and the block cache. It leaves out large values,
-// which take long to copy.
+// GetCached reads keys without using the disk: from the read cache, the memtables and the block cache. It does not
+// return large values, which take long to copy.
 func (f *family) GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error {
 	r := reading{family: f, cachedOnly: true}
 	return r.getAll(keys, found)
@@ -88,7 +87,7 @@ func (r *reading) pin(key []byte) (*grocksdb.PinnableSliceHandle, error) {
 	switch {
 	case err == nil:
 		return pinned, nil
-	case r.cachedOnly: // if there is a fault, GetMany will meet it too
+	case r.cachedOnly: // a real fault need not be reported here, because GetMany will get it too
 		return nil, engine.ErrNotCached
 	}
 	return nil, r.family.readFault("get", err)

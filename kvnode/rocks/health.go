@@ -45,9 +45,9 @@ func (f *family) property(name string) uint64 {
 	return value
 }
 
-// Version names the RocksDB that this process runs on, such as 7.8.3. It is
-// read from the OPTIONS file that RocksDB wrote at Open, because its C API has
-// no name for it; empty if the file cannot be read.
+// Version returns the version of the RocksDB that this process runs on, such as 7.8.3. The C API has no function for
+// that, so the version is read from the OPTIONS file that RocksDB wrote at Open. The result is empty if the file
+// cannot be read.
 func (e *Engine) Version() string {
 	files, err := filepath.Glob(filepath.Join(e.config.Dir, "OPTIONS-??????"))
 	if err != nil || len(files) == 0 {

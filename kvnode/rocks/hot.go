@@ -10,12 +10,12 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// hot is a read cache in front of RocksDB: one hash lookup replaces a search through
-// memtables, filters and blocks. Writes do not fill it.
+// hot is a read cache in front of RocksDB: one hash lookup replaces a search through memtables, filters and blocks.
+// Only reads add entries.
 //
-// An entry is valid if no write of its key was in progress when it was read and none has begun
-// since. So once a write is visible, no reader gets the older value. Keys share write counters
-// by hash: a write costs two additions and also invalidates some unrelated entries.
+// An entry is valid if no write of its key was in progress when the value was read, and no write has begun since. So
+// once a write is visible, no reader gets the older value. Keys share write counters by hash. A write therefore costs
+// only two additions, but also invalidates some unrelated entries.
 type hot struct {
 	// values holds the entries. Each is the key's write counter at the time of the read, followed by the value.
 	values *fastcache.Cache
@@ -23,7 +23,7 @@ type hot struct {
 	writes [1 << 16]atomic.Uint64
 }
 
-// The low bits of a counter count the writes in progress, the high bits all writes begun.
+// The low bits of a write counter count the writes in progress. The high bits count all writes that have begun.
 const (
 	begun      = 1 << 20
 	unfinished = begun - 1
@@ -50,7 +50,8 @@ func (h *hot) counter(s engine.Space, key []byte) counted {
 	return counted(maphash.Bytes(h.seed, key) + uint64(s)*0x9E37)
 }
 
-// beginWrite precedes a write to RocksDB. endWrite follows it, even after a failure.
+// beginWrite invalidates the cached values of the keys. Call it before a write to RocksDB, and call endWrite
+// afterwards, even if the write fails.
 func (h *hot) beginWrite(keys []counted) {
 	for _, c := range keys {
 		h.writes[c].Add(begun + 1)
@@ -75,8 +76,8 @@ func (h *hot) lookup(to, name []byte, c counted) (value []byte, ok bool, count u
 	return to[:from], false, count
 }
 
-// insert caches a value, which is already prefixed with its write counter. count must come from a call of lookup
-// before the value was read.
+// insert caches a value, which is already prefixed with its write counter. The argument count must come from a call
+// of lookup that was made before the value was read.
 func (h *hot) insert(name, value []byte, count uint64) {
 	if count&unfinished == 0 {
 		h.values.Set(name, value)

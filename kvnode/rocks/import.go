@@ -23,7 +23,7 @@ type importer struct {
 	engine *Engine
 	dir    string
 	env    *grocksdb.EnvOptions
-	table  *grocksdb.SSTFileWriter // nil between tables
+	table  *grocksdb.SSTFileWriter // the table file that is being written; nil between two files
 	tables []string
 	keys   keySample
 	last   []byte
@@ -78,7 +78,7 @@ func (i *importer) Add(key, value []byte) error {
 	return nil
 }
 
-// begin opens the next table.
+// begin starts the next table file of the import.
 func (i *importer) begin() error {
 	if err := i.engine.needRoom(i.engine.config.reserve.Floor() + i.engine.config.tableBytes); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (i *importer) begin() error {
 	return nil
 }
 
-// end completes and syncs the table.
+// end completes and syncs the current table file.
 func (i *importer) end() error {
 	err := i.table.Finish()
 	i.table.Destroy()
@@ -103,8 +103,8 @@ func (i *importer) end() error {
 	return nil
 }
 
-// Finish ingests all tables at once: RocksDB syncs them and their directory, then its
-// manifest. An earlier crash leaves an empty, unreferenced family.
+// Finish ingests all table files into a new space at once. RocksDB syncs the files and their directory, and then its
+// manifest. A crash before that point leaves an empty column family that nothing refers to.
 func (i *importer) Finish() (engine.Space, error) {
 	invariant.True(!i.done, "rocks: an importer finished after its end")
 	defer i.Abort()

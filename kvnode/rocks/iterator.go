@@ -16,7 +16,7 @@ type iterator struct {
 	family *family
 	read   *grocksdb.ReadOptions
 	walk   *grocksdb.Iterator
-	native unsafe.Pointer // the C object that the walk field wraps
+	native unsafe.Pointer // the C object behind the grocksdb iterator
 	pinner runtime.Pinner // pinner pins the bounds, which RocksDB reads for as long as the iterator exists.
 	lower  []byte
 	upper  []byte
@@ -24,7 +24,7 @@ type iterator struct {
 	valid  bool
 	row    row // the current row
 
-	// See keptIterators.
+	// The fields below decide whether the iterator can be reused (see keptIterators).
 	commits   uint64 // the family's commit count just before the iterator was opened
 	readBytes int    // bytes of values read since the iterator was last opened
 }
@@ -48,9 +48,9 @@ func newExport(f *family) *iterator {
 func unopened(f *family) *iterator {
 	f.Retain()
 	it := &iterator{family: f, read: grocksdb.NewDefaultReadOptions()}
-	it.read.SetBackgroundPurgeOnIteratorCleanup(true) // a reader deletes no files
+	it.read.SetBackgroundPurgeOnIteratorCleanup(true) // so that a reader never has to delete obsolete files itself
 	// Ignore range deletions. Otherwise an iterator of RocksDB 7.8.3 silently skips a level whose next file it cannot
-	// read. No space depends on range deletions: see purgeRangeDeletions.
+	// read. This is safe, because purgeRangeDeletions ensures that no space holds a range deletion.
 	it.read.SetIgnoreRangeDeletions(true)
 	return it
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// countingIterator iterates over a range of a family's keys, bypassing the block cache, and counts the
-// tombstones that it steps over. RocksDB counts them per thread, so the goroutine stays on its thread until
+// countingIterator iterates over a range of a column family's keys, bypassing the block cache, and counts the
+// tombstones that it steps over. RocksDB keeps that count per thread, so the goroutine stays on its thread until
 // Close.
 type countingIterator struct {
 	*iterator

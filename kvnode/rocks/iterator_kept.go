@@ -118,7 +118,8 @@ func (e *Engine) boundKept(bytes int64) {
 	e.eachSpaceUnderGate((*family).destroyKept)
 }
 
-// beginCommit precedes a write to RocksDB or an ingestion. endCommit follows it, even after a failure.
+// beginCommit marks the pooled iterators as outdated. Call it before a write to RocksDB or an ingestion, and call
+// endCommit afterwards, even after a failure.
 func (k *keptIterators) beginCommit() { k.commits.Add(begun + 1) }
 
 func (k *keptIterators) endCommit() { k.commits.Add(^uint64(0)) }
@@ -135,8 +136,9 @@ func (b *batch) endCommit() {
 	}
 }
 
-// CacheFull reports whether over half of the block cache was lately pinned, by iterators or as indexes
-// and filters of level 0. The cache cannot evict such blocks, and would outgrow its size.
+// CacheFull reports whether more than half of the block cache was pinned at the last check. Iterators pin blocks, and
+// the indexes and filters of level 0 are pinned too. The cache cannot evict pinned blocks, so more of them could make
+// it outgrow its size.
 func (e *Engine) CacheFull() bool { return e.cacheFull.Load() }
 
 // checkCache refreshes the result of CacheFull once in checkCacheEvery calls, or at every call while the cache is

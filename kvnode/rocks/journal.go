@@ -18,7 +18,7 @@ import (
 // journalWriter is the part of a batch that writes records of the journal.
 type journalWriter struct {
 	end          int    // end is the offset in the encoded batch at which the last journal record ends.
-	record, blob []byte // scratch
+	record, blob []byte // reusable buffers
 }
 
 // Journal adds a record that reaches the write-ahead log, but no memtable and no table file.
@@ -36,13 +36,14 @@ func (b *batch) Journal(key engine.JournalKey, parts [][]byte) {
 	}
 }
 
-// journalIndex finds records in the write-ahead logs, live or archived. Only a recovery reads the
-// journal, and it wants the newest records. So writes maintain no index: a read scans the logs from the
-// newest backwards until it has its record, and remembers what it saw for the reads of other shards.
+// journalIndex finds journal records in the write-ahead logs, live or archived. Only a recovery reads the journal,
+// and a recovery needs the newest records. Writes therefore maintain no index. Instead, a read scans the logs from
+// the newest backwards until it finds its record. The positions found on the way are remembered for the reads of
+// other shards.
 type journalIndex struct {
 	dir string
 
-	mu       sync.Mutex // serializes reads; nothing else waits for it
+	mu       sync.Mutex // serializes the reads of the journal, and blocks nothing else
 	logs     map[string]*logIndex
 	lastRead time.Time
 }
@@ -69,7 +70,7 @@ func (x *journalIndex) ReadJournal(s engine.JournalStream, index uint64) ([][]by
 	var failure error
 	for _, l := range logs {
 		records, err := x.logs[l.name].read(l, s, index)
-		if errors.Is(err, os.ErrNotExist) { // it has just been archived, or deleted
+		if errors.Is(err, os.ErrNotExist) { // the log has just been archived or deleted
 			l.path = filepath.Join(x.dir, archiveDir, l.name)
 			records, err = x.logs[l.name].read(l, s, index)
 		}
@@ -92,7 +93,7 @@ func (x *journalIndex) keepOnly(logs []walFile) {
 	x.logs = next
 }
 
-// expire frees an index that is no longer used.
+// expire frees the index if the journal has not been read for journalIndexLife.
 func (x *journalIndex) expire() {
 	if !x.mu.TryLock() {
 		return

@@ -19,16 +19,16 @@ const archiveDir = "archive"
 // archive deletes archived write-ahead logs once the journal in them is of no more use (R62). RocksDB may archive a
 // log after any flush, and archives all logs when it opens.
 //
-// The logs that existed before the database was opened are called inherited. A recovery reads them, perhaps long
-// after the start and while other shards write. So they have a budget of their own, and do not age while the store
-// asks to keep them with HoldJournal.
+// The logs that existed before the database was opened are called inherited. A recovery may read them long after the
+// start, while other shards write new logs. Inherited logs therefore have a size limit of their own, and do not age
+// while the store keeps calling HoldJournal.
 type archive struct {
 	config *Config
 	held   atomic.Bool
 
-	// Owned by the loop that prunes.
+	// Only the loop that calls archive.prune uses the fields below.
 	inherited map[string]bool
-	// since has the time from which each archived log ages.
+	// since holds, for each archived log, the time from which the log's age is counted.
 	since map[string]time.Time
 }
 
@@ -53,15 +53,16 @@ func listWALs(dir string) (logs []walFile) {
 			}
 		}
 	}
-	slices.Reverse(logs) // a log that was seen twice counts as archived
+	slices.Reverse(logs) // so that a log that was seen both live and archived counts as archived
 	slices.SortStableFunc(logs, func(a, b walFile) int {
 		return cmp.Or(cmp.Compare(len(b.name), len(a.name)), cmp.Compare(b.name, a.name))
 	})
 	return slices.CompactFunc(logs, func(a, b walFile) bool { return a.name == b.name })
 }
 
-// inherit notes and syncs the existing logs before the database is opened. After a crash of the process, opening
-// makes the effects of unsynced batches durable, so their journal must be durable first.
+// inherit records and syncs the existing write-ahead logs before the database is opened. After a crash of the
+// process, opening the database makes the effects of unsynced batches durable. The journal records of those batches
+// must be durable first.
 func (a *archive) inherit(c *Config) {
 	a.config, a.inherited = c, map[string]bool{}
 	for _, l := range listWALs(c.Dir) {
@@ -77,10 +78,11 @@ func (a *archive) inherit(c *Config) {
 // HoldJournal implements engine.Journal.
 func (a *archive) HoldJournal() { a.held.Store(true) }
 
-// retention limits the logs of one kind.
+// retention limits the age and the total size of archived write-ahead logs.
 type retention struct {
 	age time.Duration
-	// bytes is the size of the newest logs to keep. Logs are kept whole, so the oldest one may exceed it.
+	// bytes is the total size of the newest logs to keep. Logs are kept whole, so the total can exceed this size by a
+	// part of the oldest log.
 	bytes uint64
 }
 
@@ -100,7 +102,8 @@ func (a *archive) retentions() (own, inherited retention) {
 	return retention{archiveAge, c.MaxTotalWALBytes}, retention{inheritedAge, c.MaxTotalWALBytes}
 }
 
-// prune deletes the archived logs beyond their retention, and makes the names of the others durable.
+// prune deletes the archived logs that exceed the limits on age or size. It makes the file names of the remaining
+// logs durable.
 func (a *archive) prune(now time.Time) {
 	own, inherited := a.retentions()
 	held, arrived := a.held.Swap(false), false

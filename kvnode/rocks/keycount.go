@@ -7,18 +7,19 @@ import (
 	"github.com/twmb/murmur3"
 )
 
-// keyCount counts the live data keys of a family. An exact count would cost each
-// put a read, and RocksDB's own estimate counts writes. This one keeps the hashes
-// of those live keys whose hash begins with shift zero bits, so each stands for
-// 2^shift keys. A put adds its hash, a deletion removes it, and an overwrite
-// changes nothing. When the sample is full, shift grows by one.
+// keyCount estimates the number of live data keys in a column family. An exact count would cost each put a read, and
+// RocksDB's own estimate counts writes instead of keys.
 //
-// The sample is not stored. A key scan rebuilds it after a start, and when
-// deletions have left too little of it. The zero value counts an empty family.
+// The estimate comes from a sample: the hashes of the live keys whose hash begins with n zero bits, where n is
+// sample.shift. Each sampled hash stands for 2^n keys. A put adds its key's hash, a deletion removes that hash, and
+// an overwrite changes nothing. When the sample is full, n grows by one.
+//
+// The sample is not stored. A key scan rebuilds the sample after a start, and when deletions have made the sample too
+// small. The zero value counts an empty family.
 type keyCount struct {
 	mu     sync.Mutex
 	sample keySample
-	scan   *keyScan // nil while the sample is complete
+	scan   *keyScan // the scan that is rebuilding the sample; nil while the sample is complete
 }
 
 type keySample struct {
@@ -54,7 +55,7 @@ type keyChange struct {
 	deleted bool
 }
 
-// apply takes in committed changes, in order, and reports whether any is a deletion.
+// apply updates the sample with committed puts and deletions, in order. It reports whether any change is a deletion.
 func (k *keyCount) apply(changes []keyChange) (deleted bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -74,7 +75,7 @@ func (k *keyCount) apply(changes []keyChange) (deleted bool) {
 	return deleted
 }
 
-// reset replaces the sample. If scan is not nil, the sample is incomplete until that scan has finished.
+// reset replaces the sample. If a keyScan is given, the sample is incomplete until that scan has finished.
 func (k *keyCount) reset(s keySample, scan *keyScan) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -12,9 +12,11 @@ import (
 // keyScan rebuilds the sample of a keyCount. It reads all data keys of a column family in short steps, concurrently
 // with writes. It also finds runs of tombstones that are older than this process.
 type keyScan struct {
-	// Under keyCount.mu.
-	guess   uint64          // the count to report meanwhile
-	deleted map[uint64]bool // hashes deleted during the current step, whose iterator still sees the keys
+	// keyCount.mu guards the next two fields.
+	guess uint64 // the key count to report until the scan has finished
+	// deleted has the hashes of the keys that were deleted during the current step. The step's iterator still sees
+	// these keys.
+	deleted map[uint64]bool
 
 	// The background loop that counts keys owns the remaining fields.
 	first, next []byte // the keys read so far are first <= key < next
@@ -22,7 +24,7 @@ type keyScan struct {
 	retryAt     time.Time
 }
 
-// beginKeyScans marks the samples of a store that has just opened as incomplete.
+// beginKeyScans schedules a scan of each space to count its keys. It runs when the database has just been opened.
 func (e *Engine) beginKeyScans() {
 	for s, f := range e.spaces {
 		if s != engine.Local {
@@ -31,7 +33,7 @@ func (e *Engine) beginKeyScans() {
 	}
 }
 
-// countKeys advances all scans in turn, as far as the budget allows.
+// countKeys advances the key scans of all spaces in turn, as far as the given time budget allows.
 func (e *Engine) countKeys(b *budget) {
 	for more := true; more; {
 		more = false
@@ -48,7 +50,7 @@ func (e *Engine) countKeys(b *budget) {
 	}
 }
 
-// beginStep returns the scan that has a step to take, if any.
+// beginStep starts the next step of the key scan, and returns the scan. It returns nil if no step is due.
 func (k *keyCount) beginStep() *keyScan {
 	k.mu.Lock()
 	defer k.mu.Unlock()

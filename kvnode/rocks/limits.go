@@ -6,8 +6,8 @@ import "time"
 const (
 	// A store has a ballast file once its table files reach ballastFromBytes.
 	ballastFromBytes, tablesPerBallastByte = 32 << 20, 4
-	// minBallastBytes is the smallest ballast file. Freeing it is enough to open a small store and to run one
-	// compaction of Config.pieceBytes.
+	// minBallastBytes is the smallest size of the ballast file, which reserves disk space for emergencies. This much
+	// space is enough to open a small store and to run one compaction of Config.pieceBytes.
 	minBallastBytes = 96 << 20
 	// ballastWriteBytes is how much the ballast file grows each second on a file system that cannot preallocate. It
 	// is too little to delay syncs.
@@ -40,7 +40,7 @@ const (
 
 // For iterator_counting.go.
 const (
-	// windowKeys is how many live keys a countingIterator reads between two looks at the tombstones.
+	// windowKeys is how many live keys a countingIterator reads before it checks how many tombstones it has skipped.
 	windowKeys = 32
 	// deletesSkipped is rocksdb_internal_delete_skipped_count, which grocksdb does not name.
 	deletesSkipped = 11
@@ -49,10 +49,11 @@ const (
 // For iterator_kept.go.
 const (
 	keepFor = time.Second
-	// An iterator takes about 5 KiB beside its blocks.
+	// These bound the idle iterators that are kept for reuse, per column family and in total. An iterator takes about
+	// 5 KiB in addition to the blocks that it pins.
 	maxKeptOfFamily = 8
 	maxKept         = 1024
-	// An iterator that has read more than maxKeptReadBytes is not kept, because its read-ahead buffers have grown.
+	// An iterator that has read more than maxKeptReadBytes is not reused, because its read-ahead buffers have grown.
 	maxKeptReadBytes = 32 << 10
 	// checkCacheEvery is the number of iterator uses between two checks of the block cache's pinned memory. A check
 	// is expensive, because it locks each shard of that cache.
@@ -61,7 +62,8 @@ const (
 
 // For keycount.go.
 const (
-	// The standard error of a count is 1/sqrt(sample): 1.6 % to 3.1 %.
+	// These bound the size of the sample from which keys are counted. The standard error of the count is
+	// 1/sqrt(size), which is 1.6 % to 3.1 %.
 	maxSample, minSample = 4096, 1024
 )
 
@@ -69,7 +71,8 @@ const (
 const (
 	// A step of a key scan ends after so many keys or so much time.
 	keyScanStepKeys, keyScanStepTime = 4096, 10 * time.Millisecond
-	// keyScanBurst lets a store count its first million keys at once.
+	// keyScanBurst is how long key scans may run before they are throttled. It is enough to count a store's first
+	// million keys at once.
 	keyScanBurst = time.Second
 	// keyScanRetry is the pause after a read error.
 	keyScanRetry = 10 * time.Minute
@@ -77,9 +80,9 @@ const (
 
 // For memtables.go.
 const (
-	// memtableCheckBytes is how much is written between two checks of the memtables' size, each of which queries
-	// every column family. A small budget is instead checked checksPerBudget times while it fills, so that it is not
-	// overshot.
+	// memtableCheckBytes is how much is written between two checks of the memtables' size. Each check queries every
+	// column family. If the memtables' budget is small, the checks are more frequent, so that the budget is not
+	// overshot: there are checksPerBudget checks while the budget fills.
 	memtableCheckBytes, checksPerBudget = 1 << 20, 32
 	// entryOverheadBytes is about what a memtable and its index need beside key and value.
 	entryOverheadBytes = 48
@@ -88,43 +91,48 @@ const (
 	maxFlushWait = time.Second
 	// flushPollInterval is needed because RocksDB's C API does not signal the end of a flush.
 	flushPollInterval = 2 * time.Millisecond
-	// crowdedLevel0 is a few files short of the 20 at which RocksDB slows writes down.
+	// crowdedLevel0 is the number of level 0 files from which the engine starts no flush of a column family. It is a
+	// little below the 20 files at which RocksDB slows writes down.
 	crowdedLevel0 = 16
 )
 
 // For rangedeletions.go.
 const (
-	// purgeAttempts bounds the manual compactions that remove range deletions. One may not be enough, because an
-	// automatic compaction can meanwhile move a file down a level unchanged. So there is one attempt for each level.
+	// purgeAttempts bounds the manual compactions that remove range deletions. One compaction may not be enough,
+	// because an automatic compaction can meanwhile move a file down a level unchanged. The limit therefore allows
+	// one attempt for each level.
 	purgeAttempts = 7
 )
 
 // For reclaim.go.
 const (
-	// roomCheckEvery lets a compaction write a few MiB between two looks at the disk.
+	// roomCheckEvery is how often the free disk space is checked during a manual compaction. A compaction writes a
+	// few MiB in that time.
 	roomCheckEvery = 10 * time.Millisecond
-	// maxReclaimRest bounds how long deletions wait for an idle reclaimer.
+	// maxReclaimRest bounds the reclaimer's pause between two passes, and so how long deleted data waits to be
+	// compacted on a nearly full disk.
 	maxReclaimRest = 10 * time.Second
 )
 
 // For recycle.go.
 const (
-	// Creating or removing a column family blocks all writes, longer with more families, so CreateSpace and DropSpace
-	// avoid both. The family of a dropped space waits in pendingDrop until gcLoop empties it and makes it a spare.
-	// This happens even with enough spares, to free the disk space. Families that are too large, too many or damaged
-	// are removed instead, rarely enough to delay few writes.
+	// Creating or removing a column family blocks all writes, and for longer the more families exist. CreateSpace and
+	// DropSpace therefore avoid both. The family of a dropped space waits in Engine.pendingDrop until gcLoop empties
+	// it and keeps it as a spare for a later space. This happens even with enough spares, to free the disk space.
+	// Families that are too large, too many or damaged are removed instead, rarely enough to delay few writes.
 	//
-	// recycleEvery is how often gcLoop empties a family. blockEvery is how often it does work that blocks writes:
+	// recycleEvery is how often gcLoop empties a family. blockEvery is how often gcLoop does work that blocks writes:
 	// creating spares or removing a family.
 	recycleEvery = time.Second
 	blockEvery   = time.Minute
-	// maxPendingDrops bounds pendingDrop. Beyond it, DropSpace removes a family at once.
+	// maxPendingDrops bounds the column families of dropped spaces that wait to be emptied. Beyond this number,
+	// DropSpace removes a family at once.
 	maxPendingDrops = 64
 )
 
 // For room.go.
 const (
-	// manifestRoomBytes hold the MANIFEST and OPTIONS of 256 families.
+	// manifestRoomBytes is enough disk space for the MANIFEST and OPTIONS files of 256 column families.
 	manifestRoomBytes = 16 << 20
 	// The engine measures its pending compactions only while the free disk space per concurrent compaction is below
 	// this multiple of the reserve. With more free space, RocksDB stops writes before level 0 can outgrow that space.
@@ -136,8 +144,8 @@ const (
 	// These are the sizes of the write-ahead log and of one memtable in the smallest store. Every store's reserve
 	// of disk space covers them.
 	smallWALBytes, smallMemtableBytes = 64 << 20, 32 << 20
-	// Memtables are sized so that usualFamilies families can use the whole budget. Larger memtables would help a
-	// store with fewer families, but slow scans down.
+	// usualFamilies is the number of column families whose memtables together can use the whole memtable budget.
+	// Larger memtables would help a store with fewer families, but would slow scans down.
 	usualFamilies = 16
 	// level0Files is the number of files in level 0 that starts a compaction. Each file costs a scan one seek, and
 	// a get one check of a filter.
@@ -175,14 +183,15 @@ const (
 	suspectEvery = 128
 	maxSuspects  = 256
 
-	// A compaction helps only briefly while deletions go on, but lastingly once they have ended. So most of the
-	// time budget is reserved for spaces whose deletions have ended.
+	// These are how long the compaction of tombstones may run beyond its share of time, in a space where deletions go
+	// on and in a space where they have ended. The second gets far more, because only then does a compaction help for
+	// long.
 	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
 )
 
 // For upkeep.go.
 const (
-	// budgetShare limits a loop to a twentieth of the time, waits for the disk included.
+	// budgetShare limits a background loop to working a twentieth of the time, including its waits for the disk.
 	budgetShare = 20
 )
 
@@ -192,25 +201,26 @@ const (
 	// for each shard that has written to such a part: at most 16 MiB for 256 shards and 1 GiB of logs.
 	journalSpanBytes = 512 << 10
 	journalIndexLife = 30 * time.Second
-	// maxJournalScratchBytes is the largest record whose memory serves the next one.
+	// maxJournalScratchBytes is the size of the largest journal record whose buffer is reused for the next record.
 	maxJournalScratchBytes = 2 << 20
 	// archiveAge is how long an archived write-ahead log is kept. It exceeds the 30 s after which Linux writes back a
 	// replica's unsynced data. tightArchiveAge applies when disk space is short, and still exceeds the 2 s by which
 	// the syncs of a majority may lag (R52).
 	archiveAge, tightArchiveAge = time.Minute, 3 * time.Second
-	// inheritedAge is how long the logs from before the start are kept. It allows for a member whose machine starts
-	// later than the others.
+	// inheritedAge is how long the write-ahead logs from before this start are kept. It is long enough for a shard
+	// member whose machine starts later than the others. tightInheritedAge applies when disk space is short.
 	inheritedAge, tightInheritedAge = 10 * time.Minute, 15 * time.Second
 )
 
 // For walsize.go.
 const (
-	// walCheckEvery is short enough for the log not to outgrow the smallest reserve meanwhile.
+	// walCheckEvery is how often the write-ahead log's size is compared with the free disk space. In this time the
+	// log cannot outgrow even the smallest disk reserve.
 	walCheckEvery = 250 * time.Millisecond
-	// freePerWALByte is the ratio of free disk space to the size of the write-ahead log that a filling disk
-	// maintains. It leaves nearly all of the reserve to compactions.
+	// freePerWALByte is the minimum ratio of free disk space to the size of the write-ahead log. The engine keeps
+	// this ratio as the disk fills, which leaves nearly all of the disk reserve to compactions.
 	freePerWALByte = 16
-	// maxClosingFlushWait bounds a shutdown. The next start replays what was not flushed.
+	// maxClosingFlushWait bounds how long Close waits for flushes. The next start replays what was not flushed.
 	maxClosingFlushWait = 10 * time.Second
 )
 

@@ -30,7 +30,7 @@ type manifestPrefix struct {
 	sum    uint32
 }
 
-// Write extends the prefix.
+// Write adds the next bytes of the MANIFEST to the prefix's length and checksum.
 func (p *manifestPrefix) Write(data []byte) (int, error) {
 	p.length += int64(len(data))
 	p.sum = crc32.Update(p.sum, crc32.IEEETable, data)
@@ -65,7 +65,7 @@ func openManifest(dir string) (*os.File, error) {
 	return os.Open(filepath.Join(dir, strings.TrimSpace(string(current))))
 }
 
-// checkManifest fails if the MANIFEST does not begin as was recorded.
+// checkManifest fails if the beginning of the MANIFEST does not match the saved length and checksum.
 func checkManifest(dir string) error {
 	want, ok := recordedPrefix(dir)
 	if !ok {
@@ -73,7 +73,7 @@ func checkManifest(dir string) error {
 	}
 	f, err := openManifest(dir)
 	if err != nil {
-		return nil // listFamilies says what is wrong
+		return nil // listFamilies reports this error later
 	}
 	defer f.Close()
 	found := manifestPrefix{name: filepath.Base(f.Name())}
@@ -96,8 +96,8 @@ type manifestRecorder struct {
 	failing  bool
 }
 
-// recordManifest updates the record of the MANIFEST's durable part. It only logs a failure, because an older
-// record is still true.
+// recordManifest saves the length and checksum of the MANIFEST's durable part. A failure is only logged, because the
+// values that were saved earlier are still valid.
 func (e *Engine) recordManifest() {
 	r := &e.manifest
 	r.mu.Lock()
@@ -124,7 +124,8 @@ func (r *manifestRecorder) record(dir string) error {
 		return err
 	}
 	_, err = io.Copy(&next, io.NewSectionReader(f, next.length, info.Size()-next.length))
-	// RocksDB may not have synced its last write yet, and a power cut must not look like damage.
+	// Sync the MANIFEST before saving its length. RocksDB may not have synced its last write yet, and losing that
+	// write in a power cut must not look like damage.
 	if err := errors.Join(err, f.Sync()); err != nil {
 		return err
 	}

@@ -16,16 +16,16 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// After damage to its WAL, RocksDB can open without an error although synced data is missing
-// (R39). So each Sync records the sequence number that it covered in a file beside the
-// database, and Open compares it.
+// After damage to its WAL, RocksDB can open without an error although synced data is missing (R39). Each Sync
+// therefore records the sequence number that it covered in a file beside the database. Open compares the recorded
+// number with the database's sequence number.
 
 // syncMark is the file with the last synced sequence number. Writes alternate between two slots, so one survives
 // a torn write.
 type syncMark struct {
 	mu      sync.Mutex // serializes writes
 	file    *os.File
-	version uint64 // of the newest slot
+	version uint64 // the version in the newest slot, which grows with each write
 	noted   uint64 // the sequence number in the newest slot
 
 	// highest is the highest sequence number that this process has synced.
@@ -58,7 +58,7 @@ func openSyncMark(dir string) (*syncMark, error) {
 	for i := range int64(2) {
 		var slot [slotBytes]byte
 		if n, _ := f.ReadAt(slot[:], i*slotStride); n < slotBytes {
-			continue // not written yet, or torn
+			continue // the slot is not written yet, or is torn
 		}
 		turn, sequence := binary.LittleEndian.Uint64(slot[:]), binary.LittleEndian.Uint64(slot[8:])
 		if binary.LittleEndian.Uint32(slot[16:]) == crc32.ChecksumIEEE(slot[:16]) && turn > m.version {
@@ -92,8 +92,8 @@ func (m *syncMark) note(sequence uint64) error {
 
 func (m *syncMark) close() { _ = m.file.Close() }
 
-// checkSyncMark compares the database's sequence number with the one in the sync mark, to detect a loss of
-// synced data.
+// checkSyncMark detects a loss of synced data. It compares the database's sequence number with the last synced
+// sequence number, which the syncMark file holds.
 func (e *Engine) checkSyncMark() error {
 	m, err := openSyncMark(e.config.Dir)
 	if err != nil {

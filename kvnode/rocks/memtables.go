@@ -12,12 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// boundMemtables starts a flush when the memtables exceed their budget by a quarter, and delays
-// a write while they exceed it by half. Both limits count entries and index.
+// boundMemtables starts a flush when the memtables exceed Config.DBWriteBufferBytes by a quarter, and delays a write
+// while they exceed that budget by half. Both limits count the entries and their index. The caller holds e.gate.
 //
-// RocksDB starts flushes at the budget, but does not count the index, which doubles the size of
-// small entries. And it stops writes only per family: with many families and a slow disk,
-// memtables would grow to several times the budget. The caller holds the gate.
+// RocksDB itself starts flushes at the budget, but does not count the index, which doubles the size of small entries.
+// RocksDB also stops writes only per column family. With many families and a slow disk, the memtables would grow to
+// several times the budget.
 func (e *Engine) boundMemtables(b *batch) {
 	interval := int64(min(memtableCheckBytes, e.config.DBWriteBufferBytes/checksPerBudget))
 	bytes := int64(b.bytes + b.writes*entryOverheadBytes)
@@ -32,7 +32,8 @@ func (e *Engine) boundMemtables(b *batch) {
 	e.unchecked.Store(0)
 }
 
-// startFlushes flushes the largest memtables until the others fit the limit.
+// startFlushes flushes the largest memtables until the remaining ones exceed Config.DBWriteBufferBytes by at most a
+// quarter.
 func (e *Engine) startFlushes() {
 	if !e.switching.TryLock() {
 		return
@@ -68,7 +69,7 @@ func (f *family) startFlush() {
 	o := grocksdb.NewDefaultFlushOptions()
 	defer o.Destroy()
 	o.SetWait(false)
-	_ = f.engine.db.FlushCF(f.handle, o) // the write that follows reports a fault
+	_ = f.engine.db.FlushCF(f.handle, o) // if this fails, the next write reports the fault
 }
 
 func (e *Engine) flushesLag() bool {

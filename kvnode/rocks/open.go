@@ -42,7 +42,7 @@ func Open(c Config) (*Engine, error) {
 	e.startUpkeep()
 	if e.regressed == nil {
 		e.loop.Go(e.gcLoop)
-	} // after a loss of synced data, a family that seems dropped may hold a space whose mark was lost
+	} // No recycling after a loss of synced data: a column family that seems dropped may still hold a space.
 	return e, nil
 }
 
@@ -85,8 +85,8 @@ func openWithoutLoops(c Config) (*Engine, error) {
 	return e, nil
 }
 
-// listFamilies returns the names of the families in the store, the two fixed ones
-// first, even if they are yet to be made.
+// listFamilies returns the names of the database's column families. The first two are always the family of the Local
+// space and the engine's own family, even if these do not exist yet.
 func listFamilies(dir string) ([]string, error) {
 	names := []string{localName, ownName}
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
@@ -113,8 +113,8 @@ func listFamilies(dir string) ([]string, error) {
 	return names, nil
 }
 
-// checkEmptyDir refuses a directory that has lost its CURRENT file: RocksDB would make
-// a new store over the remains of the old.
+// checkEmptyDir refuses a directory that has database files but has lost its CURRENT file. RocksDB would create a new
+// database over those files.
 func checkEmptyDir(dir string) error {
 	for _, remains := range []string{"*.sst", "*.log"} {
 		found, err := filepath.Glob(filepath.Join(dir, remains))
@@ -148,7 +148,8 @@ func (e *Engine) open(names []string) error {
 		return openError(e.config.Dir, err)
 	}
 	e.db = db
-	// RocksDB has moved the logs to the archive without syncing their new names, which prune does.
+	// RocksDB has moved the write-ahead logs to the archive without syncing their new names. The call below syncs the
+	// names.
 	e.archive.prune(time.Now())
 	e.spaces[engine.Local] = newFamily(e, 0, handles[0])
 	e.own = newFamily(e, 0, handles[1])
@@ -161,7 +162,7 @@ func (e *Engine) open(names []string) error {
 	return nil
 }
 
-// start reads the engine's own records and makes the spares that are missing.
+// start reads the engine's own records, and creates the spare column families that are missing.
 func (e *Engine) start() error {
 	if err := e.checkSyncMark(); err != nil {
 		return err
@@ -205,8 +206,8 @@ func (e *Engine) checkFormat() error {
 	return nil
 }
 
-// writeFormat records the format before the first family is created. It flushes the record to
-// a table file, so its absence from a used store proves damage.
+// writeFormat records the format version before the first column family is created. It flushes the record to a table
+// file, so a used database without this record must be damaged.
 func (e *Engine) writeFormat() error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, []byte(formatKey), strconv.AppendInt(nil, format, 10)); err != nil {
 		return e.fail("write the format", err)
@@ -235,13 +236,13 @@ func (e *Engine) classifyFamilies() error {
 	for _, f := range e.spares {
 		mark, marked := marks[f.number]
 		delete(marks, f.number)
-		if !marked || mark.taken { // no client reads a dropped family, which may be damaged
+		if !marked || mark.taken { // Skip the family of a dropped space. No client reads such a family, and it may be damaged.
 			if err := f.purgeRangeDeletions(); err != nil {
 				return err
 			}
 		}
 		if !marked {
-			// After a crash, a damaged disk may have lost the family's mark but kept its keys.
+			// After a crash, a damaged disk may have lost the familyMark record but kept the family's keys.
 			if mark.taken, err = f.holdsKeys(); err != nil && !f.isDamaged() {
 				return err
 			}
@@ -252,7 +253,7 @@ func (e *Engine) classifyFamilies() error {
 		case mark.taken:
 			f.space = mark.space
 			e.spaces[f.space] = f
-		case marked || !f.blank(): // releases up to 0.2 leave tombstones in spares
+		case marked || !f.blank(): // releases up to 0.2 leave tombstones in spare families
 			f.dropped.Store(true)
 			e.pendingDrop = append(e.pendingDrop, f)
 		default:
@@ -270,7 +271,7 @@ func (e *Engine) classifyFamilies() error {
 
 // familyMark is the stored record that says whether a column family holds a space, or awaits recycling.
 type familyMark struct {
-	taken bool // else its space was dropped
+	taken bool // true if the family holds a space, false if the space was dropped
 	space engine.Space
 }
 

@@ -11,11 +11,11 @@ import (
 
 // options are the RocksDB objects that the database reads as long as it lives.
 type options struct {
-	db     *grocksdb.Options // of the database and of every family
+	db     *grocksdb.Options // the options of the database and of every column family
 	tables *grocksdb.BlockBasedTableOptions
 	cache  *grocksdb.Cache
-	read   *grocksdb.ReadOptions // of point reads
-	cached *grocksdb.ReadOptions // of point reads that must not use the disk
+	read   *grocksdb.ReadOptions // the options of point reads
+	cached *grocksdb.ReadOptions // the options of point reads that must not use the disk
 	write  *grocksdb.WriteOptions
 	sync   *grocksdb.WriteOptions
 }
@@ -52,8 +52,8 @@ func newDBOptions(c Config) *grocksdb.Options {
 	return o
 }
 
-// durability: every commit is in the page cache on return, so it survives a process crash.
-// After a machine crash, trimLogs and RocksDB recover a prefix of the commits.
+// durability sets the options that decide what survives a crash. Every commit is in the page cache when it returns,
+// and so survives a process crash. After a machine crash, trimLogs and RocksDB recover a prefix of the commits.
 func (o *options) durability(c Config) {
 	o.db.SetCreateIfMissing(true)
 	o.db.SetCreateIfMissingColumnFamilies(true)
@@ -66,10 +66,10 @@ func (o *options) durability(c Config) {
 
 func (o *options) families(c Config) {
 	o.db.SetWriteBufferSize(c.FamilyWriteBufferBytes)
-	o.db.SetMaxWriteBufferNumber(4) // two would stop writes while one is flushed
-	// The memtable of each family that is written to holds at least one arena block. With the default of 1 MiB, a few
-	// dozen nearly empty memtables would use up the budget. With this size, 256 families take an eighth of the
-	// smallest budget.
+	o.db.SetMaxWriteBufferNumber(4) // with only two memtables, writes would stop during a flush
+	// The memtable of each column family that is written to holds at least one arena block. With the default of 1
+	// MiB, a few dozen nearly empty memtables would use up the memtable budget. With this size, 256 families take an
+	// eighth of the smallest memtable budget.
 	o.db.SetArenaBlockSize(16 << 10)
 	o.db.SetCompression(grocksdb.LZ4Compression)
 	o.db.SetLevelCompactionDynamicLevelBytes(true)
@@ -85,7 +85,7 @@ func (o *options) families(c Config) {
 	o.tables.SetPinL0FilterAndIndexBlocksInCache(true)
 	o.tables.SetFilterPolicy(grocksdb.NewBloomFilterFull(10))
 	o.tables.SetFormatVersion(5)
-	o.tables.SetChecksum(checksumXXH3) // Debian's CRC32C is in software
+	o.tables.SetChecksum(checksumXXH3) // Debian's RocksDB computes CRC32C without hardware support
 	// Partition the indexes and filters. Unpartitioned ones would save 2 to 6 us per get while they fit the cache.
 	// But once they outgrow the cache, each get would read hundreds of KiB.
 	o.tables.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
@@ -100,12 +100,12 @@ func (o *options) upkeep(c Config) {
 	o.db.SetDisableAutoCompactions(c.NoCompactions) // This also turns off the write stalls that wait for compactions.
 	o.db.SetMaxOpenFiles(c.MaxOpenFiles)
 	o.db.SetMaxBackgroundJobs(c.BackgroundJobs)
-	o.db.SetBytesPerSync(1 << 20)         // no burst of dirty pages after a compaction
+	o.db.SetBytesPerSync(1 << 20)         // avoids a burst of dirty pages after a compaction
 	o.db.SetSkipStatsUpdateOnDBOpen(true) // a start reads no table it does not need
 	o.db.SetMaxManifestFileSize(64 << 20) // creating and dropping families grows the MANIFEST
 	o.db.SetKeepLogFileNum(4)
 	o.db.SetMaxLogFileSize(min(16<<20, uint64(c.reserve)/64))
-	o.db.SetStatsDumpPeriodSec(0) // a dump grows with the families
+	o.db.SetStatsDumpPeriodSec(0) // no statistics dumps, whose size grows with the number of families
 	o.db.SetStatsPersistPeriodSec(0)
 }
 

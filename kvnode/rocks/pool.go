@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// CreateSpace assigns a spare family to a new space and records that in the family's mark. If no spare is left
-// it makes all that are missing, which blocks the writes of the store.
+// CreateSpace assigns a spare column family to a new space, and records that in the family's familyMark. If no spare
+// is left, CreateSpace first creates all missing spares, which blocks the writes of the store.
 //
-// The mark needs no sync of its own. It precedes every batch that writes to the space or
-// records its number, and the write-ahead log is recovered in order (R39a).
+// The familyMark needs no sync of its own. It precedes every batch that writes to the space or records the space's
+// number, and the write-ahead log is recovered in order (R39a).
 func (e *Engine) CreateSpace() (engine.Space, error) {
 	return e.createSpace(e.config.MaxFamilies, e.options.write)
 }
@@ -33,7 +33,8 @@ func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.S
 		return 0, fmt.Errorf("%w: %s has %d, as many as max-replicas allows", engine.ErrSpaceLimit, e.config.Dir, most)
 	}
 	if len(e.spares) == 0 {
-		// Make at least one spare family. At MaxFamilies the target is zero, but an import may exceed that limit.
+		// Make at least one spare family. With MaxFamilies spaces, targetSpares returns zero, but an import may
+		// exceed that limit.
 		if err := e.makeSpares(max(1, e.targetSpares())); err != nil {
 			return 0, err
 		}
@@ -63,7 +64,7 @@ func (e *Engine) markTaken(f *family, o *grocksdb.WriteOptions) error {
 	return nil
 }
 
-// refill makes the spares that are missing, and returns their number.
+// refill creates the spare column families that are missing, and returns their number.
 func (e *Engine) refill() (int, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -94,7 +95,7 @@ func (e *Engine) makeSpares(count int) error {
 		names[i] = name(numbers[i])
 	}
 	handles, err := e.createFamilies(names)
-	for i, h := range handles { // also after an error, so that Close destroys them
+	for i, h := range handles { // Keep the handles even after an error, so that Close destroys them.
 		e.addSpare(newFamily(e, numbers[i], h))
 	}
 	if err != nil {
@@ -109,20 +110,21 @@ func (e *Engine) addSpare(f *family) {
 	e.spares = append(e.spares, f)
 }
 
-// The functions below need no mu: their callers hold familiesMu, as all writers do.
+// The functions below need not lock e.mu. Their callers hold e.familiesMu, as does all code that changes the set of
+// families.
 
-// nextSerial returns a number that no family and no space has had. A family's number is stored in its name, and
-// a space's number in the family's mark.
+// nextSerial returns a number that no column family and no space has had. A family's number is stored in the family's
+// name, and a space's number in the familyMark record.
 func (e *Engine) nextSerial() uint32 {
 	e.serial++
 	invariant.True(e.serial != 0, "rocks: out of serial numbers")
 	return e.serial
 }
 
-// spaceCount counts the spaces beside Local.
+// spaceCount counts the spaces other than engine.Local.
 func (e *Engine) spaceCount() int { return len(e.spaces) - 1 }
 
-// targetSpares is how many spares there should be.
+// targetSpares returns how many empty column families should be ready for new spaces.
 func (e *Engine) targetSpares() int {
 	return min(e.config.SpareFamilies, e.config.MaxFamilies-e.spaceCount())
 }

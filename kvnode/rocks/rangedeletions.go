@@ -48,9 +48,9 @@ func (f *family) rangeDeletions() (int, error) {
 	return n, nil
 }
 
-// explainMissingProperties reads the table files to find out why their properties are missing, which RocksDB
-// does not report. Damage costs only this family, so it returns nil then. Another cause, such as a denied
-// permission, fails the start.
+// explainMissingProperties reads the table files to find out why their properties are missing, which RocksDB does not
+// report. It returns nil if the cause is damage, because damage affects only this column family. Any other cause,
+// such as a denied permission, fails the start.
 func (f *family) explainMissingProperties(missing error) error {
 	var cause error
 	if !f.isDamaged() {

@@ -8,12 +8,12 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// reclaimer frees the space of deleted and overwritten values while the disk is tight. RocksDB
-// compacts only when much is written, and a full store accepts little but tombstones.
+// reclaimer frees the space of deleted and overwritten values while the disk is nearly full. RocksDB would not do so
+// by itself: it compacts only when much is written, and a full store accepts little but deletions.
 //
-// It compacts whole families. RocksDB does that in pieces of Config.pieceBytes and deletes the
-// input of each before the next, so a family may be far larger than the free space. Files of the
-// last level are rewritten only where newer ones overlap them.
+// The reclaimer compacts whole column families. RocksDB does that in pieces of Config.pieceBytes, and deletes the
+// input of each piece before it starts the next. A family may therefore be far larger than the free space. Files of
+// the last level are rewritten only where newer files overlap them.
 type reclaimer struct {
 	engine *Engine
 	// restUntil is the end of a pause, which keeps the loop from compacting more than half of the time.
@@ -43,7 +43,8 @@ func (r *reclaimer) step() {
 	r.restUntil = time.Now().Add(min(time.Since(began), maxReclaimRest))
 }
 
-// next returns the space with the most deletions among those that are due.
+// next returns the space with the most deletions. It skips spaces that this pass has visited, and spaces that have
+// had no write since they were last reclaimed.
 func (r *reclaimer) next(visited map[engine.Space]bool) (best engine.Space, found bool) {
 	var most uint64
 	r.engine.eachSpace(func(f *family) {
@@ -71,14 +72,14 @@ func (f *family) hasRoomToCompact() bool {
 	return !f.engine.freeBelow(f.engine.config.reserve.Floor() + f.property("rocksdb.cur-size-all-mem-tables"))
 }
 
-// compactWithinRoom is compact, but gives up and returns false before the disk is full. The
-// pieces that were finished remain.
+// compactWithinRoom is like family.compact, but gives up and returns false before the disk is full. The pieces of the
+// compaction that have finished stay in effect.
 //
-// It watches the disk, because the need cannot be predicted: the output of a piece lies between
-// nothing and its input, and an open iterator keeps the input on the disk.
+// The function watches the disk, because the space needed cannot be predicted. The output of a piece can be anything
+// up to the size of its input, and an open iterator keeps the input on the disk.
 //
-// It also returns false while another call runs. A cancellation ends all manual compactions, and
-// RocksDB's C API does not report that, so the other call would count its work as done.
+// The function also returns false while another call of it runs. Cancelling one manual compaction cancels all of
+// them, and RocksDB's C API does not report that. The other call would thus count its work as done.
 func (f *family) compactWithinRoom(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) bool {
 	if !f.hasRoomToCompact() {
 		return false

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// droppedMark is the mark of a family whose space was dropped.
+// droppedMark is the value of the familyMark record of a column family whose space was dropped.
 const droppedMark = "dropped"
 
 // DropSpace removes a space permanently, by syncing a record that marks its column family as dropped. gcLoop frees
@@ -44,7 +44,8 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, markOf(f.number), []byte(droppedMark)); err != nil {
 		return e.fail("mark a space as dropped", err)
 	}
-	defer f.destroyKept() // runs after the family is marked as dropped, when it accepts no more iterators
+	// This runs after the family is marked as dropped, when no more iterators can be added to its pool.
+	defer f.destroyKept()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.spaces, s)
@@ -53,8 +54,8 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	return nil
 }
 
-// recycle turns the family of one dropped space into a spare family, and reports whether it found one. It does
-// not block CreateSpace or DropSpace, because emptying is slow while RocksDB is busy.
+// recycle empties the column family of one dropped space for reuse, and reports whether it has done so. Emptying is
+// slow while RocksDB is busy, so it runs without the locks that would block CreateSpace or DropSpace.
 func (e *Engine) recycle() (bool, error) {
 	e.recycleMu.Lock()
 	defer e.recycleMu.Unlock()
@@ -100,7 +101,7 @@ func (e *Engine) clearEmptied() {
 	e.emptied = nil
 }
 
-// reuse turns a family that has been emptied into a spare.
+// reuse makes a column family that has been emptied available for a new space.
 func (e *Engine) reuse(f *family) error {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -117,7 +118,7 @@ func (e *Engine) reuse(f *family) error {
 // empty deletes all data and tombstones of a column family without blocking writes. Files of the deeper levels are
 // deleted unread. It gives up if the remaining data exceeds maxRecycledBytes or must not be compacted.
 func (e *Engine) empty(f *family) (bool, error) {
-	if f.isDamaged() { // it may have been opened without compactions
+	if f.isDamaged() { // a damaged family may have been opened with compactions turned off
 		return false, nil
 	}
 	// First flush the record that marks the space as dropped. If damage to the write-ahead log destroyed that record,
@@ -153,12 +154,11 @@ func (e *Engine) empty(f *family) (bool, error) {
 	return f.blank(), err
 }
 
-// removeOne removes the family that was dropped first, but not the one that is
-// being emptied. It waits for the commits under way, and writes wait for it. On
-// a full disk it removes none.
+// removeOne removes the column family whose space was dropped first, skipping a family that is being emptied. The
+// removal waits for the commits under way, and blocks further writes. On a full disk nothing is removed.
 func (e *Engine) removeOne() error { return e.removeFirst(func(*family) bool { return true }) }
 
-// removeFirst is removeOne among the families that match.
+// removeFirst is like removeOne, but considers only the families that the given function selects.
 func (e *Engine) removeFirst(matches func(*family) bool) error {
 	at := slices.IndexFunc(e.pendingDrop, func(f *family) bool { return f != e.emptied && matches(f) })
 	if at < 0 || e.needManifestRoom() != nil {
@@ -169,7 +169,7 @@ func (e *Engine) removeFirst(matches func(*family) bool) error {
 		return err
 	}
 	f.unref()
-	// If a crash leaves the mark behind, the next start deletes it.
+	// If a crash leaves the family's familyMark record behind, the next start deletes the record.
 	e.gate.RLock()
 	defer e.gate.RUnlock()
 	return e.unmark(f.number)
@@ -195,7 +195,7 @@ func (e *Engine) removePendingDrop(i int) {
 	e.pendingDrop = slices.Delete(e.pendingDrop, i, i+1)
 }
 
-// unmark deletes a family's mark. The family is empty or gone, so no sync is needed.
+// unmark deletes a column family's familyMark record. The family is empty or gone, so no sync is needed.
 func (e *Engine) unmark(number uint32) error {
 	if err := e.db.DeleteCF(e.options.write, e.own.handle, markOf(number)); err != nil {
 		return e.fail("forget a dropped space", err)
@@ -203,8 +203,8 @@ func (e *Engine) unmark(number uint32) error {
 	return nil
 }
 
-// refillOrRemove makes the spares that are missing, or else removes one family that was
-// not emptied.
+// refillOrRemove creates the spare column families that are missing. If it creates none, it removes the family of one
+// dropped space that has not been emptied.
 func (e *Engine) refillOrRemove() error {
 	made, err := e.refill()
 	if err != nil && !errors.Is(err, ErrDiskFull) || made > 0 {
@@ -215,7 +215,8 @@ func (e *Engine) refillOrRemove() error {
 	return e.removeOne()
 }
 
-// gcLoop runs until the engine closes or fails. The store's next write reports the failure.
+// gcLoop recycles or removes the column families of dropped spaces, until the engine closes or fails. The store's
+// next write reports a failure.
 func (e *Engine) gcLoop() {
 	often, seldom := time.NewTicker(recycleEvery), time.NewTicker(blockEvery)
 	defer often.Stop()

@@ -8,13 +8,14 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// DiskReserve returns the free space that the engine needs to return the space of deleted data.
+// DiskReserve returns the free disk space that the engine needs for the compactions that reclaim deleted data.
 func (e *Engine) DiskReserve() diskspace.Reserve {
 	return max(e.config.reserve, diskspace.Reserve(e.compactionNeed.Load()*3/2))
 }
 
-// measureCompactions notes the sum of the largest compactions that can run at once. RocksDB's automatic
-// compactions cannot be cancelled, and they outgrow the usual reserve when writes are faster than compactions.
+// measureCompactions records the total size of the largest compactions that can run at once, so that DiskReserve
+// covers them. RocksDB's automatic compactions cannot be cancelled, and they outgrow the usual reserve when writes
+// are faster than compactions.
 func (e *Engine) measureCompactions() {
 	atOnce := max(1, e.config.BackgroundJobs-1)
 	var sizes []uint64
@@ -36,7 +37,7 @@ func (f *family) nextCompactions(maxPieces int) []uint64 {
 	due := max(level0, f.property("rocksdb.estimate-pending-compaction-bytes")) - level0
 	sizes := []uint64{level0}
 	for due > 0 && len(sizes) <= maxPieces {
-		piece := min(due, 2*f.engine.config.pieceBytes()) // see tablesPerPiece
+		piece := min(due, 2*f.engine.config.pieceBytes()) // RocksDB can take up to twice the configured input
 		sizes = append(sizes, piece)
 		due -= piece
 	}
@@ -61,7 +62,8 @@ func (f *family) level0CompactionBytes() (bytes uint64) {
 func checkRoom(c Config) error {
 	logBytes := walBytesIn(c.Dir)
 	space, err := c.measure(c.Dir)
-	if err == nil && space.Below(logBytes+smallWALBytes) { // a torn log is copied to the quarantine first
+	// The extra space is needed because a torn log is first copied to the quarantine directory.
+	if err == nil && space.Below(logBytes+smallWALBytes) {
 		(&ballast{config: &c}).release()
 		releaseArchive(&c, logBytes+smallWALBytes)
 		space, err = c.measure(c.Dir)
@@ -78,8 +80,8 @@ func checkRoom(c Config) error {
 
 func (e *Engine) freeBelow(bytes uint64) bool { return e.needRoom(bytes) != nil }
 
-// needManifestRoom guards the creation and removal of a family. Both write the
-// MANIFEST, and before version 9.5 a failure there can leave RocksDB without one.
+// needManifestRoom fails if the disk is too full to create or remove a column family. Both operations write the
+// MANIFEST. Before RocksDB 9.5, a failure of that write can leave the database without a MANIFEST.
 func (e *Engine) needManifestRoom() error { return e.needRoom(manifestRoomBytes) }
 
 // needRoom returns ErrDiskFull if the disk is known to have less than the given number of bytes free.

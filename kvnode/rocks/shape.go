@@ -6,20 +6,20 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// withShape derives the sizes of log, memtables and levels from the budget of the memtables.
+// withShape derives the sizes of the write-ahead log, the memtables and the levels from the budget for all memtables.
 //
-// Keys are hashed, so all families fill at the same pace and are flushed in turn. The average
-// memtable is then half full, and one round of flushes writes almost twice the budget. The
-// write-ahead log must hold a round, or it forces smaller flushes.
+// Keys are hashed, so all column families fill at the same pace and are flushed in turn. The average memtable is then
+// half full, and flushing every family once writes almost twice the budget. The write-ahead log must hold that much,
+// or else it forces smaller flushes.
 //
-// A compaction of level 0 rewrites the family's base level, so the two must be of similar size.
-// With many families, level 0 collects level0Files small flushes. With few, RocksDB compacts it
-// when it is as large as the base level may be. More families pay more at this step, but each is
-// smaller and has fewer levels below. So the bytes written follow the ratio of data to budget, and
-// hardly the number of families. BenchmarkOverwrites measures them.
+// A compaction of level 0 rewrites the family's base level, so the two levels must be of similar size. With many
+// families, level 0 collects level0Files small flushes. With few families, RocksDB compacts level 0 when it reaches
+// the size limit of the base level. More families write more in this step, but each family is smaller and has fewer
+// levels below. The bytes written therefore depend on the ratio of data to budget, and hardly on the number of
+// families. BenchmarkOverwrites measures those bytes.
 //
-// No size depends on the families or their data, because changing an option of an open database
-// blocks its writes, once for each family.
+// No size depends on the families or their data, because changing an option of an open database blocks all writes,
+// once for each family.
 func (c Config) withShape(disk diskspace.Space) Config {
 	round := 2 * c.DBWriteBufferBytes
 	if disk.CapacityBytes > 0 {
@@ -42,6 +42,6 @@ func (c *Config) pieceBytes() uint64 { return uint64(c.reserve) / tablesPerReser
 // baseLevelBytes bounds level 0 of a family, and the level into which it is compacted.
 func (c *Config) baseLevelBytes() uint64 { return c.MaxTotalWALBytes / 4 }
 
-// maxRecycledBytes bounds the bytes that are worth reading to empty a family. It covers a full
-// level 0 and a memtable, because the alternative is a removal, which blocks all writes.
+// maxRecycledBytes is the most data that is worth compacting to empty a column family for reuse. The limit covers a
+// full level 0 and a memtable. It is this generous because the alternative, removing the family, blocks all writes.
 func (c *Config) maxRecycledBytes() uint64 { return c.baseLevelBytes() + c.FamilyWriteBufferBytes }

@@ -18,7 +18,7 @@ type snapshot struct {
 	holders atomic.Int64
 }
 
-// Snapshot fixes the present content of a space.
+// Snapshot returns a consistent view of the present content of a space.
 func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
 	f, err := e.pin(space)
 	if err != nil {

@@ -4,10 +4,9 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// endIdleStall makes RocksDB look for compactions if it has stopped writes and
-// runs nothing that would end the stop. Before version 8.7 it can miss a
-// compaction that is due. Only a flush would make it look again, and no writes
-// arrive to cause one.
+// endIdleStall makes RocksDB look for compactions if RocksDB has stopped writes and runs nothing that would end the
+// stall. Before version 8.7, RocksDB can miss a compaction that is due. It would look again only after a flush, and
+// without writes there is no flush.
 func (e *Engine) endIdleStall() {
 	if !e.stalledIdle() {
 		return

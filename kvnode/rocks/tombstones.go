@@ -11,22 +11,23 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// tombstones is what a family knows of the deleted keys in one range.
+// tombstones tracks the deleted keys in one key range of a column family.
 type tombstones struct {
 	within   grocksdb.Range
-	deleting atomic.Bool // keys were deleted since the loop last looked
+	deleting atomic.Bool // keys were deleted since compactTombstones last ran
 
 	mu       sync.Mutex
-	suspects [][]byte // a uniform sample of the keys passed to suspect
+	suspects [][]byte // a uniform sample of the keys that may lie in a run of tombstones
 	offered  int
 
 	// The loop that calls compactTombstones owns the remaining fields. If deletions continue during a compaction,
 	// they leave further tombstones. The loop compacts those when the deletions end, however few they are.
 	wasDeleting bool
-	unfinished  [][]byte // a key of each run that was compacted amid deletions
+	unfinished  [][]byte // one key from each run of tombstones that was compacted while deletions went on
 }
 
-// suspect notes a key that may lie in a run of tombstones, and takes ownership of it.
+// suspect records a key that may lie in a run of tombstones. It keeps the key's slice, which the caller must not
+// change.
 func (t *tombstones) suspect(key []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -74,8 +75,8 @@ func (f *family) compactData(b *budget) {
 	f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
 }
 
-// compactRuns compacts the run of tombstones around each of the keys. atLeast is the minimum length of such a run. If
-// the time budget or the disk space runs out, the remaining keys are kept for a later attempt.
+// compactRuns compacts the run of tombstones around each of the keys. Runs shorter than the argument atLeast are
+// skipped. If the time budget or the disk space runs out, the remaining keys are kept for a later attempt.
 func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *budget, burst time.Duration) {
 	if len(keys) == 0 {
 		return
@@ -131,9 +132,9 @@ func (f *family) compactRun(t *tombstones, key []byte, run grocksdb.Range, n uin
 		return
 	}
 	f.engine.runsCompacted.Add(1)
-	// The compaction ends at the deepest level with a key of the range. If a file
-	// below merely spans the range, the tombstones survive: push them one level
-	// down and look again.
+	// The compaction ends at the deepest level that has a key of the range. If a file in a deeper level merely spans
+	// the range, the tombstones survive. So have RocksDB move the tombstones one level down, and check the key again
+	// later.
 	f.suggestCompaction(run)
 	t.suspect(key)
 	if n >= longRun {

@@ -36,7 +36,8 @@ func (e *Engine) startUpkeep() {
 	e.every(trimArenasEvery, trimArenas)
 }
 
-// every runs step immediately, and afterwards once per period, until the engine closes.
+// every starts a goroutine that calls the given function immediately, and then once per period, until the engine
+// closes.
 func (e *Engine) every(period time.Duration, step func()) {
 	e.loop.Go(func() {
 		ticker := time.NewTicker(period)
@@ -52,8 +53,8 @@ func (e *Engine) every(period time.Duration, step func()) {
 	})
 }
 
-// eachSpace visits the spaces in a changing order, so that none starves. Close
-// waits for one visit, not for all.
+// eachSpace calls the function for each space, in a varying order so that no space starves. Engine.Close waits only
+// for the call in progress.
 func (e *Engine) eachSpace(visit func(*family)) {
 	e.mu.RLock()
 	spaces := slices.Collect(maps.Keys(e.spaces))
@@ -66,13 +67,14 @@ func (e *Engine) eachSpace(visit func(*family)) {
 func (e *Engine) visitSpace(s engine.Space, visit func(*family)) {
 	e.upkeep.RLock()
 	defer e.upkeep.RUnlock()
-	if f, err := e.pin(s); err == nil { // else it was dropped, or the engine closed
+	if f, err := e.pin(s); err == nil { // an error means that the space was dropped or the engine closed
 		visit(f)
 		f.Release()
 	}
 }
 
-// pauseUpkeep cancels manual compactions and waits until the loops hold no family.
+// pauseUpkeep cancels manual compactions, and waits until no background loop uses a column family. The loops use no
+// family until the returned function is called.
 func (e *Engine) pauseUpkeep() (resume func()) {
 	e.ifOpen(e.db.DisableManualCompaction)
 	e.upkeep.Lock()
@@ -88,11 +90,12 @@ func (e *Engine) ifOpen(call func()) {
 	}
 }
 
-// budget limits the share of time for which a background loop works. Work moves paidAt into the future, and the loop
-// pauses while paidAt is too far ahead.
+// budget limits the share of time for which a background loop works. Work moves the field paidAt into the future, and
+// the loop pauses while that time is too far ahead.
 type budget struct{ paidAt time.Time }
 
-// allows reports whether the loop may do more work. burst is how much working time the loop may use beyond its share.
+// allows reports whether the loop may do more work. The argument is how much working time the loop may use beyond its
+// share.
 func (b *budget) allows(burst time.Duration) bool { return time.Until(b.paidAt) < budgetShare*burst }
 
 // spend charges the time that has passed since the work began.

@@ -23,7 +23,8 @@ import (
 
 // CheckFiles implements engine.View.
 func (f *family) CheckFiles(lower, upper []byte) error {
-	if !memtable.Fits() { // If the memtable was compiled for another version of RocksDB, so was verify.cpp.
+	// Our C++ code, including verify.cpp, is usable only with the RocksDB version that it was compiled for.
+	if !memtable.Fits() {
 		return errors.New("the store was built for another version of RocksDB, and cannot check table files: install that version")
 	}
 	for _, path := range f.tablesBeginningIn(lower, upper) {
@@ -54,7 +55,7 @@ func checkTable(path string) error {
 		return nil
 	}
 	if file, err := os.Open(path); err == nil {
-		_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) // only advice
+		_ = unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED) // only a hint, so an error does not matter
 		_ = file.Close()
 	}
 	return readTableBlocks(path, false)

@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// fitWALToDisk shortens the write-ahead log as the disk fills. However much memory a store has,
-// its small reserve of disk space then suffices to flush the memtables, and to copy and replay
-// the log after a crash.
+// fitWALToDisk shortens the write-ahead log as the disk fills. A small reserve of disk space is then enough to flush
+// the memtables, and to copy and replay the log after a crash, even in a store with much memory.
 func (e *Engine) fitWALToDisk() {
 	space, err := e.config.measure(e.config.Dir)
 	if err == nil && space.Below(freePerWALByte*e.config.MaxTotalWALBytes) && !e.flushing() {
@@ -32,8 +31,8 @@ func (e *Engine) shortenReplay() {
 	}
 }
 
-// releaseWALAbove starts to flush all families if the log exceeds limit, and reports whether it
-// did. It starts nothing that the disk has no room for, because a failed flush stops the store.
+// releaseWALAbove starts to flush all column families if the write-ahead log exceeds the given size, and reports
+// whether it did. It starts no flush that the disk has no room for, because a failed flush stops the store.
 func (e *Engine) releaseWALAbove(limit uint64) bool {
 	if e.config.MaxTotalWALBytes <= limit || walBytesIn(e.config.Dir) <= limit {
 		return false
@@ -58,7 +57,8 @@ func (e *Engine) flushing() (found bool) {
 	return found
 }
 
-// writtenFamilies returns all families but the spares. They are valid while the caller holds the gate.
+// writtenFamilies returns all column families except the unused spares. The families stay valid while the caller
+// holds e.gate.
 func (e *Engine) writtenFamilies() []*family {
 	e.mu.RLock()
 	defer e.mu.RUnlock()

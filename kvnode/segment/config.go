@@ -14,7 +14,7 @@ import (
 type Owner struct {
 	Cluster   ident.ClusterID
 	Store     ident.StoreID
-	Directory [16]byte // drawn at random once, with the data directory
+	Directory [16]byte // the data directory's ID, drawn at random when the directory is created
 	// OSBoot is the boot ID of the operating system (see the function OSBoot), at most 64 bytes. Files in memory do
 	// not survive a change of this ID.
 	OSBoot string
@@ -22,11 +22,11 @@ type Owner struct {
 
 // Options set the location and size limits of the files.
 type Options struct {
-	Path    string // made if missing, mode 0700
+	Path    string // the directory of the files; created with mode 0700 if missing
 	Owner   Owner
 	Boot    ident.Boot // the current boot of the store
 	Workers int        // each worker writes its own series of files
-	// Disk means that records are published only after fsync, and survive a power failure (R31).
+	// Disk means that records count as written only after an fsync, and so survive a power failure (R31).
 	Disk bool
 	// FormerPath is where the previous boot kept its files. It is set only if the log is moving between memory and
 	// disk, and may equal Path. Recover and Quarantine read there, and the caller removes those files later.
@@ -34,16 +34,15 @@ type Options struct {
 	// Copies says what to do if the files of a log on disk turn out to be copies. A copy of a log in memory is always
 	// invalid.
 	Copies CopyPolicy
-	// Quarantine receives the files of Dir.Quarantine; by default none are kept.
+	// Quarantine is where the method Dir.Quarantine copies the files. By default no copies are kept.
 	Quarantine *quarantine.Dir
 
-	// BudgetBytes bounds all files of the store, split evenly among the workers. Write returns
-	// ErrFull when a share is used up. A worker's retained entries should stay below half of its
-	// share, or its writes wait for compaction. The daemon passes memory.LogFiles; zero means
-	// 256 MiB.
+	// BudgetBytes bounds all log files of the store, and is split evenly among the workers. Writer.Write returns
+	// ErrFull when a worker's share is used up. A worker's retained entries should stay below half of that share, or
+	// else writes wait for compaction. The daemon passes memory.LogFiles. Zero means 256 MiB.
 	BudgetBytes int64
 	// CrowdedBytes is the total size of a worker's files above which the worker frees its oldest file, by compacting
-	// or rewriting the logs in it. The default is half of the worker's share of BudgetBytes.
+	// or rewriting the logs in that file. The default is half of the worker's share of BudgetBytes.
 	CrowdedBytes int64
 	// FileBytes is the size at which a file is rotated. Default 16 MiB, or an eighth of a worker's
 	// share if that is less, because space is freed in whole files.

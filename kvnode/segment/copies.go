@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// CopyPolicy says what a start does with a log on disk whose files are intact copies of those
-// that were written (R31a). A copy that was made while its store ran lacks entries and votes
-// that the store has promised, and only an administrator knows when it was made.
+// CopyPolicy says what a start does if the files of a log on disk are intact, but are copies of the original files
+// (R31a). A copy that was made while the store ran lacks entries and votes that the store has promised to keep. Only
+// an administrator knows when the copy was made.
 type CopyPolicy int
 
 const (

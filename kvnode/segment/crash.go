@@ -5,8 +5,8 @@ import (
 	"os"
 )
 
-// CutPower simulates a power failure for a log on disk: unsynced bytes survive, vanish or are
-// corrupted. It is for tests; draw returns a number below n. The writers must have stopped.
+// CutPower simulates a power failure for a log on disk, in tests. Unsynced bytes survive, vanish or are corrupted.
+// The given function must return a random number below n. The writers must have stopped.
 func CutPower(path string, draw func(n int) int) error {
 	d := Dir{options: Options{Path: path}}
 	names, err := d.list()

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// scan walks the published bytes of a file. Every byte must belong to a record
-// that matches its checksum; visit gets a record that is valid during the call.
+// scan decodes the records of a file, and calls the given function for each. Every byte of the data must belong to a
+// record that matches its checksum. A record is valid only during the call.
 func scan(data []byte, seed uint32, visit func(*record) error) error {
 	var rec record
 	for at := 0; at < len(data); {
@@ -47,7 +47,7 @@ func next(data []byte, seed uint32) ([]byte, error) {
 	return rec[recordBytes:], nil
 }
 
-// decode reads a payload. All of it must be used.
+// decode parses the payload of a record. It fails if bytes are left over.
 func (r *record) decode(payload []byte) error {
 	p := parser{rest: payload}
 	*r = record{kind: kind(p.byte()), entries: r.entries[:0]}
@@ -65,7 +65,7 @@ func (r *record) decode(payload []byte) error {
 	return nil
 }
 
-// parser decodes a payload. After malformed input, bad is set and all methods return zero.
+// parser decodes a payload. After malformed input, the field bad is set and all methods return zero.
 type parser struct {
 	rest []byte
 	bad  bool

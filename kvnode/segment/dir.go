@@ -119,8 +119,8 @@ func (d *Dir) quarantine(cause string) error {
 	return d.options.Quarantine.Keep("raft", cause, paths)
 }
 
-// HasLaterFiles reports whether a file is of this boot or a later one. Before Begin, such a file shows that
-// another data directory has used the log, or that this one was restored from an old copy.
+// HasLaterFiles reports whether any file has this boot's number or a higher one. Before Begin, such a file shows that
+// another data directory has used the log, or that this data directory was restored from an old copy.
 func (d *Dir) HasLaterFiles() (bool, error) {
 	names, err := d.list()
 	return slices.ContainsFunc(names, func(n fileName) bool { return n.boot >= d.options.Boot }), err
@@ -173,7 +173,7 @@ func (d *Dir) remove(goes func(fileName) bool) error {
 }
 
 // removeFile removes a file that may be gone already. The removal is not synced. The manifest no longer lists the
-// file, so it does no harm if a crash brings it back.
+// file, so a file that reappears after a crash does no harm.
 func removeFile(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove a segment file that is no longer needed: %w", err)
@@ -181,7 +181,7 @@ func removeFile(path string) error {
 	return nil
 }
 
-// Close gives up the lock. The writers must be closed.
+// Close releases the lock on the directory. The writers must be closed first.
 func (d *Dir) Close() error { return d.lock.Close() }
 
 // list returns the directory's segment files in order, and ignores other files.

@@ -11,14 +11,15 @@ var (
 	// same frames may be written again when there is room.
 	ErrFull = errors.New("the raft log is full")
 
-	// ErrVanished means that files were removed under a running store, and the log is not yet in new
-	// ones. The store keeps running, but after a crash its replicas would have to rejoin with new IDs.
+	// ErrVanished means that log files were removed while the store was running, and that the log has not yet been
+	// written to new files. The store keeps running, but after a crash its replicas would have to rejoin with new
+	// IDs.
 	ErrVanished = errors.New("the raft log cannot be written again")
 
-	// ErrNewerFormat says that a newer version wrote this.
+	// ErrNewerFormat says that a newer release wrote the log's files or their manifest.
 	ErrNewerFormat = errors.New("written by a newer version of miruvor")
 
-	// ErrInUse says that another process has the directory.
+	// ErrInUse says that another process has locked the directory.
 	ErrInUse = errors.New("the raft log directory is in use")
 
 	// ErrTooSmall says that the file system could not hold the log.
@@ -38,7 +39,7 @@ func damaged(format string, args ...any) error {
 	return &damage{fmt.Sprintf(format, args...)}
 }
 
-// noSpace tells a full file system from a failing one.
+// noSpace reports whether an error means that the file system is full, rather than failing.
 func noSpace(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)
 }

@@ -20,7 +20,7 @@ import (
 type fileName struct {
 	boot     ident.Boot
 	sequence uint64
-	number   uint64 // from 1, without gaps
+	number   uint64 // counts a worker's files from 1, without gaps
 }
 
 func (n fileName) String() string {
@@ -39,9 +39,9 @@ type file struct {
 	inode     uint64
 	data      *os.File
 	page      []byte
-	sum       uint32 // of the header; seeds the records' checksums
+	sum       uint32 // the header's checksum, which seeds the records' checksums
 	length    uint32 // bytes of records written
-	published uint32 // bytes of records published
+	published uint32 // bytes of records that the header declares valid
 }
 
 // createFile creates an empty segment file. After an error it leaves no file behind.
@@ -81,12 +81,13 @@ func (f *file) format(h header) error {
 	return err
 }
 
-// write appends records without publishing them. After an error none is appended.
+// write appends records to the file, but does not yet declare them valid in the header (see publish). After an error
+// no record is appended.
 func (f *file) write(records []byte) error {
 	end := headerBytes + int64(f.length)
 	if _, err := f.data.WriteAt(records, end); err != nil {
-		// Free the partial write. If that fails, the bytes are unpublished and the next write
-		// overwrites them.
+		// Free the space of the partial write. A failure is harmless: the header does not declare these bytes valid,
+		// and the next write overwrites them.
 		_ = f.data.Truncate(end)
 		return err
 	}

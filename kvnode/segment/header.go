@@ -117,14 +117,14 @@ func (h *header) differs(want *header) error {
 		return damaged("it was written before the machine rebooted")
 	case h.boot != want.boot || h.sequence != want.sequence || h.number != want.number:
 		return damaged("it is file %s under another name", fileName{h.boot, h.sequence, h.number})
-	case h.inode != want.inode && !h.disk: // on a disk, CopyPolicy decides
+	case h.inode != want.inode && !h.disk: // for a log on disk, the CopyPolicy decides about copied files
 		return errCopied
 	}
 	return nil
 }
 
-// published encodes a published length. The upper half is a checksum of the lower half;
-// without it, a flipped bit could silently shorten the log.
+// published encodes the length of a file's valid records for the header. The lower half of the result is the length,
+// and the upper half is its checksum. Without the checksum, a flipped bit could silently shorten the log.
 func published(length, headerSum uint32) uint64 {
 	// Compute the CRC inline, because crc32.Update would allocate the four bytes on the heap in every turn.
 	sum := ^headerSum

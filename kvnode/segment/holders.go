@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Holder is a replica that prevents the removal of the oldest file.
+// Holder is a replica that still needs records in a worker's oldest file, and so prevents the removal of that file.
 type Holder struct {
 	Peer ident.PeerID
 	// Last is the index of the replica's last entry in the oldest file, or 0 if only its hard state lies there.
@@ -18,8 +18,8 @@ type Holder struct {
 const maxHolders = 8
 
 // Holders returns up to maxHolders replicas that still need the oldest file, if that file should be freed. The caller
-// frees it by compacting each replica's log up to Holder.Last, or by writing the whole log again as an image. The
-// result is valid until the next call.
+// frees the file by compacting each replica's log up to Holder.Last, or by writing the whole log again as an image.
+// The result is valid until the next call.
 func (w *Writer) Holders() []Holder {
 	if !w.oldestIsMissing() && !w.crowded() {
 		return nil
@@ -40,8 +40,8 @@ func (w *Writer) oldestIsMissing() bool {
 	return w.abandoned(w.oldestNeeded) && !w.abandoned(w.current.name.number)
 }
 
-// crowded reports whether the files exceed CrowdedBytes. It is false while most of the data is
-// live, because copying would free nothing.
+// crowded reports whether the files exceed CrowdedBytes. It returns false while most of the data is still needed,
+// because rewriting the logs would then free nothing.
 func (w *Writer) crowded() bool {
 	total := w.total - w.obsoleteBytes()
 	if w.oldestNeeded == w.current.name.number || total <= w.dir.options.CrowdedBytes {

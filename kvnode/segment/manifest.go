@@ -8,20 +8,19 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Manifest is the list of valid files, stored in RocksDB's local space. It alone
-// decides which files are valid (R29a). The zero Manifest lists none, so the store quarantines and
-// removes all files.
+// Manifest is the list of valid log files, stored in RocksDB's local space. Nothing else decides which files are
+// valid (R29a). The zero Manifest lists no files, so the store quarantines and removes all files that it finds.
 type Manifest struct {
 	Boot      ident.Boot // the boot that wrote the files
-	Sequences []Span     // by worker
+	Sequences []Span     // the range of files of each worker
 }
 
 // Span is the range of one worker's file numbers, both ends included. It also records how far the files had been
 // written. The zero Span names no files.
 type Span struct {
 	Oldest, Newest uint64
-	// Reached is a position that had been published when the span was recorded. If the files end before it, they
-	// are an older copy.
+	// Reached is a position up to which the files held valid records when the span was recorded. Files that end
+	// before this position are an older copy.
 	Reached Mark
 }
 

@@ -11,12 +11,11 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// Files can disappear under a running store: logind removes a user's shared memory at logout
-// (RemoveIPC), and an administrator may delete them by mistake. The logs are still in the
-// replicas' memory, so the writer frees the missing files like any old one (R29b). It rotates
-// until the current file is newer than all missing ones, and Holders names the replicas whose
-// images must then be written. The sequence is invalid while the manifest lists a missing file, so
-// a start never uses a part of a log.
+// Files can disappear under a running store: logind removes a user's shared memory at logout (RemoveIPC), and an
+// administrator may delete files by mistake. The logs are still in the replicas' memory, so the Writer frees a
+// missing file like any old file (R29b). The Writer rotates until the current file is newer than all missing files.
+// Holders then names the replicas whose whole logs must be written again. All files of the worker are invalid while
+// the manifest lists a missing file, so a start never uses a part of a log.
 
 // Check looks for files that were removed or replaced. Call it periodically, and call Missing for the result. An
 // error means that the check itself failed.
@@ -64,7 +63,7 @@ func (d *Dir) restore() error {
 	return nil
 }
 
-// makeAgain makes the directory on the device that held it, and moves the lock there.
+// makeAgain recreates the removed log directory on the same device, and locks the new directory.
 func (d *Dir) makeAgain(device uint64) error {
 	path := d.options.Path
 	if err := d.checkSamePlace(device); err != nil {
@@ -77,8 +76,8 @@ func (d *Dir) makeAgain(device uint64) error {
 	if err != nil {
 		return err
 	}
-	// This is the only sync for which a worker waits. No other worker may use the directory before its name is
-	// durable.
+	// This is the only sync for which a worker waits. No other worker may use the directory before the directory's
+	// name is durable.
 	if d.options.Disk {
 		if err := durable.SyncParents(path); err != nil {
 			return errors.Join(fmt.Errorf("persist the name of the new raft log directory: %w", err), lock.Close())

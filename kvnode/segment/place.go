@@ -29,8 +29,8 @@ func OSBoot() (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// CheckDisk refuses an in-memory file system for a log that must survive a power failure. The
-// directory need not exist yet. Open does not call it, because simulated disks are in memory.
+// CheckDisk refuses an in-memory file system for a log that must survive a power failure. The directory need not
+// exist yet. Open does not make this check, because simulated disks are in memory.
 func CheckDisk(path string) error {
 	place, err := existing(path)
 	if err != nil {
@@ -63,8 +63,7 @@ func existing(path string) (string, error) {
 	}
 }
 
-// inMemory tells by its magic number whether a file system is lost with the
-// power.
+// inMemory reports whether the file system with this magic number loses its content in a power failure.
 func inMemory(magic uint32) bool { return magic == unix.TMPFS_MAGIC || magic == unix.RAMFS_MAGIC }
 
 // CheckSize refuses a place for a new log that Open would find too small. The
@@ -72,7 +71,7 @@ func inMemory(magic uint32) bool { return magic == unix.TMPFS_MAGIC || magic == 
 func CheckSize(path string, budgetBytes int64) error {
 	place, err := existing(path)
 	if err != nil {
-		return nil // Open names the cause and the remedy
+		return nil // Open reports this error later, with cause and remedy
 	}
 	d := &Dir{options: Options{Path: place, BudgetBytes: budgetBytes}}
 	if err := d.checkSize(); errors.Is(err, ErrTooSmall) {
@@ -81,8 +80,8 @@ func CheckSize(path string, budgetBytes int64) error {
 	return nil
 }
 
-// checkSize requires file system space for twice the budget, because a start rewrites all logs before it removes the
-// previous boot's files.
+// checkSize requires file system space for twice Options.BudgetBytes, because a start rewrites all logs before it
+// removes the previous boot's files.
 func (d *Dir) checkSize() error {
 	path := d.options.Path
 	space, err := diskspace.Of(path)

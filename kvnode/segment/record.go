@@ -32,13 +32,13 @@ const recordBytes = 8 // the size of a record's header: checksum and length
 type kind uint8
 
 const (
-	// appendRecord stores a raftlog.Append. If a replay that begins with this file could not know the position
-	// before the record's first entry, the record states it. A record without entries states the log's last
+	// appendRecord stores a raftlog.Append. The record also states the log position before its first entry, if a
+	// replay that begins with this file could not know that position. A record without entries states the log's last
 	// position instead.
 	appendRecord kind = iota + 1
-	// resetRecord is raftlog.Reset; its position is the base.
+	// resetRecord stores a raftlog.Reset. The position in the record is the log's new base.
 	resetRecord
-	// forgetRecord is raftlog.Forget.
+	// forgetRecord stores a raftlog.Forget, which ends a replica's log.
 	forgetRecord
 	// imageBegin, imageEntries and imageEnd together store a raftlog.Image, a copy of a whole log. imageBegin has the
 	// base and the hard state, each imageEntries has some entries, and imageEnd has the last position. An image
@@ -57,11 +57,11 @@ const (
 	knownFlags = positioned | hard
 )
 
-// imagePiece is roughly how many bytes of entries go into one record of an image.
+// imagePiece is roughly how many bytes of entries go into one record when a whole log is written (an image).
 const imagePiece = 256 << 10
 
-// record is a decoded record. Its entries are scratch and their data alias the
-// bytes it was decoded from.
+// record is a decoded record. The slice of entries is reused for the next record, and the entries' data points into
+// the encoded bytes.
 type record struct {
 	kind       kind
 	flags      uint8
@@ -90,7 +90,8 @@ func (e *encoder) reset(seed uint32) {
 	e.buf, e.seed = e.buf[:0], seed
 }
 
-// reserve makes room for frames at once. Growing by appends would copy large entries repeatedly.
+// reserve grows the buffer once, by enough for all the given frames. Growing by appends would copy large entries
+// repeatedly.
 func (e *encoder) reserve(frames []raftlog.Frame) {
 	bytes := 0
 	for i := range frames {
@@ -99,7 +100,7 @@ func (e *encoder) reserve(frames []raftlog.Frame) {
 	e.buf = slices.Grow(e.buf, bytes)
 }
 
-// begin starts a record. It leaves room for the checksum and the length, which end fills in.
+// begin starts a record. It leaves room for the checksum and the length, which the end method fills in.
 func (e *encoder) begin() (at int) {
 	at = len(e.buf)
 	e.buf = append(e.buf, 0, 0, 0, 0, 0, 0, 0, 0)

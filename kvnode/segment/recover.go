@@ -18,10 +18,10 @@ type Recovery struct {
 	Persisted map[ident.PeerID]raftlog.Persisted
 	// Lost holds the replicas with incomplete logs, and the cause.
 	Lost map[ident.PeerID]error
-	// Void maps each worker whose files are invalid to the cause. These files may have held replicas that are not in
-	// Lost.
+	// Void maps each worker whose files are invalid to the cause. These files may have held replicas that the map
+	// Lost does not list.
 	Void map[int]error
-	// Copied holds the logs that are in Lost only because of RefuseCopies.
+	// Copied holds the logs that are intact, and count as lost only because of the policy RefuseCopies.
 	Copied map[ident.PeerID]raftlog.Persisted
 }
 
@@ -108,11 +108,11 @@ type source struct {
 	span     Span
 
 	buf    []byte
-	copied bool // a file has another inode than it was written with
+	copied bool // a file's inode differs from the inode in its header, so the file is a copy
 }
 
-// read replays the files of the span. On damage it also returns the partial replay, which
-// identifies affected replicas.
+// read replays the worker's files that the manifest lists. If they are damaged, it returns the partial replay with
+// the error, so that the caller can identify the affected replicas.
 func (s *source) read(names []fileName) (*replay, error) {
 	replay := newReplay()
 	if s.span == (Span{}) {
@@ -136,7 +136,7 @@ func (s *source) read(names []fileName) (*replay, error) {
 	return replay, nil
 }
 
-// checkUnpublished verifies that the files after a torn one have no published records.
+// checkUnpublished verifies that the files that follow a torn file declare no valid records in their headers.
 func (s *source) checkUnpublished(from uint64) error {
 	for number := from; number <= s.span.Newest; number++ {
 		n := fileName{s.boot, s.sequence, number}
@@ -171,7 +171,8 @@ func wrap(err error, n fileName) error {
 	return fmt.Errorf("%s: %w", n, err)
 }
 
-// checkUnlisted fails if a file newer than the span has records: then the manifest is stale.
+// checkUnlisted fails if a file that is newer than all files in the manifest has records. Such a file shows that the
+// manifest is stale.
 func (s *source) checkUnlisted(names []fileName) error {
 	for _, n := range names {
 		if n.boot != s.boot || n.sequence != s.sequence || n.number <= s.span.Newest {
@@ -188,7 +189,7 @@ func (s *source) checkUnlisted(names []fileName) error {
 	return nil
 }
 
-// readFile replays one file and returns its published length.
+// readFile replays one file, and returns the length of its valid records.
 func (s *source) readFile(number uint64, before Mark, into *replay) (uint32, error) {
 	f, err := os.Open(s.dir.path(fileName{s.boot, s.sequence, number}))
 	if errors.Is(err, os.ErrNotExist) {
@@ -216,8 +217,8 @@ func (s *source) readFile(number uint64, before Mark, into *replay) (uint32, err
 // errTorn means that the previous file is torn.
 var errTorn = errors.New("the file before it was torn")
 
-// readSynced replays a file of a log on disk: the published records and the intact ones after
-// them.
+// readSynced replays a file of a log on disk. It reads the records that the header declares valid, and any intact
+// records that follow.
 func (s *source) readSynced(f *os.File, number uint64, published []byte, sum uint32, into *replay) (uint32, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -241,7 +242,8 @@ func (s *source) readSynced(f *os.File, number uint64, published []byte, sum uin
 	return length, nil
 }
 
-// intactLength returns the end of the intact records that follow the published ones.
+// intactLength returns the offset at which a file's intact records end. It starts checking at the length that the
+// header declares valid.
 func intactLength(data []byte, published int, sum uint32) int {
 	at := published
 	for at < len(data) {
@@ -284,7 +286,7 @@ func (s *source) readHeader(f *os.File, number uint64) (length, sum uint32, err 
 	return length, sum, err
 }
 
-// readRecords reads what was published. The bytes are valid until the next call.
+// readRecords reads the given number of bytes of records from a file. The bytes are valid until the next call.
 func (s *source) readRecords(f *os.File, length uint32) ([]byte, error) {
 	if cap(s.buf) < int(length) {
 		s.buf = make([]byte, length)

@@ -12,18 +12,18 @@ import (
 type replay struct {
 	replicas map[ident.PeerID]*replica
 
-	before Mark // the end of the previous file; zero before the first
+	before Mark // the end of the previous file; zero while the first file is replayed
 	first  bool // the next record is the first of its file
 }
 
 // replica is the replayed state of one replica.
 type replica struct {
 	kept raftlog.Persisted
-	// exact means that the base comes from an image or a reset. Otherwise it is inferred from the
-	// first record found, and an append that overwrites earlier entries may lower it.
+	// exact means that the log's base comes from an image or a reset record. Otherwise the base is inferred from the
+	// first record found, and an append that overwrites earlier entries may lower the base.
 	exact bool
 	hard  bool // a hard state was found
-	// image is an image of the log whose end has not been read yet.
+	// image collects a copy of the whole log until its imageEnd record has been read.
 	image *raftlog.Persisted
 }
 
@@ -32,7 +32,7 @@ func newReplay() *replay { return &replay{replicas: map[ident.PeerID]*replica{}}
 // open starts the replay of a file. The argument is the end of the previous file.
 func (r *replay) open(before Mark) { r.before, r.first = before, true }
 
-// visit takes in one record.
+// visit replays one record.
 func (r *replay) visit(rec *record) error {
 	first := r.first
 	r.first = false
@@ -50,7 +50,7 @@ func (r *replay) seal(rec *record, first bool) error {
 	switch {
 	case !first:
 		return damaged("a seal stands only at the beginning of a file")
-	case r.before.Number == 0: // the file before is gone
+	case r.before.Number == 0: // the replay began with this file, so there is nothing to compare
 		return nil
 	case r.before != Mark{rec.sealed, rec.sealedLength}:
 		return damaged("the file before it has %d bytes of records, and was left with %d", r.before.Length, rec.sealedLength)
@@ -58,8 +58,8 @@ func (r *replay) seal(rec *record, first bool) error {
 	return nil
 }
 
-// torn reports whether a file's unsynced records must be ignored: the first one is damaged, or shows that the
-// end of the previous file is missing.
+// torn reports whether a file's unsynced records must be ignored. That is the case if the first record is damaged, or
+// shows that the end of the previous file is missing.
 func (r *replay) torn(data []byte, sum uint32) bool {
 	payload, err := next(data, sum)
 	if err != nil {
@@ -90,7 +90,8 @@ func (r *replay) apply(rec *record) error {
 	return rep.apply(rec)
 }
 
-// begin takes the base from the first record found, if that is an append.
+// begin handles the first record found for a replica. If that record is an append, its position becomes the log's
+// base.
 func (r *replica) begin(rec *record) error {
 	if rec.kind != appendRecord {
 		return nil
@@ -171,7 +172,7 @@ func (r *replica) reset(rec *record) error {
 	return splice(&r.kept, rec)
 }
 
-// beginImage starts an image and discards an unfinished one.
+// beginImage starts reading a copy of the whole log (an image). An earlier image that is unfinished is discarded.
 func (r *replica) beginImage(rec *record) error {
 	if rec.flags != positioned|hard || len(rec.entries) > 0 {
 		return damaged("the image of %v begins without its position and hard state", rec.peer)
@@ -199,7 +200,7 @@ func (r *replica) endImage(rec *record) error {
 	return nil
 }
 
-// splice puts a record's entries behind the last one or over a conflicting tail.
+// splice appends a record's entries to a recovered log. They replace the log's entries from the same index on.
 func splice(k *raftlog.Persisted, rec *record) error {
 	if len(rec.entries) == 0 {
 		return nil

@@ -8,15 +8,15 @@ import (
 	"github.com/miruvor/miruvor/internal/process/invariant"
 )
 
-// PrepareRotation runs after a turn. It creates the next file once the current one is half
-// full or missing, and finds obsolete files. If the manifest must change, it returns the new span
-// and true, then does nothing until ConfirmSpan. Meanwhile the current file may exceed FileBytes.
+// PrepareRotation is called after each turn. It creates the next file once the current file is half full or missing,
+// and finds obsolete files. If the manifest must change, it returns the new range of files and true. Further calls
+// then do nothing until ConfirmSpan is called. Meanwhile the current file may exceed FileBytes.
 func (w *Writer) PrepareRotation() (Span, bool, error) {
 	if w.spanPending {
 		return Span{}, false, nil
 	}
 	if w.abandoned(w.current.name.number) {
-		w.RotateIfDue() // an idle worker does not call Write
+		w.RotateIfDue() // needed here, because an idle worker does not call Write, which also rotates
 	}
 	// Ignore ErrFull here, because Write reports a full file system.
 	if err := w.addSpareIfDue(); err != nil && !errors.Is(err, ErrFull) {
@@ -33,8 +33,8 @@ func (w *Writer) PrepareRotation() (Span, bool, error) {
 	return span, true, nil
 }
 
-// ConfirmSpan confirms that the manifest lists exactly this span. The newest file becomes
-// writable, and files before the oldest are unlinked. An error only means that some remain
+// ConfirmSpan tells the Writer that the manifest now lists exactly this range of files. The newest file in the range
+// becomes writable, and the files before the range are unlinked. An error only means that some of those files remain
 // until the next start.
 func (w *Writer) ConfirmSpan(s Span) error {
 	invariant.True(s.Oldest <= w.oldestNeeded && s.Newest <= w.files[len(w.files)-1].number && s.Oldest >= w.files[0].number,
@@ -52,7 +52,7 @@ func (w *Writer) ConfirmSpan(s Span) error {
 	return errors.Join(errs...)
 }
 
-// full says that the current file has reached its size.
+// full reports whether the current file has reached Options.FileBytes.
 func (w *Writer) full() bool { return int64(w.current.length) >= w.dir.options.FileBytes }
 
 // addSpareIfDue creates the next file in advance if the current file is half full, or is unusable because files have
@@ -74,7 +74,7 @@ func (w *Writer) addSpareIfDue() error {
 	return w.addSpare()
 }
 
-// addSpare makes the next file.
+// addSpare creates the next file in advance.
 func (w *Writer) addSpare() error {
 	number := uint64(1)
 	if n := len(w.files); n > 0 {
@@ -118,7 +118,7 @@ func (w *Writer) RotateIfDue() {
 	}
 }
 
-// rotate switches to the spare file.
+// rotate switches to the next file, which addSpare has created in advance.
 func (w *Writer) rotate() {
 	if w.current != nil {
 		w.before = Mark{w.current.name.number, w.current.length}

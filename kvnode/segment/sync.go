@@ -7,20 +7,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// On disk, the published length covers the synced records. The length itself is persisted by a
-// later sync, so after a crash it may lag but is never ahead. All bytes below it must be
-// intact. Recovery also accepts the records after it, which may have been synced, up to the
-// first bad checksum. Intact records after a torn one are ignored: power can fail between the
-// blocks of one write, and they were never acknowledged.
+// For a log on disk, the length in a file's header (the published length) covers only synced records. The length
+// itself is persisted by a later sync, so after a crash it may be too short, but never too long. All bytes within
+// that length must be intact.
+//
+// The records beyond that length may have been synced too, so recovery accepts them up to the first bad checksum.
+// Intact records can follow a torn record, because power can fail between the blocks of one write. Such records were
+// never acknowledged, and are ignored.
 
 // PendingSync is a set of unsynced writes. The syncing goroutine owns it until MarkSynced.
 type PendingSync struct {
-	dir     *os.File // to sync as well; nil if no file was created
+	dir     *os.File // the directory, which must be synced too if a file was created; otherwise nil
 	files   []*file
-	lengths []uint32 // how far each was written
+	lengths []uint32 // the bytes of records that were written to each file
 }
 
-// PendingSync returns the unsynced writes. Call MarkSynced before calling it again.
+// PendingSync returns the unsynced writes. Pass the result to MarkSynced before calling PendingSync again.
 func (w *Writer) PendingSync() *PendingSync {
 	u := &PendingSync{}
 	for _, f := range append(w.unsynced, w.current) {
@@ -66,12 +68,12 @@ func (w *Writer) noteNewFile() error {
 	if err != nil {
 		return err
 	}
-	_ = w.unsyncedDir.Close() // only Begin makes two files before a sync
+	_ = w.unsyncedDir.Close() // This is usually nil, because only Begin creates two files without a sync in between.
 	w.unsyncedDir = dir
 	return nil
 }
 
-// MarkSynced publishes the synced writes.
+// MarkSynced records in the files' headers that the given writes have been synced.
 func (w *Writer) MarkSynced(u *PendingSync) {
 	for i, f := range u.files {
 		if f != w.spare {
@@ -98,7 +100,7 @@ func (w *Writer) retire(f *file) {
 	f.close()
 }
 
-// syncNow syncs and publishes all writes. It blocks, so only Begin uses it.
+// syncNow syncs all writes, and records that in the files' headers. It blocks, so only Begin uses it.
 func (w *Writer) syncNow() error {
 	if !w.dir.options.Disk {
 		return nil

@@ -7,23 +7,23 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// track records which files hold a replica's log. It changes only when records are published.
+// track records which files hold a replica's log. A write changes that information only once the write has succeeded.
 type track struct {
-	live bool // true once a frame of the replica has been published; see trackOf
+	live bool // true once a frame of the replica has been written successfully
 
 	base raftlog.Position // entries up to this position are no longer needed
-	last uint64           // the last entry's index, or the base's
+	last uint64           // the index of the last entry, or of the base if the log is empty
 	// extents give the file and the term of each entry, in ascending order. The first extent may begin at or before
 	// the base.
 	extents  []extent
-	hardFile uint64 // where the newest hard state lies
-	heldFile uint64 // the oldest file that is needed; 0: none yet
+	hardFile uint64 // the number of the file with the newest hard state
+	heldFile uint64 // the number of the oldest file that the replica needs, or 0 before its first write
 
-	// knownIn is a file number and known is a log index. A replay that starts at that file learns the log from that
-	// index on. A record that starts at an earlier index must state its log position explicitly.
+	// knownIn is a file number, and the field known is a log index. A replay that starts at that file learns the log
+	// from that index on. A record that starts at an earlier index must state its log position explicitly.
 	knownIn, known uint64
-	// turn and turnKnown are like knownIn and known, but for the records that the current turn has encoded and not
-	// yet published.
+	// turn is the number of a write, and turnKnown is the log index from which that write's records describe the log.
+	// They take the place of the fields knownIn and known while the records are encoded but not yet written.
 	turn, turnKnown uint64
 }
 
@@ -36,7 +36,8 @@ type extent struct {
 // entryBytes is roughly what an entry takes besides its data.
 const entryBytes = 8
 
-// positionFor returns the position that an append record has to state, if any.
+// positionFor returns the log position that an append record must state, if a replay could not infer that position
+// from the earlier records of the same file.
 func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Position, stated bool) {
 	known, ok := t.known, t.knownIn == file
 	if t.turn == turn {
@@ -70,7 +71,7 @@ func (t *track) termAt(index uint64) uint64 {
 	return t.extents[at].term
 }
 
-// published updates the track for a frame that was written to file.
+// published records that a frame of the replica has been written to the file with the given number.
 func (t *track) published(f *raftlog.Frame, file uint64) {
 	if f.Kind != raftlog.Append {
 		t.base, t.last, t.extents = f.Base, f.Base.Index, t.extents[:0]
@@ -170,7 +171,7 @@ func (t *track) lastIn(oldest uint64) uint64 {
 	return last
 }
 
-// oldest is the first file that is needed.
+// oldest returns the number of the oldest file that the replica still needs.
 func (t *track) oldest() uint64 {
 	if len(t.extents) == 0 {
 		return t.hardFile

@@ -17,29 +17,31 @@ type Writer struct {
 	sequence uint64
 	limit    int64 // the most bytes that all files may take
 
-	// files are numbered without gaps: obsolete ones, needed ones, the current one, the spare.
+	// files lists the worker's files, which are numbered without gaps. The order is: obsolete files, files that are
+	// still needed, the current file, and the file that was created in advance.
 	files   []fileInfo
 	current *file
 	spare   *file // the next file, created in advance; may be nil
-	// On disk only: unsynced are rotated files with unsynced records, and unsyncedDir is the
-	// directory if files were created since its last sync.
+	// These two fields are used only for a log on disk. The first lists the earlier files that still have unsynced
+	// records. The second is the open directory, if files were created since the directory's last sync.
 	unsynced    []*file
 	unsyncedDir *os.File
 	before      Mark  // the end of the previous file
 	total       int64 // bytes of all files
 
 	oldestNeeded uint64 // the oldest file that is needed
-	confirmed    Span   // as in the manifest
+	confirmed    Span   // the range of files that the manifest lists
 	spanPending  bool   // PrepareRotation returned a span, and ConfirmSpan has not been called
 	// newestMissing is the number of the newest file that was found removed or replaced, or 0.
 	newestMissing uint64
-	// restoreFailure is why the directory could not be made again. The next Check allows another attempt.
+	// restoreFailure is why the log's directory could not be recreated after its removal. The next call of Check
+	// allows another attempt.
 	restoreFailure error
 
 	tracks  map[ident.PeerID]*track
-	turn    uint64 // counts writes, also those that fail
+	turn    uint64 // counts the calls of Write, including failed calls
 	records encoder
-	holders []Holder // scratch
+	holders []Holder // reused for the result of Holders
 }
 
 // fileInfo is a file in the directory.
@@ -55,12 +57,12 @@ type fileInfo struct {
 // leaves no files.
 func (d *Dir) Begin(sequence int, images []raftlog.Frame) (*Writer, error) {
 	invariant.True(sequence >= 0 && sequence < d.options.Workers, "segment: sequence %d of %d", sequence, d.options.Workers)
-	// The images may exceed the budget: the previous boot may have had a larger one.
+	// The recovered logs may exceed Options.BudgetBytes, because the previous boot may have had a larger budget.
 	w := &Writer{dir: d, sequence: uint64(sequence), limit: maxBudgetBytes, oldestNeeded: 1, tracks: map[ident.PeerID]*track{}}
 	if err := w.begin(images); err != nil {
 		w.Close()
 		for _, h := range w.files {
-			_ = removeFile(w.path(h.number)) // what remains is swept at the next start
+			_ = removeFile(w.path(h.number)) // the next start removes any file that remains
 		}
 		return nil, fmt.Errorf("begin sequence %d of the raft log: %w", sequence, err)
 	}
@@ -106,12 +108,12 @@ func (w *Writer) Span() Span {
 	}
 }
 
-// Write appends the frames of a turn. They are published on return, or on disk by MarkSynced.
-// After an error none is ever published. The first frame of a replica is an Image, or a Reset
-// with a hard state.
+// Write appends the frames of a turn. For a log in memory, they are published (declared valid in the file's header)
+// when Write returns. For a log on disk, MarkSynced publishes them. After an error none of the frames is ever
+// published. The first frame of a replica must be an Image, or a Reset with a hard state.
 //
-// After ErrFull the writer is unchanged and the frames may be retried. A turn with only images
-// may use a reserve beyond the budget, because images free old files.
+// After ErrFull the writer is unchanged, and the frames may be retried. A turn with only Image frames may exceed the
+// worker's size limit, because images make old files obsolete.
 func (w *Writer) Write(frames []raftlog.Frame) error {
 	w.turn++
 	w.RotateIfDue()
@@ -138,8 +140,8 @@ func (w *Writer) Write(frames []raftlog.Frame) error {
 	return nil
 }
 
-// append writes records, and publishes them unless they have to be synced
-// first.
+// append writes records to the current file. For a log in memory, it also declares them valid in the file's header.
+// For a log on disk, that happens only after a sync.
 func (w *Writer) append(records []byte, reserve bool) error {
 	limit := w.limit
 	if reserve {
@@ -196,8 +198,8 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 	w.records.frame(appendRecord, f, p, stated)
 }
 
-// trackOf returns the record of which files hold a replica's log, and creates it if necessary. A new record keeps no
-// file from being freed until the replica's first frame is published.
+// trackOf returns the track of a replica, which records the files that hold the replica's log. It creates the track
+// if necessary. A new track keeps no file from being freed until the replica's first frame is written.
 func (w *Writer) trackOf(p ident.PeerID) *track {
 	t := w.tracks[p]
 	if t == nil {
@@ -225,7 +227,7 @@ func (w *Writer) published(f *raftlog.Frame) {
 	w.repin(t)
 }
 
-// Compacted says that a replica's log needs no entry up to index.
+// Compacted records that a replica no longer needs its log entries up to the given index.
 func (w *Writer) Compacted(p ident.PeerID, index uint64) {
 	if t := w.tracks[p]; t != nil && t.live {
 		t.compacted(index)
@@ -255,14 +257,14 @@ func (w *Writer) fileInfo(number uint64) *fileInfo { return &w.files[number-w.fi
 // left, because a write that has entered a log can no longer be refused.
 func (w *Writer) Room() int64 { return max(0, w.limit-w.total) }
 
-// Close releases the files and leaves them where they are.
+// Close closes the files, but does not remove them.
 func (w *Writer) Close() {
 	for _, f := range append(w.unsynced, w.current, w.spare) {
 		if f != nil {
 			f.close()
 		}
 	}
-	_ = w.unsyncedDir.Close() // it may be nil
+	_ = w.unsyncedDir.Close() // closing a nil file only returns an error
 	w.unsynced, w.unsyncedDir, w.current, w.spare = nil, nil, nil, nil
 }
 

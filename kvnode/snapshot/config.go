@@ -13,11 +13,13 @@ import (
 type Config struct {
 	// Open begins a stream to a store, with the header as its first chunk.
 	Open func(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (Stream, error)
-	// Senders limits concurrent snapshots: 2. Further ones are refused, and Raft retries.
+	// Senders limits how many snapshots are sent at once. Further snapshots are refused, and Raft retries them.
+	// Default 2.
 	Senders int
-	// BytesPerSecond bounds what all snapshots send together: 64 MiB.
+	// BytesPerSecond bounds the total rate of all snapshots. Default 64 MiB.
 	BytesPerSecond int64
-	// IdleTimeout bounds the wait to send one chunk, and for the installation: 30 s.
+	// IdleTimeout bounds the wait to send one chunk, and the wait for the receiver to install the snapshot. Default
+	// 30 s.
 	IdleTimeout time.Duration
 	Log         *slog.Logger
 }
@@ -42,13 +44,13 @@ func (c Config) withDefaults() Config {
 const (
 	// DefaultBytesPerSecond is the default rate of all outgoing snapshots of a store.
 	DefaultBytesPerSecond = 64 << 20
-	// maxBurst is how far sending may run ahead after a pause.
+	// maxBurst bounds the burst after a pause: at most this much time's worth of bytes is sent at once.
 	maxBurst = 50 * time.Millisecond
 )
 
 // For source.go.
 const (
-	// ChunkBytes is the target size of a chunk. A pair is at most a little over 4 MiB, so chunks
-	// stay well below the message limit.
+	// ChunkBytes is the target size of a chunk. One key with its value is at most a little over 4 MiB, so chunks stay
+	// well below the message size limit.
 	ChunkBytes = 256 << 10
 )

@@ -17,8 +17,8 @@ type Header struct {
 	Shard      ident.ShardID
 	Generation uint32
 	From, To   ident.PeerID
-	// Message is Raft's MsgSnap. In a header from a Source, its metadata describes the data that is really sent,
-	// which may be newer than Raft asked for.
+	// Message is Raft's MsgSnap. In a header from a Source, the message's metadata describes the data that is really
+	// sent, which may be newer than Raft asked for.
 	Message raftpb.Message
 	// Bytes is what the sender expects to send.
 	Bytes uint64
@@ -32,9 +32,9 @@ type Header struct {
 type Job struct {
 	Header
 	View engine.View
-	// Done receives the result; nil means installed.
+	// Done is called with the result, which is nil if the receiver has installed the snapshot.
 	Done func(error)
-	// Sent counts the bytes sent so far; Total is an estimate.
+	// Sent counts the bytes sent so far. Total is an estimate of the snapshot's size.
 	Sent, Total atomic.Uint64
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// Host is the store that receives.
+// Host is the store that receives a snapshot.
 type Host interface {
 	// Receive accepts a snapshot and starts importing it, or refuses it.
 	Receive(Header) (Reception, error)
@@ -18,14 +18,14 @@ type Host interface {
 // Reception is an incoming snapshot. It ends with Finish or Abort.
 type Reception interface {
 	Take(*peerpb.SnapshotChunk) error
-	// Finish submits the complete snapshot for installation. It calls done once with the result,
-	// unless the store stops first.
+	// Finish submits the complete snapshot for installation. It calls the given function once with the result, unless
+	// the store stops first.
 	Finish(done func(installed bool)) error
 	Abort()
 }
 
-// Receive reads chunks from next until io.EOF, then waits until the snapshot is installed or
-// discarded.
+// Receive reads a snapshot's chunks from the given function until io.EOF. It then waits until the snapshot is
+// installed or discarded.
 func Receive(
 	ctx context.Context, host Host, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
 ) (*peerpb.SnapshotReceived, error) {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// Stream is the sending end of one snapshot. Finish waits for the response;
-// Close follows in any case.
+// Stream is the sending end of one snapshot. Finish waits for the receiver's response. Close must be called whether
+// or not the snapshot has succeeded.
 type Stream interface {
 	Send(*peerpb.SnapshotChunk) error
 	Finish() (*peerpb.SnapshotReceived, error)
@@ -38,7 +38,7 @@ func (c Config) validate() error {
 // Sender sends snapshots to other stores, a few at a time.
 type Sender struct {
 	config  Config
-	limiter *rate.Limiter // of the bytes of all jobs together
+	limiter *rate.Limiter // limits the total byte rate of all snapshots
 	ctx     context.Context
 	stop    context.CancelFunc
 
@@ -48,7 +48,7 @@ type Sender struct {
 	jobs    sync.WaitGroup
 }
 
-// NewSender returns a sender. Close it.
+// NewSender returns a Sender, which the caller must close.
 func NewSender(c Config) (*Sender, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -60,8 +60,8 @@ func NewSender(c Config) (*Sender, error) {
 	return s, nil
 }
 
-// Carry starts a job. At the concurrency limit or after Close it returns false, and the caller
-// still owns the job.
+// Carry starts sending a snapshot in the background. It returns false at the concurrency limit or after Close, and
+// the caller then still owns the job.
 func (s *Sender) Carry(j *Job) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,7 +112,7 @@ func (s *Sender) send(j *Job) error {
 	return err
 }
 
-// stream sends one snapshot and calls alive after each chunk.
+// stream sends one snapshot, and calls the given function after each chunk to report progress.
 func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 	source, err := Open(j.View, j.Header, ChunkBytes)
 	if err != nil {

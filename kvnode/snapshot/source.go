@@ -60,7 +60,7 @@ func (s *Source) describe() error {
 	case state.Applied.Term > m.Term:
 		return fmt.Errorf("it holds entries of term %d, and the replica led in term %d", state.Applied.Term, m.Term)
 	case !s.header.Wanted && !slices.Contains(conf.Members(), s.header.To):
-		return fmt.Errorf("the receiver has left the group") // it would ignore the snapshot (P-10)
+		return fmt.Errorf("the receiver has left the group") // such a receiver would ignore the snapshot (P-10)
 	}
 	m.Snapshot = &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
 		Index: state.Applied.Index, Term: state.Applied.Term, ConfState: conf.ConfState,
@@ -69,7 +69,7 @@ func (s *Source) describe() error {
 	return nil
 }
 
-// Header describes the data.
+// Header returns the header that describes the snapshot's data.
 func (s *Source) Header() Header { return s.header }
 
 // Next returns the next chunk. The last chunk marks the end of the snapshot, and after it Next returns io.EOF.
@@ -107,7 +107,7 @@ func appendPair(b, key, value []byte) []byte {
 	return append(b, value...)
 }
 
-// cutPair takes the first pair off b.
+// cutPair decodes the first key and value in b, and returns the remaining bytes too.
 func cutPair(b []byte) (key, value, rest []byte, err error) {
 	for _, part := range []*[]byte{&key, &value} {
 		n, w := binary.Uvarint(b)

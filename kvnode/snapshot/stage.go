@@ -66,7 +66,7 @@ func (s *Stage) end(e *peerpb.SnapshotEnd) error {
 // Bytes returns the bytes received so far.
 func (s *Stage) Bytes() uint64 { return s.total.Bytes }
 
-// Finish creates the space, durably. No replica refers to it yet.
+// Finish durably creates the space with the snapshot's data. No replica refers to the space yet.
 func (s *Stage) Finish() (engine.Space, error) {
 	if !s.whole {
 		return 0, errors.New("a snapshot is truncated")

@@ -29,11 +29,11 @@ var ErrNoRoom = errors.New("spilled entries would take more than a quarter of th
 
 // Options describe a Dir. All are required.
 type Options struct {
-	// Path is created when the first entries arrive.
+	// Path is the directory of the files. It is created when the first entries arrive.
 	Path string
 	// BlockBytes is the target size of a block, which is read as a whole.
 	BlockBytes int
-	// FreeBytes returns the free space of the disk. It may be a second old.
+	// FreeBytes returns the free space of the disk. The value may be a second old.
 	FreeBytes func() uint64
 }
 
@@ -44,13 +44,14 @@ type Dir struct {
 	bytes      atomic.Int64
 }
 
-// NewDir does no I/O. Call RemoveFiles before the first append.
+// NewDir returns a Dir, without doing any I/O. Call RemoveFiles before the first append.
 func NewDir(o Options) *Dir { return &Dir{options: o} }
 
 // Bytes is the size of all files.
 func (d *Dir) Bytes() int64 { return d.bytes.Load() }
 
-// RemoveFiles removes the files of an earlier process, or those of this one when it stops.
+// RemoveFiles removes all spill files. At a start these are the files of an earlier process, and at a stop the files
+// of this process.
 func (d *Dir) RemoveFiles() error {
 	names, err := os.ReadDir(d.options.Path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -72,7 +73,8 @@ func (d *Dir) hasRoom(bytes int) bool {
 func (d *Dir) newPath(prefix string) (string, error) {
 	d.lastNumber++
 	name := fmt.Sprintf("%s-%06d%s", prefix, d.lastNumber, suffix)
-	err := os.Mkdir(d.options.Path, 0o700) // not its parents: a data directory that is gone must stay gone
+	// Do not create the parents: a data directory that has been removed must not reappear.
+	err := os.Mkdir(d.options.Path, 0o700)
 	if err != nil && !errors.Is(err, os.ErrExist) {
 		return "", err
 	}

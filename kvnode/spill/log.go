@@ -28,7 +28,7 @@ type Log struct {
 type file struct {
 	path  string
 	bytes int64
-	last  uint64 // the index of its last entry
+	last  uint64 // the index of the file's last entry
 }
 
 // block locates some entries, which are encoded as a raftpb.Message.
@@ -41,14 +41,14 @@ type block struct {
 	last     uint64
 }
 
-// NewLog returns an empty log, whose files will begin with prefix. Any goroutine may call it.
+// NewLog returns an empty log, whose file names will begin with the given prefix. Any goroutine may call NewLog.
 func (d *Dir) NewLog(prefix string) *Log { return &Log{dir: d, prefix: prefix} }
 
 // Bytes is the size of the log's files.
 func (l *Log) Bytes() int64 { return l.bytes.Load() }
 
-// Append adds entries. If they do not follow the last ones, they replace the log. After an error
-// the log is empty.
+// Append adds entries to the log. If they do not directly follow the log's last entry, they replace the whole log.
+// After an error the log is empty.
 func (l *Log) Append(s raftlog.Slice) error {
 	if n := len(l.blocks); n > 0 && l.blocks[n-1].last != s.After.Index {
 		if err := l.Clear(); err != nil {
@@ -133,7 +133,7 @@ func (l *Log) Read(after uint64, maxBytes int) (raftlog.Slice, error) {
 	return all.From(after), nil
 }
 
-// blockAfter returns the number of the first block with an entry beyond index.
+// blockAfter returns the number of the first block with an entry beyond the given index.
 func (l *Log) blockAfter(index uint64) int {
 	return sort.Search(len(l.blocks), func(i int) bool { return l.blocks[i].last > index })
 }
@@ -156,8 +156,8 @@ func (b *block) read() ([]raftpb.Entry, error) {
 	return m.Entries, err
 }
 
-// Trim removes the files that hold no entry beyond index. A file that cannot be removed stays on the disk until the
-// next start.
+// Trim removes the files that hold no entry beyond the given index. A file that cannot be removed stays on the disk
+// until the next start.
 func (l *Log) Trim(index uint64) error {
 	var failed error
 	for len(l.files) > 0 && l.files[0].last <= index {

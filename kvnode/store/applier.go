@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// applier is the only writer of its shards' data. A batch holds committed entries of any
-// shards (R37), and is small enough to commit within milliseconds.
+// applier applies the committed entries of one worker's shards, and is the only writer of their data. One engine
+// batch can hold entries of several shards (R37), and is small enough to commit within milliseconds.
 type applier struct {
 	store  *Store
 	worker *worker
@@ -29,14 +29,14 @@ type applier struct {
 	// step shows the applier's progress to the watchdog. One step is a task, a batch, or the work between two calls
 	// of Pause.
 	step watchdog.Step
-	// splitCount is the length of splits. The worker reads it.
+	// splitCount is the length of the field splits, in a form that the worker can read.
 	splitCount atomic.Int32
-	// cacheBytes is the size of cache, for the metrics.
+	// cacheBytes is the current size of the applier's cache of collection data, for the metrics.
 	cacheBytes atomic.Int64
 	// unsynced tells other goroutines which of the applier's writes may not be durable yet.
 	unsynced unsyncedWrites
 
-	// Owned by the loop.
+	// Only the applier's goroutine uses the fields below.
 	batch  engine.Batch
 	cache  *fsm.Cache
 	spare  []job
@@ -47,17 +47,17 @@ type applier struct {
 	progress [maxPaused + 1]progress
 }
 
-// job is a run of committed entries to apply, or a task.
+// job is one item of an applier's work: either consecutive committed entries to apply (a run), or a task.
 type job struct {
 	replica *replicaHandle // required unless a task is posted directly to the applier
 	run     shard.Apply
 	task    task
-	// uncounted is set once its run no longer counts in applier.queued; see leaveQueue.
+	// uncounted is set once leaveQueue has subtracted the bytes of the job's entries from applier.queued.
 	uncounted bool
 }
 
-// task is work that the applier does between two batches: it creates, switches
-// or drops a space, or reads applied state. It returns false after a fault.
+// task is work that the applier does between two batches. A task creates, switches or drops a space, or reads applied
+// state. The execute method returns false after a fault.
 type task interface{ execute(a *applier) bool }
 
 func (j job) isTask() bool { return j.task != nil }
@@ -92,7 +92,7 @@ func (a *applier) enqueue(j job) {
 	a.jobs.post(j)
 }
 
-// runOnce is one turn of the loop.
+// runOnce is one iteration of the applier's loop. It executes the jobs in the mailbox.
 func (a *applier) runOnce() {
 	defer a.step.End()
 	for {
@@ -107,10 +107,11 @@ func (a *applier) runOnce() {
 
 // progress is how far one call of execute has got.
 type progress struct {
-	// jobs are the jobs that remain. jobs[:open] are the runs in the open batch.
+	// jobs are the jobs that remain. The field open is how many of them, from the start, belong to the batch that is
+	// being filled.
 	jobs []job
 	open int
-	// states has the machine's state after each run of the open batch that has been applied so far.
+	// states has the state machine's state after each job of the current batch that has been applied so far.
 	states []fsm.State
 }
 
@@ -169,7 +170,9 @@ func (a *applier) batchLength(jobs []job) int {
 			return n
 		}
 		if jobs[n].run.Boundary() {
-			return n + 1 // the state right after a boundary entry must be stored, so that entry ends the batch (L5)
+			// A boundary entry, such as a change of the feature level, ends the batch, because the state right after
+			// that entry must be stored (L5).
+			return n + 1
 		}
 	}
 	return len(jobs)
@@ -196,8 +199,8 @@ func (a *applier) complete(p *progress, n int) bool {
 	return a.advanceSplits(runs)
 }
 
-// commitRuns commits the batch and answers the proposals of its runs. Any failure stops the store,
-// because the outcome of the commit is unknown.
+// commitRuns commits the batch, and answers the proposals of the given jobs. Any failure stops the store, because the
+// outcome of the commit is unknown.
 func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	a.committing.begin()
 	if err := a.commitBatch(); err != nil {
@@ -234,9 +237,9 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	return true
 }
 
-// fillBatch applies the entries of p.jobs[:p.open] to the batch. It groups them by shard, which RocksDB inserts
-// faster. p may change during the loop: if a slow job calls Pause, the other shards' earlier jobs are committed and
-// their later jobs are postponed.
+// fillBatch applies the entries of p.jobs[:p.open] to the batch. It groups the jobs by shard, because RocksDB inserts
+// grouped writes faster. The argument p may change during the loop: if a slow job calls Pause, the other shards'
+// earlier jobs are committed and their later jobs are postponed.
 func (a *applier) fillBatch(p *progress) error {
 	slices.SortStableFunc(p.jobs[:p.open], func(x, y job) int { return cmp.Compare(x.replica.shard, y.replica.shard) })
 	p.states = make([]fsm.State, 0, p.open)
@@ -312,7 +315,7 @@ func completeProposals(run *shard.Apply) {
 	}
 }
 
-// close abandons the committed runs that are still queued. They apply after a restart.
+// close abandons the jobs that are still queued. Their entries are committed, and are applied after a restart.
 func (a *applier) close() {
 	abandon(a.jobs.drain(nil))
 	a.batch.Release()
@@ -330,7 +333,7 @@ type applied struct {
 	replica *replicaHandle
 	run     shard.Apply
 	state   fsm.State
-	history *fsm.History // nil if it has not changed
+	history *fsm.History // the shard's history of changes; nil if these entries have not changed it
 	garbage bool         // the run may have left garbage records of collections
 	counted bool         // the shard's key and byte counters cover all its keys
 }

@@ -9,28 +9,29 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// pauses lets the jobs of other shards overtake, or pass, a run that takes long to apply.
+// pauses lets the jobs of other shards overtake a job whose entries take long to apply.
 //
-// One op may take seconds (C11), and a store may have a single applier for all its shards. So a machine
-// calls Pause every few milliseconds, even in the middle of an op, and the applier then
+// One op may take seconds (C11), and a store may have a single applier for all its shards. A state machine therefore
+// calls Pause every few milliseconds, even in the middle of an op. The applier then
 //
-//  1. commits and answers the runs of other shards that the batch already holds,
+//  1. commits and answers the jobs of other shards that the batch already holds,
 //  2. returns the jobs that it has not begun to its mailbox, and
-//  3. executes those in the mailbox that may pass, in batches of their own.
+//  3. executes the jobs in the mailbox that may overtake, in batches of their own.
 //
 // Invariants:
 //
-//   - The jobs of one shard keep their order, and none begins while a run of that shard is paused. A
+//   - The jobs of one shard keep their order, and no job begins while a job of the same shard is paused. A state
 //     machine thus applies the same entries with the same results, wherever it pauses.
-//   - The batch holds nothing of a paused machine, whose writes are still in its overlay.
-//   - No job passes a task without a replica, which may concern any shard. The two that come all the
-//     time are exempt: those of a backup's pins, and of a split (takePassing).
-//   - A shard passes only while it has worked less than the run that paused first, so that run ends.
+//   - The batch holds nothing of a paused state machine, whose writes are still in the machine's overlay.
+//   - No job overtakes a task without a replica, because such a task may concern any shard. Two frequent tasks are
+//     exempt: dropping a backup's snapshot, and reviewing a split (see takePassing).
+//   - A shard may overtake only while it has worked less than the job that paused first. This ensures that the paused
+//     job ends.
 type pauses struct {
 	depth int // the number of jobs that are currently paused
-	// counts are the pauses of each shard since the outermost batch began.
+	// counts holds how often each shard has called Pause since the outermost batch began.
 	counts map[ident.ShardID]int
-	// postponed says that jobs of this turn have returned to the mailbox.
+	// postponed says that a pause has returned jobs to the mailbox, so runOnce must drain the mailbox again.
 	postponed bool
 	// inRealTime is false in the simulator, which runs the store through a StepDriver.
 	inRealTime bool
@@ -81,8 +82,8 @@ func (a *applier) isolate(p *progress) bool {
 	return first == 0 || a.complete(p, first)
 }
 
-// leaveQueue subtracts a paused job from a.queued if the job is larger than a batch. Such a job could fill the queue
-// alone, and the worker would then hold back the jobs that may overtake it.
+// leaveQueue subtracts a paused job's bytes from a.queued if the job is larger than a batch. Such a job could fill
+// the queue alone, and the worker would then hold back the jobs that may overtake the paused job.
 func (a *applier) leaveQueue(j *job) {
 	if bytes := j.run.Bytes(); bytes > a.batchBytes && !j.uncounted {
 		j.uncounted = true

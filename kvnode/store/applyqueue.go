@@ -13,10 +13,10 @@ import (
 // sessions are never written. A deferred run is submitted when it is full, when the replica becomes leader, or at the
 // next tick. A small run waits longer: until its first entry has been in the log for maxDeferredTicks (R42).
 type applyQueue struct {
-	backlog []*replicaHandle // replicas whose jobs wait for room
+	backlog []*replicaHandle // replicas whose jobs wait for room in the applier's queue
 	// deferred lists the replicas whose committed entries are held back, because no client waits for them.
 	deferred      []*replicaHandle
-	bytes         int  // an upper bound of the bytes of the deferred runs
+	bytes         int  // an upper bound on the bytes of the entries that are held back
 	leaderWasLast bool // the last job came from a leader
 }
 
@@ -54,18 +54,20 @@ func (w *worker) queueJob(j job) {
 	}
 }
 
-// runIsOverdue reports whether the first entry of the deferred run has waited as long as it may.
+// runIsOverdue reports whether the first committed entry that the replica holds back has been in the log for
+// maxDeferredTicks.
 func (h *replicaHandle) runIsOverdue() bool {
 	return h.raft.AgeTicks(h.unapplied[0].run.Entries[0].Index) >= maxDeferredTicks
 }
 
-// mayDefer reports whether a job is a follower's run that no client waits for. A run with a boundary entry is
-// never deferred: it may end the shard in a split, and clients then wait for the children to start (S15).
+// mayDefer reports whether a job may be held back, because it applies a follower's entries that no client waits for.
+// A job with a boundary entry (see Run.Boundary) is never held back. Such an entry may end the shard in a split, and
+// clients then wait for the child shards to start (S15).
 func (h *replicaHandle) mayDefer(j *job) bool {
 	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary()
 }
 
-// submit ends the deferral of a replica's jobs.
+// submit stops holding back a replica's jobs, and passes them to the applier as soon as the applier has room.
 func (w *worker) submit(h *replicaHandle) {
 	f := &w.applyQueue
 	if h.queueState == inDeferred {
@@ -78,7 +80,8 @@ func (w *worker) submit(h *replicaHandle) {
 	w.submitBacklog()
 }
 
-// flushDeferred moves the deferred runs to the backlog, except those for which stays returns true.
+// flushDeferred submits the committed entries that replicas have held back, except for the replicas for which the
+// given function returns true.
 func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
 	f := &w.applyQueue
 	f.bytes = 0
@@ -95,8 +98,8 @@ func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
 }
 
 // staysDeferred reports whether applying a replica's committed entries may wait for another tick. A membership change
-// must not wait, because Raft starts no election until it is applied. The entries of a replica that gets no ticks
-// must not wait either, because they would never become overdue.
+// must not wait, because Raft starts no election until the change is applied. The entries of a replica that gets no
+// ticks must not wait either, because they would never become overdue.
 func (w *worker) staysDeferred(h *replicaHandle) bool {
 	run := &h.unapplied[0].run
 	if w.logs.stuck || !h.permitted || h.raft.Leads() || len(run.Entries) >= smallRunEntries || run.Bytes() >= smallRunBytes {

@@ -7,15 +7,14 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A store with a skewed clock should not lead (R34): the leader's clock sets the shard's time,
-// by which records expire. Heartbeats carry each store's clock. Worker 0 compares the clocks
-// and publishes the result.
+// A store with a skewed clock should not lead (R34), because the leader's clock sets the shard's time, by which
+// records expire. Heartbeats carry each store's clock. Worker 0 compares the clocks and publishes the result.
 //
-// Every clock is stored as an offset from this store's monotonic Elapsed.
+// Every clock is stored as an offset from this store's monotonic clock, Config.Raft.Elapsed.
 
 // clockStatus is the result of comparing the clocks of the live stores.
 type clockStatus struct {
-	median int64 // of the clocks, this store's included
+	median int64 // the median of the stores' clock offsets, including this store's
 	own    int64
 	// skewed is set if this store's clock is too far from the median.
 	skewed bool
@@ -52,8 +51,8 @@ func (r *clockSamples) ahead() (int64, bool) {
 	return slices.Max(r.last[:min(r.n, len(r.last))]), true
 }
 
-// compareClocks finds the median. With an even count it uses the lower middle value, so that
-// all stores agree.
+// compareClocks finds the median of the stores' clocks, and the stores that are too far from that median. With an
+// even number of clocks it uses the lower middle value, so that all stores agree.
 func compareClocks(own int64, others map[ident.StoreID]int64, maxSkew int64) *clockStatus {
 	if len(others)+1 < minClocks {
 		return nil

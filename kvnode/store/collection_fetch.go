@@ -44,23 +44,23 @@ func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
 	return bytes
 }
 
-// nodeCollector collects the nodes that an op reads, starting at the node that the router has asked for. The
-// router already has the nodes before it. The op may never read the wanted node, if the router has changed its
-// own copy of the collection. The collector then keeps the first nodes that the op reads.
+// nodeCollector collects the nodes that an op reads, starting at the node that the router has requested. The router
+// already has the nodes that the op reads earlier. The op may never read the requested node, if the router has
+// changed its own copy of the collection. The collector then keeps the first nodes that the op reads.
 type nodeCollector struct {
 	from   *keyReader
 	wanted uint64 // the number of the requested node, or zero
-	limit  int    // the most bytes to collect
+	limit  int    // the most bytes to collect in addition to the requested node
 
 	nodes   []*kvpb.CollectionNode
 	bytes   int
 	reached bool // true once the op has reached the requested node
-	// readBytes counts all nodes read, including those before the requested node. Each fetch for a long op reads
-	// those again.
+	// readBytes counts the bytes of all nodes read, including the nodes before the requested node. Each fetch for a
+	// long op reads those earlier nodes again.
 	readBytes int
 }
 
-// errCollected ends an op whose further nodes would not fit.
+// errCollected stops an op when its further nodes would exceed the nodeCollector's limit.
 var errCollected = errors.New("enough nodes are collected")
 
 func (c *nodeCollector) collect(encoded []byte, at readTime) error {
@@ -100,9 +100,9 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
-// addWanted reads the wanted node although the op did not need it. The router may know its number from an older
-// version of the collection, so the node may be gone. That is no error, unless the collection has changed during
-// this read, which must then start over.
+// addWanted reads the requested node although the op did not need it. The router may know the node's number from an
+// older version of the collection, so the node may be gone. That is no error, unless the collection has changed
+// during this read, which must then start over.
 func (c *nodeCollector) addWanted(at readTime) error {
 	data, err := c.from.Node(c.wanted)
 	if err == nil {

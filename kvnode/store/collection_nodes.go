@@ -28,7 +28,7 @@ type keyReader struct {
 	record keys.Record
 	exists bool // the key has a record, and it has not expired
 	hash   partition.Hash
-	nodes  int // read so far
+	nodes  int // the number of nodes read so far
 }
 
 // lookup returns the value of an engine key, which the caller then owns.
@@ -38,7 +38,7 @@ var (
 	// errOvertaken says that a collection's node is missing or newer than the head record that was read, as happens
 	// after a concurrent write.
 	errOvertaken = errors.New("it is missing, or newer than its collection")
-	// errLong says that a read needs more than shortReadNodes, or large ones.
+	// errLong says that a read needs more than shortReadNodes nodes, or needs large nodes.
 	errLong = errors.New("the read takes many nodes")
 )
 
@@ -108,7 +108,8 @@ func (k *keyReader) readHead(at readTime) error {
 	return nil
 }
 
-// run runs an op and stores none of its changes. The op reads through nodes, which is k or wraps k.
+// run runs an op, and stores none of the op's changes. The op reads through the argument nodes, which is this
+// keyReader or a wrapper of it.
 func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
 	if !k.exists {
 		return collection.Run(op, collection.Stored{Now: nowMs})

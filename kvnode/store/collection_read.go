@@ -15,7 +15,7 @@ import (
 //	a PinGet              the same on the snapshot of a cut (C22)
 //	FetchNodes            a reader returns nodes, and the router runs the op (C14)
 
-// readsCollection reports whether the request is for serveCollection.
+// readsCollection reports whether the request is a Get with an op, or a FetchNodes.
 func (r *Request) readsCollection() bool {
 	switch call := r.Call.Call.(type) {
 	case *kvpb.Request_Get:
@@ -61,8 +61,8 @@ func (r *Request) serveCollection() {
 	r.finishRead(err)
 }
 
-// finishRead responds with r.found or the error. If the read has turned out to be long, it is queued again
-// instead, so that it does not delay the gets of its batch.
+// finishRead responds with r.found or the error. A read that has turned out to be long is queued again instead, so
+// that it does not delay the other gets of the same batch.
 func (r *Request) finishRead(err error) {
 	if errors.Is(err, errLong) {
 		r.found, r.long = nil, true
@@ -90,7 +90,7 @@ func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
 	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}, err
 }
 
-// malformedOp is why an op does not parse. It is the router's fault, not the store's.
+// malformedOp is the error for an op that cannot be parsed. The router is to blame for it, not the store.
 type malformedOp struct{ error }
 
 // reply runs a read-only op, and stores its reply in the GetResponse. It returns how much work the op has done.

@@ -30,16 +30,15 @@ const DefaultFeedRetain = 10 * time.Minute
 
 const defaultSyncEvery = 200 * time.Millisecond
 
-// Network sends Raft messages to other stores. It drops messages instead of blocking. The
-// caller keeps the slice.
+// Network sends Raft messages to other stores. Send drops messages instead of blocking, and the caller may reuse the
+// slice afterwards.
 type Network interface {
 	Send(store ident.StoreID, envelopes []transport.Envelope) (dropped int)
-	// AwaitSenders lets the messages of earlier calls begin to leave. It must not wait for a peer.
+	// AwaitSenders gives the messages of earlier Send calls a chance to start leaving. It must not wait for a peer.
 	AwaitSenders()
 }
 
-// Config holds a store's identity, dependencies and limits. Fields up to Fault are required. A value after a
-// colon at the end of a sentence is the field's default.
+// Config holds a store's identity, dependencies and limits. The fields up to Fault are required.
 type Config struct {
 	Cluster ident.ClusterID
 	Store   ident.StoreID
@@ -47,13 +46,14 @@ type Config struct {
 	Local   *localspace.Records
 	Engine  engine.Engine
 	Network Network
-	// Segments is the open directory of the log, LogDir its path for messages.
+	// Segments is the open directory of the Raft log. LogDir is the path of that directory, for use in messages.
 	Segments *segment.Dir
 	LogDir   string
-	// Permit reports whether a replica with members on these stores may act, which requires that
-	// no other process can be using this store's ID (R1).
+	// Permit reports whether a replica may take part in its Raft group, given the stores of the other members. That
+	// requires that no other process can be using this store's ID (R1).
 	Permit func(others []ident.StoreID) bool
-	// Snapshots sends snapshots to followers behind the log. If nil, they stay behind.
+	// Snapshots sends snapshots to followers that need entries which the log no longer has. If this field is nil,
+	// such followers stay behind.
 	Snapshots Carrier
 	// Fault is called once, on an error that stops the store. It must end the process.
 	Fault func(error)
@@ -61,11 +61,12 @@ type Config struct {
 	// PeerLevel returns the newest feature level that another store has reported to this process, or zero. If
 	// PeerLevel is nil, the store raises no shard's level.
 	PeerLevel func(ident.StoreID) level.Level
-	// Announce sends a list of abandoned transactions to one router, which resolves them (X9). It must not block. If
-	// it is nil, such a transaction is resolved only when a request meets one of its locks.
+	// Announce sends a list of abandoned transactions to one router, which resolves them (X9). The function must not
+	// block. If Announce is nil, such a transaction is resolved only when a request runs into one of the
+	// transaction's locks.
 	Announce func(*kvpb.Response)
-	// RetryRequests makes the routers send all unanswered requests again, because the disk hangs (R50).
-	// It must not block. Nil: they wait for their deadlines.
+	// RetryRequests is called when the disk hangs, and makes the routers send all unanswered requests again (R50). It
+	// must not block. If it is nil, the requests wait for their deadlines.
 	RetryRequests func()
 	// Workers is the number of loops that drive replicas. The default is half the cores, and at least 1.
 	Workers int
@@ -74,13 +75,12 @@ type Config struct {
 	Readers int
 	// NoReadBoost leaves GOMAXPROCS unchanged while reads or syncs wait for the disk.
 	NoReadBoost bool
-	// TickEvery is the unit of Raft's time: 50 ms.
+	// TickEvery is the length of a Raft tick. Default 50 ms.
 	TickEvery time.Duration
-	// Raft is the timing of the groups. Its Clock defaults to the wall clock, and its Lease is
-	// set by the store.
+	// Raft holds the timing of the Raft groups. Raft.Clock defaults to the wall clock, and the store sets Raft.Lease.
 	Raft shard.Config
-	// QuiesceAfter is the idle ticks after which a group quiesces: 20; negative for never. It
-	// should be the same on all stores.
+	// QuiesceAfter is the number of idle ticks after which a Raft group quiesces. The default is 20, and a negative
+	// value means never. The value should be the same on all stores.
 	QuiesceAfter int
 	// Leases says whether the cluster was created with read leases. The setting applies until a DurabilityPlan
 	// changes it. With leases, all stores must agree on TickEvery and on Raft's ElectionTicks.
@@ -89,14 +89,14 @@ type Config struct {
 	Now func() time.Time
 	// Boottime is a clock that keeps running while the machine is suspended. The default is CLOCK_BOOTTIME.
 	Boottime func() shard.Instant
-	// MaxClockSkew is how far a leader's clock may be from the median of the live stores: 500 ms.
-	// No shard's time is set further ahead of the median.
+	// MaxClockSkew is how far a leader's clock may be from the median clock of the live stores. No shard's time is
+	// set further ahead of that median. Default 500 ms.
 	MaxClockSkew time.Duration
-	// RetainBytes bounds the entries kept in memory for followers to catch up
-	// from, for the whole store. The daemon derives it from --memory; zero means 256 MiB.
+	// RetainBytes bounds the entries that the whole store keeps in memory for followers to catch up from. The daemon
+	// derives the limit from --memory. Zero means 256 MiB.
 	RetainBytes int64
-	// ReservedLogBytes is extra room for the entries that wait to be spilled, or that follow a
-	// snapshot in transit and cannot be spilled: half of RetainBytes.
+	// ReservedLogBytes is extra room for the entries that wait to be spilled, or that follow a snapshot in transit
+	// and cannot be spilled. The default is half of RetainBytes.
 	ReservedLogBytes int64
 	// SpillDir receives the entries that leave memory while a lagging member still needs them (R43). If SpillDir is
 	// "", such a member gets a snapshot. Otherwise FreeBytes must be set, and returns the free space of that
@@ -106,62 +106,64 @@ type Config struct {
 	// WatchedDirs are the directories in which the store watches for hung I/O of compactions, snapshots and other
 	// background work (R50).
 	WatchedDirs []string
-	// TurnBytes bounds how much one shard delays the others of its worker: 256 KiB. It limits the
-	// catch-up messages of a turn, the bytes copied to free a log file, and an apply batch. A
-	// single entry may be larger.
+	// TurnBytes bounds how much one shard delays the other shards of its worker. It limits the catch-up messages of a
+	// turn, the bytes copied to free a log file, and an apply batch. A single entry may be larger. Default 256 KiB.
 	TurnBytes int
-	// CollectionCacheBytes bounds the heads and nodes of collections that the appliers keep: 64 MiB.
+	// CollectionCacheBytes bounds the appliers' caches of the head records and tree nodes of collections. Default 64
+	// MiB.
 	CollectionCacheBytes int
-	// RecencyBytes is the size of the table of recently used keys: 4 MiB. A store allocates it only for namespaces
-	// that evict keys.
+	// RecencyBytes is the size of the table of recently used keys. A store allocates the table only for namespaces
+	// that evict keys. Default 4 MiB.
 	RecencyBytes int
-	// MaxReplicas is the engine's limit of spaces, which a split must respect. Zero: none.
+	// MaxReplicas is the engine's limit on the number of spaces, which a split must respect. Zero means no limit.
 	MaxReplicas int
-	// CopyBytesPerSecond bounds how fast splits read their parents, and how fast spilled entries are sent. Its
-	// default is the default rate of snapshots. CopyStepBytes is how much a split reads at a time: 1 MiB.
+	// CopyBytesPerSecond bounds how fast splits read their parent shards, and how fast spilled entries are sent. Its
+	// default is the default rate of snapshots. CopyStepBytes is how much a split reads at a time, by default 1 MiB.
 	CopyBytesPerSecond int64
 	CopyStepBytes      int
 	// CountStepBytes is how much data a worker scans in each tick, to count the keys that were written before their
-	// shard had counters (R55): 2 MiB, or 1,024 small records.
+	// shard had counters (R55). The default is 2 MiB, or 1,024 small records.
 	CountStepBytes int
-	// CopyHold is how long the children of a split wait for a parent replica that makes no progress. They then give
-	// up their local copies and ask for snapshots (S17): 10 s.
+	// CopyHold is how long the children of a split wait for a parent replica that makes no progress. The children
+	// then give up their local copies and ask for snapshots (S17). Default 10 s.
 	CopyHold time.Duration
-	// Sync says when the applied state is synced. By default that is every SyncEvery: 200 ms. Both fields must match
-	// the durability plan in Local (see SyncOf), and apply until the placement driver sends another plan.
+	// Sync says when the applied state is synced. By default that happens at intervals of SyncEvery, whose default is
+	// 200 ms. Both fields must match the durability plan in Config.Local (see SyncOf), and apply until the placement
+	// driver sends another plan.
 	Sync      SyncPolicy
 	SyncEvery time.Duration
-	// MaxSyncLag is how long a write that SyncAlways has acknowledged may be synced on only a minority of
-	// its replicas, before the leader refuses further writes (R52): 2 s. Followers usually need 0.3 s.
+	// MaxSyncLag applies with SyncAlways. If an acknowledged write stays synced on only a minority of its replicas
+	// for this long, the leader refuses further writes (R52). Default 2 s. Followers usually need 0.3 s.
 	MaxSyncLag time.Duration
-	// MaxInFlightBytes bounds the requests that are not answered yet, and MaxShardBytes those of
-	// one shard. The daemon derives both from --memory; zero means 256 MiB and 64 MiB.
+	// MaxInFlightBytes bounds the store's unanswered requests, and MaxShardBytes bounds the unanswered requests of
+	// one shard. The daemon derives both from --memory. Zero means 256 MiB and 64 MiB.
 	MaxInFlightBytes, MaxShardBytes int64
 	// ReplyBytes bounds the replies that are being built or await sending. The daemon derives it from
 	// --memory; zero means 256 MiB.
 	ReplyBytes int64
-	// FeedRetain is how long a leader keeps changes for watches, and how long it goes on recording after the last
-	// watch has ended: 10 min. FeedShardBytes bounds the changes of one shard: 64 MiB.
+	// FeedRetain is how long a leader keeps changes for watches, and how long the leader goes on recording after the
+	// last watch has ended. The default is 10 min. FeedShardBytes bounds the changes of one shard, by default to 64
+	// MiB.
 	FeedRetain     time.Duration
 	FeedShardBytes int64
 	// FeedHold is how long a shard goes on recording and keeping its changes after a continuous backup has taken a
-	// snapshot: 6 h.
+	// snapshot. Default 6 h.
 	FeedHold time.Duration
-	// LockWait is how long requests wait for one lock before they are answered with its details
-	// (X7): 500 ms.
+	// LockWait is how long requests wait for one lock before they are answered with the lock's details (X7). Default
+	// 500 ms.
 	LockWait time.Duration
-	// AbandonedAfter is the age from which a leader asks routers to resolve an open transaction (X9): 3 s.
-	// AnnounceEvery is how often it asks: 1 s.
+	// AbandonedAfter is the age from which a leader asks routers to resolve an open transaction (X9), by default 3 s.
+	// AnnounceEvery is how often the leader asks, by default every second.
 	AbandonedAfter, AnnounceEvery time.Duration
-	// MaxDrain bounds how long a shard refuses to prepare transactions before a split or a backup (X11): 1 s.
+	// MaxDrain bounds how long a shard refuses to prepare transactions before a split or a backup (X11). Default 1 s.
 	MaxDrain time.Duration
-	// These bound a cut, the consistent snapshot of all shards for a backup (B5). CutWait is the time from the cut's
-	// first step until writes pause: 2 s. CutPause is how long writes may pause: 250 ms. PinLifetime is how long an
-	// unused snapshot is kept: 2 min.
+	// These fields bound a cut, the consistent snapshot of all shards for a backup (B5). CutWait is the time from the
+	// cut's first step until writes pause (default 2 s). CutPause is how long writes may pause (default 250 ms).
+	// PinLifetime is how long an unused snapshot is kept (default 2 min).
 	CutWait, CutPause, PinLifetime time.Duration
-	// Stalled says whether the engine holds writes back. Nil: it never does.
+	// Stalled reports whether the engine holds writes back. A nil function counts as false.
 	Stalled func() bool
-	// CacheFull says whether iterators hold too much of the engine's memory. Nil: they never do.
+	// CacheFull reports whether iterators hold too much of the engine's memory. A nil function counts as false.
 	CacheFull func() bool
 	// Suspect is why the engine or the log may have lost synced data. If set, every replica gets a new ID
 	// (R39).

@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// checkCounters refuses a request for counters that the shard cannot serve.
+// checkCounters refuses a request for the key and byte counts of namespaces, if the request is invalid or the shard's
+// feature level is too low.
 func (h *replicaHandle) checkCounters(ask *kvpb.CountersRequest) *kvpb.ErrorDetail {
 	isNoPrefix := func(namespace []byte) bool {
 		prefix, rest, _ := keyspace.CutNamespace(namespace)

@@ -9,15 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Space is the size of a file system. Both fields are zero if it reports none,
-// as ramfs and some FUSE file systems do. Both leave out the free blocks that are
-// reserved for root, so the share in use is the one that df shows.
+// Space is the size of a file system. Both fields are zero if the file system reports no size, as with ramfs and some
+// FUSE file systems. Both fields leave out the free blocks that are reserved for root, so the percentage in use
+// matches the output of df.
 type Space struct {
 	CapacityBytes uint64
 	FreeBytes     uint64
 }
 
-// Of measures the file system that holds path.
+// Of measures the file system that holds the given path.
 func Of(path string) (Space, error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(path, &fs); err != nil {

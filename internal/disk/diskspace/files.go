@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// HoldsFiles reports whether a directory is in use. A missing directory is not, and neither is the root
-// of a new file system, which has only lost+found.
+// HoldsFiles reports whether a directory exists and contains anything. It ignores lost+found, which the root of a new
+// file system already has.
 func HoldsFiles(dir string) (bool, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {

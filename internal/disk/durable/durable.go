@@ -12,8 +12,8 @@ import (
 	"syscall"
 )
 
-// MkdirAll is os.MkdirAll followed by SyncParents. It syncs for an existing
-// directory too, because the process or person that created it may not have.
+// MkdirAll is os.MkdirAll followed by SyncParents. It syncs even if the directory already exists, because the
+// directory's creator may not have synced.
 func MkdirAll(path string, perm fs.FileMode) error {
 	if err := os.MkdirAll(path, perm); err != nil {
 		return err
@@ -21,9 +21,9 @@ func MkdirAll(path string, perm fs.FileMode) error {
 	return SyncParents(path)
 }
 
-// SyncParents persists the name of path and of the directories above it, up to
-// the root of its file system. It skips directories that this process may not
-// read or that cannot be synced, as in a sandbox: the administrator made those.
+// SyncParents syncs the directories above the given path, up to the root of its file system, so that the path
+// survives a power cut. It skips directories that this process may not read or that cannot be synced, as in a
+// sandbox. Such directories were created by the administrator.
 func SyncParents(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 
 const threadsDir = "/proc/self/task/"
 
-// Detector watches the files below some directories.
+// Detector finds threads that are blocked on a file under the watched directories.
 type Detector struct {
 	dirs []string
 	// waits holds, by thread ID, the threads that were blocked on a watched file when last inspected.
@@ -36,7 +36,7 @@ type Wait struct {
 	sleeps string
 }
 
-// New returns a detector for those of the directories that exist.
+// New returns a Detector that watches the given directories. It skips directories that do not exist.
 func New(dirs ...string) *Detector {
 	d := &Detector{waits: map[string]Wait{}}
 	for _, dir := range dirs {
@@ -52,7 +52,7 @@ func New(dirs ...string) *Detector {
 	return d
 }
 
-// Scan looks at all threads for new waits.
+// Scan inspects all threads of the process, and records the ones that are newly blocked on a watched file.
 func (d *Detector) Scan() {
 	if len(d.dirs) == 0 {
 		return
@@ -110,8 +110,8 @@ func (d *Detector) watches(file string) bool {
 	return false
 }
 
-// sleepsIn returns the call on a file descriptor in which a thread sleeps, or "". For a thread that runs
-// or waits for a core, the kernel shows only the word "running".
+// sleepsIn returns the read, write or sync call in which a thread is blocked, and the call's file descriptor. The
+// call is "" if there is none. For a thread that runs or waits for a core, the kernel shows only the word "running".
 func sleepsIn(thread string) (call string, fd uint64) {
 	// An os.File would need twice as many system calls.
 	file, err := unix.Open(threadsDir+thread+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)

@@ -16,13 +16,13 @@ import (
 // A nil Keyspace changes no key. It is used for a client that has selected no namespace or database.
 type Keyspace struct {
 	prefix []byte
-	// hidesReserved is set for database 0 of the root namespace. That database has no prefix, so the keys with the
-	// reserved prefixes of other databases must be hidden from it.
+	// hidesReserved is set for database 0 of the root namespace. That database has no prefix, so its clients must be
+	// kept from seeing the keys that have the reserved prefixes of other databases.
 	hidesReserved bool
 }
 
-// New returns the translation for a database. Until a cluster has reserved the prefixes, the root's
-// database 0 has every key.
+// New returns the key translation for a database. The argument prefixesReserved says whether the cluster has reserved
+// the key prefixes of databases and namespaces. Until it has, every key belongs to database 0 of the root namespace.
 func New(k keyspace.Keyspace, prefixesReserved bool) *Keyspace {
 	return &Keyspace{prefix: k.Prefix(), hidesReserved: prefixesReserved && k == keyspace.Keyspace{}}
 }
@@ -56,7 +56,7 @@ func (k *Keyspace) FullKeys(plain [][]byte) (full [][]byte, d *kvpb.ErrorDetail)
 	return full, nil
 }
 
-// PlainKey removes the prefix. The result shares the memory of full.
+// PlainKey removes the database's prefix from a full key. The result shares the argument's memory.
 func (k *Keyspace) PlainKey(full []byte) []byte {
 	if k == nil {
 		return full

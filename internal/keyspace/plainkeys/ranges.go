@@ -14,7 +14,8 @@ import (
 // ScanFunc runs a scan.
 type ScanFunc func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 
-// Scan serves a scan of plain keys with scans of full keys. It may change r.
+// Scan serves a scan request whose keys lack the database's prefix. It calls the given ScanFunc with prefixed keys,
+// and removes the prefix from the results. It may modify the request.
 func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error, scan ScanFunc) error {
 	if k == nil {
 		return scan(r, send)
@@ -38,7 +39,8 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 // DeleteFunc runs a range deletion.
 type DeleteFunc func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error
 
-// DeleteRange serves a deletion of a range of plain keys with deletions of full keys. It may change r.
+// DeleteRange serves a range deletion whose bounds lack the database's prefix. It calls the given DeleteFunc with
+// prefixed bounds. It may modify the request.
 func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error, remove DeleteFunc) error {
 	if k == nil {
 		return remove(r, report)
@@ -64,7 +66,7 @@ func (k *Keyspace) fullBounds(prefix, start, end []byte) (fullPrefix, fullStart,
 	return nil, slices.Concat(k.prefix, start), k.prefixed(end)
 }
 
-// PlainRange returns the plain bounds of a range within the database.
+// PlainRange removes the database's prefix from the bounds of a range that lies within the database.
 func (k *Keyspace) PlainRange(start, end []byte) (plainStart, plainEnd []byte) {
 	if k != nil && bytes.Equal(end, kvpb.PrefixEnd(k.prefix)) {
 		end = nil
@@ -72,10 +74,11 @@ func (k *Keyspace) PlainRange(start, end []byte) (plainStart, plainEnd []byte) {
 	return k.PlainKey(start), k.PlainKey(end)
 }
 
-// Divide returns the parts of a range of the root's database 0 that lie between the keys of other
-// databases. It reports false if the range needs no division.
+// Divide cuts the keys of other databases out of a range, and returns the remaining parts. Only a range in database 0
+// of the root namespace can contain such keys. Divide reports false if the range needs no division.
 //
-// A scan or deletion runs the parts in turn. Its page token is the index of a part, followed by that part's token.
+// A scan or deletion handles the parts one after another. Its page token is the index of a part, followed by that
+// part's token.
 func (k *Keyspace) Divide(prefix, start, end []byte) (parts []keyspace.Range, divided bool) {
 	if k == nil || !k.hidesReserved || len(prefix) > 0 && len(start)+len(end) > 0 {
 		return nil, false
@@ -90,7 +93,7 @@ func (k *Keyspace) Divide(prefix, start, end []byte) (parts []keyspace.Range, di
 	return intersect(whole, keyspace.Keyspace{}.Ranges()), true
 }
 
-// intersect returns the intersections that are not empty.
+// intersect clips each of the ranges to the first argument, and returns the results that are not empty.
 func intersect(whole keyspace.Range, ranges []keyspace.Range) (parts []keyspace.Range) {
 	for _, part := range ranges {
 		if bytes.Compare(part.Start, whole.Start) < 0 {
@@ -152,7 +155,8 @@ func deleteParts(parts []keyspace.Range, r *kvpb.DeleteRangeRequest, report func
 		part := proto.CloneOf(r)
 		part.Prefix, part.Start, part.End, part.PageToken = nil, parts[i].Start, parts[i].End, token
 		if part.Session.GetClient() != 0 {
-			part.Session.Client += uint64(i) // each part numbers its steps from 1, so it needs a session of its own
+			// Each part of the range numbers its deletion steps from 1, so each part needs a session of its own.
+			part.Session.Client += uint64(i)
 		}
 		before := deleted
 		err := remove(part, func(m *kvpb.DeleteRangeResponse) error {

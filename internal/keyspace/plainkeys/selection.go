@@ -22,7 +22,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 )
 
-// The gRPC metadata of a selection.
+// These gRPC metadata keys carry the namespace and the database that a client has selected.
 const (
 	NamespaceHeader = "miruvor-namespace"
 	DatabaseHeader  = "miruvor-database"
@@ -34,13 +34,13 @@ const (
 
 // Service is an alias of the KV service for calls that select a namespace or database. Such calls must carry the
 // selection in their metadata. Under the usual name, a router of release 0.4 would ignore that metadata and run the
-// call in the root namespace. It refuses the alias as an unknown service.
+// call in the root namespace. Such a router refuses the alias as an unknown service.
 const Service = "miruvor.kv.v1.PlainKV"
 
 const kvPath, plainPath = "/miruvor.kv.v1.KV/", "/" + Service + "/"
 
-// PlainMethod converts the full name of a method of the KV service to its name under the alias Service. isKV is false
-// for the methods of other services.
+// PlainMethod converts the full name of a method of the KV service to the name of the same method of the PlainKV
+// service. It reports false for the methods of other services.
 func PlainMethod(fullMethod string) (plain string, isKV bool) {
 	if name, ok := strings.CutPrefix(fullMethod, kvPath); ok {
 		return plainPath + name, true
@@ -62,11 +62,13 @@ type Selection struct {
 	// token has none.
 	Namespace string
 	Database  int
-	// Confirmed is the Keyspace.Confirmation that the client has got earlier, or empty.
+	// Confirmed is the quoted key prefix that a router has reported to the client earlier (see PrefixHeader). It may
+	// be empty.
 	Confirmed string
 }
 
-// Parse reads a selection from the values of its metadata or URL parameters. Each may be missing.
+// Parse reads a Selection from the values of gRPC metadata or URL parameters. Any argument may be empty, but a
+// namespace or a database is required.
 func Parse(namespace, database, confirmed []string) (Selection, error) {
 	var s Selection
 	switch {

@@ -18,7 +18,7 @@ type Form func(addr string) error
 
 // Error is an address that can never work.
 type Error struct {
-	Source string // the flag, variable or file that holds it
+	Source string // the flag, variable or file that the address came from
 	Addr   string
 	Cause  error
 }
@@ -33,9 +33,9 @@ func (f Form) Check(source, addr string) error {
 	return nil
 }
 
-// Usable returns the addresses in a list of alternatives that f accepts, without surrounding spaces. One valid
-// address is enough, so invalid ones are only reported to the warn function. If all are invalid, Usable returns an
-// error.
+// Usable takes a list of alternative addresses, and returns the valid ones without surrounding spaces. One valid
+// address is enough, so invalid addresses are only reported to the callback. If all addresses are invalid, Usable
+// returns an error.
 func Usable(f Form, source string, list []string, warn func(error)) ([]string, error) {
 	var good []string
 	var bad []error

@@ -15,7 +15,7 @@ func Collector(addr string) error {
 	return err
 }
 
-// SplitCollector returns host:port of a Collector, and whether it has TLS.
+// SplitCollector parses the address of an OpenTelemetry collector. It returns the host:port, and whether to use TLS.
 func SplitCollector(addr string) (hostPort string, secure bool, err error) {
 	if !strings.Contains(addr, "://") {
 		return addr, false, Dial(addr)

@@ -11,7 +11,7 @@ import (
 // ErrStill means that the server failed a health check.
 var ErrStill = errors.New("the server is unresponsive")
 
-// Probe runs a health check within its time limit.
+// Probe runs the given health check with a time limit of aliveTimeout.
 func Probe(ctx context.Context, alive func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()

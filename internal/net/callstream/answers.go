@@ -11,17 +11,17 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Answers queues the responses of one stream and limits its calls in flight.
+// Answers queues the responses of one stream and limits the stream's calls in flight.
 //
-// Invariant: used counts the calls that have been read and whose answers have not been sent. bytes is the size
-// of these calls and of their answers.
+// Invariant: the field used counts the calls that have been read and whose answers have not been sent. The field
+// bytes is the size of these calls and of their answers.
 type Answers struct {
 	ctx    context.Context
 	server *Serving
 	wake   chan struct{}
 
 	mu     sync.Mutex
-	room   *sync.Cond // wakes the reader when used or bytes shrinks
+	room   *sync.Cond // wakes the stream's reader when the calls or bytes in flight decrease
 	used   int
 	bytes  int
 	slots  backlog
@@ -30,22 +30,23 @@ type Answers struct {
 	closed bool // the server will send no more answers
 	err    error
 
-	// Owned by the writer.
+	// Only the goroutine that writes the answers uses the fields below.
 	sender   []answer
-	stopping <-chan struct{}  // nil after the GoAway
-	quiet    <-chan time.Time // nil before the GoAway
+	stopping <-chan struct{} // closed when the server stops; nil once the GoAway notice is queued
+	// quiet fires when a stopping server should check whether the stream is idle. It is nil before the GoAway notice.
+	quiet <-chan time.Time
 }
 
 type answer struct {
 	response *kvpb.Response
-	slots    int     // 1, or 0 for a GoAway or another notice
+	slots    int     // the in-flight slots held: 1 for the answer to a call, 0 for a notice such as GoAway
 	bytes    int     // the size of the call plus that of the answer
 	account  Account // may be nil
 }
 
 // Account is charged for the memory of a response.
 type Account interface {
-	// Sent is called once, when the transport has returned from sending the response, or when it is dropped.
+	// Sent is called once, after the transport has sent the response or the response has been dropped.
 	Sent()
 }
 
@@ -83,13 +84,13 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	return n
 }
 
-// Respond queues a response, which carries its call's ID, and never blocks. callBytes is the size
-// that the call had when it was started.
+// Respond queues a response, and never blocks. The response must carry the ID of its call. The argument callBytes is
+// the size that the call had when it was started.
 func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
 	a.RespondFor(nil, callBytes, response)
 }
 
-// RespondFor is Respond for a response that has an Account.
+// RespondFor is like Respond, and also calls account.Sent once the response has been sent or dropped.
 func (a *Answers) RespondFor(account Account, callBytes int, response *kvpb.Response) {
 	x := answer{response, 1, response.SizeVT(), account}
 	if x.bytes > maxCallBytes {
@@ -110,8 +111,8 @@ func (a *Answers) replaceOversized(x answer) answer {
 	return answer{response, x.slots, response.SizeVT(), x.account}
 }
 
-// Notify queues a response with ID 0, which answers no call. It never blocks, and reports false
-// if the stream has ended or its caller is far behind in reading.
+// Notify queues a response with ID 0, which answers no call. Notify never blocks. It reports false if the stream has
+// ended, or if the client is far behind in reading.
 func (a *Answers) Notify(notice *kvpb.Response) bool {
 	a.mu.Lock()
 	full := a.closed || a.bytes > maxStreamBytes
@@ -141,7 +142,7 @@ func (a *Answers) push(x answer, callBytes int) {
 	a.signal()
 }
 
-// close drops the answers that are ready, and those that come later.
+// close drops the queued answers. Answers that arrive later are dropped too.
 func (a *Answers) close() {
 	a.mu.Lock()
 	dropped := a.ready
@@ -160,7 +161,7 @@ func tellAccounts(answers []answer) {
 	}
 }
 
-// cost returns the bytes of the budget that answers hold.
+// cost returns how many bytes the given answers have acquired from Serving.Budget.
 func (a *Answers) cost(answers []answer) (n int) {
 	if a.server.Budget != nil {
 		for _, x := range answers {

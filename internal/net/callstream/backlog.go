@@ -3,8 +3,8 @@ package callstream
 import "github.com/miruvor/miruvor/internal/budget"
 
 const (
-	// backlogStep is how many unanswered calls (slots) a stream may have without a charge to the budget. Further
-	// slots are charged in steps of the same size.
+	// backlogStep is how many unanswered calls (slots) a stream may have without a charge to the budget
+	// Serving.Backlog. Further slots are charged in steps of the same size.
 	backlogStep = 64
 	// slotBytes is the charge for one unanswered call. It covers the call and the largest response for which
 	// Serving.Cost is zero.
@@ -18,8 +18,8 @@ type backlog struct {
 	paid   int
 }
 
-// grow reports whether the stream may use this number of slots, and charges the budget if necessary. The number
-// must be at most one more than before.
+// grow reports whether the stream may have the given number of unanswered calls (slots), and charges the budget if
+// necessary. The number may rise by at most one from call to call.
 func (b *backlog) grow(slots int) bool {
 	if b.budget == nil || slots <= backlogStep+b.paid {
 		return true
@@ -31,7 +31,7 @@ func (b *backlog) grow(slots int) bool {
 	return true
 }
 
-// shrink releases the part of the charge that this number of slots does not need.
+// shrink lowers the stream's charge to what the given number of unanswered calls (slots) needs.
 func (b *backlog) shrink(slots int) {
 	needed := min(b.paid, slots/backlogStep*backlogStep)
 	b.budget.Release((b.paid - needed) * slotBytes)

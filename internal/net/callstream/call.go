@@ -12,11 +12,11 @@ import (
 type Fate int
 
 const (
-	// Answered: Response holds the server's response, which may be an error.
+	// Answered means that Call.Response holds the server's response, which may be an error.
 	Answered Fate = iota + 1
 	// Unsent: the call never left this process.
 	Unsent
-	// Lost: the call may have left, and no answer came.
+	// Lost means that the call may have been sent, and no answer came.
 	Lost
 )
 
@@ -24,18 +24,19 @@ const (
 // by all calls and must not block.
 type Owner interface{ Settled(*Call) }
 
-// Call is one attempt of a request. A retry needs a new Call, because the old one may still be
-// in a message that is being written.
+// Call is one attempt of a request. A retry needs a new Call, because the previous Call may still be part of a
+// message that is being written.
 type Call struct {
-	// The stream sets the ID and the timeout of Request. The call's owner sets the rest.
+	// Request is filled in by the call's owner, except for the ID and the timeout, which the stream sets.
 	Request  kvpb.Request
 	Deadline time.Time
 	Owner    Owner
 	// Urgent exempts the call from the limits on calls in flight and on the queue's delay. The caller must limit
 	// such calls itself.
 	Urgent bool
-	// Parked marks a call that the server holds until something happens. It is exempt from the same limits as an
-	// Urgent one, and takes no slot from other calls. The caller bounds such calls.
+	// Parked marks a call that the server holds until some event occurs, as in a long poll. Such a call is exempt
+	// from the same limits as an Urgent call, and takes no in-flight slot from other calls. The caller must limit
+	// such calls itself.
 	Parked bool
 	// Delay, if positive, leaves the call in the queue until Flush is called or a call without a Delay is sent. The
 	// caller must call Flush within that time. A call with a near deadline is sent at once.
@@ -43,12 +44,12 @@ type Call struct {
 
 	// The stream sets these fields before it calls Owner.Settled.
 	Fate       Fate
-	Response   *kvpb.Response // if Answered
-	AnsweredAt time.Time      // if Answered
-	Cause      error          // unless Answered
+	Response   *kvpb.Response // set if Fate is Answered
+	AnsweredAt time.Time      // set if Fate is Answered
+	Cause      error          // why the call failed, if Fate is not Answered
 
-	// SentAt is when the call was put into a message, zero if it never was. Read
-	// it in Settled.
+	// SentAt is when the call was put into a message, or zero if the call was never sent. Read this field in
+	// Owner.Settled.
 	SentAt time.Time
 
 	// Guarded by the stream's lock.
@@ -80,7 +81,7 @@ func (c *Call) fail(cause error) {
 var (
 	// ErrBusy: the limit of calls in flight is reached.
 	ErrBusy = errors.New("too many calls in flight")
-	// ErrSlow: calls wait too long to be sent; this one would too.
+	// ErrSlow means that a new call is refused because the queued calls already wait too long to be sent.
 	ErrSlow = errors.New("calls wait too long to be sent")
 	// ErrTooLarge: the call does not fit into a message.
 	ErrTooLarge = errors.New("the call exceeds the maximum message size")

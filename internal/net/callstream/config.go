@@ -20,10 +20,10 @@ import (
 // MaxMessageBytes is the bound of every message in the system.
 const MaxMessageBytes = 16 << 20
 
-// maxCallBytes leaves room for a call's framing and ID.
+// maxCallBytes is the size limit of one call. It leaves room in a message for the call's framing and ID.
 const maxCallBytes = MaxMessageBytes - 64
 
-// Wire is the stream that calls travel on: that of Shards.Serve or KV.Stream.
+// Wire is the RPC stream that carries the calls. The RPC is either Shards.Serve or KV.Stream.
 type Wire interface {
 	Send(*kvpb.Requests) error
 	Recv() (*kvpb.Responses, error)
@@ -44,11 +44,10 @@ type Config struct {
 	// Conn, if not nil, is the connection that Open uses. When the connection recovers from an outage, the Stream
 	// calls Open at once.
 	Conn Conn
-	// ConnectWait bounds how long calls wait for the first connection. Then they are
-	// refused, so that they can go elsewhere, while connecting continues. Default 3 s.
+	// ConnectWait bounds how long calls wait for the first connection. After that time the calls are refused, so that
+	// they can try another server. Connecting continues in the background. Default 3 s.
 	ConnectWait time.Duration
-	// MaxInflight bounds the unanswered calls. Default 8,192; one more is refused
-	// with ErrBusy.
+	// MaxInflight bounds the unanswered calls. A call beyond the limit is refused with ErrBusy. Default 8,192.
 	MaxInflight int
 	// MaxInflightBytes bounds the bytes of unanswered calls. Default 64 MiB.
 	MaxInflightBytes int
@@ -63,8 +62,8 @@ type Config struct {
 	MaxBackoff time.Duration
 	// Sent, if not nil, receives the number of calls in each message.
 	Sent func(calls int)
-	// Notice, if not nil, receives the responses that answer no call, except the announcement of a
-	// stop. It must not block.
+	// Notice, if not nil, receives the responses that answer no call, except the server's shutdown notice (GoAway).
+	// The function must not block.
 	Notice func(*kvpb.Response)
 	// Log receives the cause of each outage once.
 	Log *slog.Logger
@@ -126,7 +125,7 @@ func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
 	}
 }
 
-// ServerOptions are what a server needs on the other end of DialOptions.
+// ServerOptions returns the options that a gRPC server needs for clients that use DialOptions.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		vtcodec.ServerOption(),
@@ -140,12 +139,12 @@ func ServerOptions() []grpc.ServerOption {
 
 // For alive.go.
 const (
-	// probeAfter is how long calls wait in silence before a health check.
+	// probeAfter is how long a server may send nothing, while calls wait, before its health is checked.
 	probeAfter = time.Second
 	// probeTicks is the number of timer ticks into which probeAfter is divided. The health check is up to one tick
 	// late.
 	probeTicks = 4
-	// aliveTimeout bounds the check, which may queue behind a large response on a slow link.
+	// aliveTimeout bounds a health check. The check may have to queue behind a large response on a slow link.
 	aliveTimeout = 3 * time.Second
 )
 

@@ -2,11 +2,11 @@ package callstream
 
 import "runtime"
 
-// Gather yields to the other goroutines for as long as they keep adding to the next message. waiting returns how
-// much the message holds so far.
+// Gather yields to the other goroutines for as long as they keep adding to the next message. The given function
+// returns how much the message holds so far.
 //
-// A message to a store costs several system calls and a round of Raft, whatever its size. Gathering
-// waits only for work that the process has to do anyway, so a lone call leaves after one yield.
+// A message to a store costs several system calls and a round of Raft, whatever its size. Gathering waits only for
+// work that the process has to do anyway, so a lone call leaves after one yield.
 func Gather(waiting func() int) {
 	before := waiting()
 	for range maxYields {

@@ -10,17 +10,19 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// localWire is a Wire to a server in the same process. It has no goroutine: the Stream's writer starts
-// the calls, and its reader takes the answers. So the server's workers only queue, as they do for a socket.
+// localWire is a Wire to a server in the same process. It has no goroutine of its own: the Stream's writer starts the
+// calls, and the Stream's reader takes the answers. The server's workers therefore only queue their answers, as they
+// do for a socket.
 //
-// It copies each message. A server may still use a call after the deadline has returned it to its owner,
-// and an owner changes its response, which the server may have cached.
+// Messages are copied in both directions. The server may still use a request after the call has timed out and
+// returned to its owner. And the owner may modify a response that the server has cached.
 type localWire struct {
 	answers *Answers
 	message kvpb.Responses // owned by Recv
 }
 
-// Connect is Serve for a Stream in the same process. The wire lives until ctx ends.
+// Connect returns a Wire to this server for a Stream in the same process. It takes the place of Serve. The Wire lives
+// until ctx ends.
 func (s *Serving) Connect(ctx context.Context) Wire {
 	answers := newAnswers(ctx, s)
 	closed := func() {}
@@ -34,7 +36,7 @@ func (s *Serving) Connect(ctx context.Context) Wire {
 	return &localWire{answers: answers}
 }
 
-// Send waits while the server has no room for the calls.
+// Send starts the calls on the server. It blocks while the server has no room for them.
 func (w *localWire) Send(m *kvpb.Requests) error {
 	var copied kvpb.Requests
 	if err := copyMessage(m, &copied); err != nil {

@@ -43,8 +43,8 @@ func (s *Stream) run(ctx context.Context) {
 	}
 }
 
-// connect opens a Wire and uses it until it breaks. received reports whether any message arrived, which is the only
-// proof that the server was healthy.
+// connect opens a Wire and uses it until it breaks. The boolean result reports whether any message arrived, which is
+// the only proof that the server was healthy.
 func (s *Stream) connect(ctx context.Context, first bool) (received bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -62,7 +62,7 @@ func (s *Stream) connect(ctx context.Context, first bool) (received bool, err er
 	var others sync.WaitGroup
 	others.Go(func() {
 		if err := s.write(ctx, wire); !errors.Is(err, io.EOF) {
-			cancel(err) // after io.EOF, Recv returns the cause
+			cancel(err) // io.EOF is left to the reader, which gets the real cause from Recv
 		}
 	})
 	if s.config.Alive != nil {
@@ -187,8 +187,8 @@ func (s *Stream) queued() int {
 	return len(s.queue)
 }
 
-// nextBatch moves calls from the queue into the message. From here on they count as sent, even
-// if the write fails.
+// nextBatch moves calls from the queue into the message. The moved calls count as sent, even if writing the message
+// fails.
 func (s *Stream) nextBatch(message *kvpb.Requests) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,8 +223,7 @@ func plain(err error) error {
 	return err
 }
 
-// waitToRetry waits for d, or until a lost connection is back. If the connection was never
-// lost, it waits the whole time.
+// waitToRetry waits for the duration d. If the connection is down, the wait ends early when the connection is back.
 func (s *Stream) waitToRetry(ctx context.Context, d time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -12,28 +12,29 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Serving is the other end of a Stream: it reads calls and writes answers, in
-// any order, as many per message as are ready.
+// Serving is the server side of a Stream. It reads calls, and writes their answers in any order. The answers that are
+// ready at the same time share a message.
 type Serving struct {
-	// Name identifies the server in its GoAway, such as "store 3".
+	// Name, such as "store 3", identifies the server in its shutdown notice (GoAway).
 	Name string
 	// MaxInflight bounds the calls of one stream whose answers were not sent.
 	MaxInflight int
-	// Budget, if not nil, bounds unsent responses. Start acquires the Cost of each
-	// response before it calls Respond; the stream releases it.
+	// Budget, if not nil, bounds the memory of unsent responses. Before the Start function calls Respond, it must
+	// acquire the number of bytes that the Cost function returns for the response. The stream releases those bytes.
 	Budget *budget.Budget
 	Cost   func(*kvpb.Response) int
-	// Backlog, if not nil, is charged for the stream's unanswered calls beyond the first few. While it is full, the
-	// stream reads further calls only as its own answers are sent.
+	// Backlog, if not nil, is charged for the stream's unanswered calls beyond the first few. While this budget is
+	// full, the stream reads further calls only as the answers to earlier calls are sent.
 	Backlog *budget.Budget
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
-	// Abort, if not nil, ends the stream with an error when it is closed. Its open calls are then Lost.
+	// Abort may be nil. Closing this channel ends the stream with an error, and the unanswered calls get the outcome
+	// Lost.
 	Abort <-chan struct{}
-	// Start begins a batch of calls without blocking. Each needs exactly one Respond.
+	// Start begins a batch of calls without blocking. Answers.Respond must be called exactly once for each of them.
 	Start func(ctx context.Context, calls []*kvpb.Request, answers *Answers)
-	// Opened, if not nil, gets the stream before its first call, to send notices. The function that
-	// it returns is called when the stream ends.
+	// Opened, if not nil, is called before a stream's first call is read. It may keep its argument to send notices.
+	// The returned function is called when the stream ends.
 	Opened func(answers *Answers) (closed func())
 }
 

@@ -10,43 +10,43 @@ import (
 
 // Stream sends calls to one server. It is safe for concurrent use.
 //
-// A call passes through three stages. Send queues it. The writer moves the queued calls into one
-// message, and from then on they count as sent, even if the write fails. The reader, the deadline
-// or the end of the connection completes it.
+// A call passes through three stages. Send queues the call. The writer moves the queued calls into one message, and
+// from then on they count as sent, even if the write fails. The call completes when its response arrives, its
+// deadline passes or the connection ends.
 //
-// The stage decides the Fate of a call without a response: Unsent if it was still queued, Lost
-// otherwise. Stages change only under the lock, so each call completes once and an Unsent one has
-// certainly not left. Owners are notified outside the lock, because they may call Send.
+// The stage decides the Fate of a call without a response: Unsent if the call was still queued, Lost otherwise.
+// Stages change only under the lock, so each call completes once, and an Unsent call has certainly not left. Owners
+// are notified outside the lock, because they may call Send.
 type Stream struct {
 	config Config
 	cancel context.CancelFunc
-	ended  chan struct{} // closed when run returns
+	ended  chan struct{} // closed when Stream.run returns
 	// wake tells the writer that the queue is not empty.
 	wake chan struct{}
 	// delayed says that a call with a Delay was queued since the last Flush.
 	delayed atomic.Bool
-	// received is set by each message and cleared by WatchHealth.
+	// received is set whenever a message arrives. WatchHealth clears the flag.
 	received atomic.Bool
 
 	mu sync.Mutex
-	// refusal is why calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while
-	// connected, and during the first attempt to connect, when calls queue.
+	// refusal is why calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while the stream is
+	// connected. It is also nil during the first attempt to connect, in which calls wait in the queue.
 	refusal error
 	// connected says that a Wire is open.
 	connected bool
 	// queue holds the calls that wait for the next message, oldest first. It may also hold calls that have already
-	// completed, which the writer skips. Invariant: deadBytes is the memory of those completed calls.
+	// completed, which the writer skips. Invariant: the field deadBytes is the memory of those completed calls.
 	queue     []*Call
 	deadBytes int
-	// pending holds every incomplete call by ID. Invariant: bytes is their total size, and parked
-	// counts those that are Parked.
+	// pending holds every incomplete call by ID. Invariant: the field bytes is the total size of these calls, and the
+	// field parked counts the calls that have Call.Parked set.
 	pending map[uint64]*Call
 	bytes   int
 	parked  int
 	lastID  uint64
 
 	sweeper *time.Timer
-	sweepAt time.Time // zero while no sweep is due
+	sweepAt time.Time // when the next scan for expired calls is due; zero if none is scheduled
 }
 
 // New returns a Stream and starts connecting. The caller must close the Stream.
@@ -69,8 +69,8 @@ func New(c Config) (*Stream, error) {
 	return s, nil
 }
 
-// Send queues a call and never blocks. After an error the call had no effect and its owner is
-// not notified.
+// Send queues a call and never blocks. If Send returns an error, the call has had no effect and its owner is not
+// notified.
 func (s *Stream) Send(c *Call) error {
 	c.queuedAt = time.Now()
 	left := c.Deadline.Sub(c.queuedAt)
@@ -83,7 +83,7 @@ func (s *Stream) Send(c *Call) error {
 	c.Request.TimeoutMs = timeout(left - c.Delay)
 	c.bytes = c.Request.SizeVT()
 	if c.bytes > maxCallBytes {
-		return ErrTooLarge // sending it would break the wire for all calls
+		return ErrTooLarge // sending this call would break the stream for all calls
 	}
 
 	s.mu.Lock()
@@ -124,8 +124,8 @@ func (s *Stream) signal() {
 	}
 }
 
-// timeout is a little less than the time left, so that the server's response arrives before
-// the deadline makes the outcome unknown.
+// timeout returns the timeout to send to the server, in milliseconds. It is a little less than the time left. The
+// server's response thus arrives before the caller's deadline, after which the outcome would be unknown.
 func timeout(left time.Duration) uint32 {
 	left -= min(left/10, 50*time.Millisecond)
 	return uint32(max(1, left.Milliseconds()))
@@ -151,8 +151,8 @@ func (s *Stream) admit(c *Call) error {
 	return nil
 }
 
-// slow reports whether the oldest queued call has waited too long. One side is then
-// overloaded, and a longer queue would only make all calls late. The lock is held.
+// slow reports whether the oldest queued call has waited longer than Config.MaxQueueDelay. If so, this process or the
+// server is overloaded, and a longer queue would only make all calls late. The caller holds the lock.
 func (s *Stream) slow(now time.Time) bool {
 	bound := s.config.MaxQueueDelay
 	return bound > 0 && s.connected && len(s.queue) > 0 && now.Sub(s.queue[0].queuedAt) > bound
@@ -191,7 +191,7 @@ func (s *Stream) Close() {
 	<-s.ended
 }
 
-// forget removes a call from those pending. The lock is held.
+// forget removes a call from the map of pending calls. The caller holds the lock.
 func (s *Stream) forget(c *Call) {
 	delete(s.pending, c.Request.Id)
 	s.bytes -= c.bytes
@@ -209,8 +209,8 @@ func (s *Stream) drop(c *Call, cause error) {
 	c.fail(cause)
 }
 
-// compactQueue removes completed calls when they hold much memory: any number of calls can
-// expire while the writer is blocked. The lock is held.
+// compactQueue removes the completed calls from the queue if they hold much memory. This is needed because any number
+// of calls can expire while the writer is blocked. The caller holds the lock.
 func (s *Stream) compactQueue() {
 	if s.deadBytes > s.config.MaxInflightBytes/4 {
 		s.queue = slices.DeleteFunc(s.queue, func(c *Call) bool { return c.stage != queued })
@@ -218,7 +218,7 @@ func (s *Stream) compactQueue() {
 	}
 }
 
-// fail fails every pending call with the cause, and refuses further ones.
+// fail fails every pending call with the first error, and makes the stream refuse new calls with the second error.
 func (s *Stream) fail(cause, refusal error) {
 	s.mu.Lock()
 	s.refusal, s.connected = refusal, false
@@ -243,8 +243,8 @@ func notifyOwners(calls []*Call) {
 	}
 }
 
-// sweepBy makes sure that sweep, which fails expired calls, runs soon after the deadline. One timer serves all calls,
-// because almost every call is answered long before its deadline. The caller holds the lock.
+// sweepBy schedules a scan for expired calls soon after the given deadline. One timer serves all calls, because
+// almost every call is answered long before its deadline. The caller holds the lock.
 func (s *Stream) sweepBy(deadline time.Time) {
 	if !s.sweepAt.IsZero() && !deadline.Before(s.sweepAt) {
 		return

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// Timeout bounds one attempt to connect, TLS included. It covers a slow link, and
-// a server to which all clients reconnect at once. Calls that have another server
-// to try must not wait this long; the attempt goes on without them.
+// Timeout bounds one attempt to connect, TLS included. It is long enough for a slow link, and for a server to which
+// all clients reconnect at once. A call that has another server to try must not wait this long, but should leave the
+// attempt running in the background.
 const Timeout = 10 * time.Second
 
 // Func connects over a simulated network. Nil means TCP.
@@ -27,15 +27,14 @@ func (f Func) Option() grpc.DialOption {
 	return grpc.WithContextDialer(f)
 }
 
-// GRPC is grpc.NewClient without the search for a service config. That search asks DNS for a TXT
-// record, so even a name in /etc/hosts would need a name server. The record could also turn on
-// retries of writes.
+// GRPC is grpc.NewClient without the lookup of a service config. That lookup asks DNS for a TXT record, so even a
+// name in /etc/hosts would need a name server. The TXT record could also turn on retries of writes.
 func GRPC(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient(target, append([]grpc.DialOption{grpc.WithDisableServiceConfig()}, options...)...)
 }
 
-// Reconnect returns an option that limits each connection attempt to Timeout. The pause between attempts grows; first
-// is its initial length and most is its maximum.
+// Reconnect returns an option that limits each connection attempt to Timeout. The pause between attempts grows from
+// the first duration up to the second.
 func Reconnect(first, most time.Duration) grpc.DialOption {
 	return grpc.WithConnectParams(grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: first, Multiplier: 1.6, Jitter: 0.2, MaxDelay: most},

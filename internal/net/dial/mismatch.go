@@ -8,8 +8,9 @@ import (
 // NeedsTLS is the hint for a server that closes a new connection without an answer.
 const NeedsTLS = " (does the server require TLS? see --tls-ca, --tls-cert and --tls-key)"
 
-// mismatches lists the symptoms of TLS settings that do not fit, with a hint for users of flags
-// and one for users of the Go client. gRPC passes these errors on as text only.
+// mismatches lists the errors that occur when the TLS settings of client and server do not match. Each entry has a
+// hint for users of flags, and a hint for users of the Go client. The errors are matched by text, because gRPC passes
+// on nothing else.
 var mismatches = []struct {
 	symptom        *regexp.Regexp
 	flags, options string
@@ -55,7 +56,8 @@ func Explain(message string) string {
 	return message
 }
 
-// ExplainOptions is Explain for the Go client. It also reports whether TLS is the likely cause.
+// ExplainOptions is like Explain, but its hints name the options of the Go client instead of flags. It also reports
+// whether TLS is the likely cause.
 func ExplainOptions(message string) (explained string, likelyTLS bool) {
 	for _, m := range mismatches {
 		if m.symptom.MatchString(message) {

@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	// These bound the pause before Conn.search opens another spare gRPC channel. Within the bounds, the pause equals
-	// the time that the search has run. A search thus opens at most seven channels, after 0.25, 0.5, 1, 2, 4, 6 and 8
-	// s, and a server that is merely slow gets few extra connections.
+	// minPause and maxPause bound the pause before Conn.search opens another spare gRPC channel. Within the bounds,
+	// the pause equals the time that the search has run. A search thus opens at most seven channels, after 0.25, 0.5,
+	// 1, 2, 4, 6 and 8 seconds. A server that is merely slow gets few extra connections.
 	minPause = 250 * time.Millisecond
 	maxPause = 2 * time.Second
 	// connectWait bounds the wait in Acquire, whose caller may have another address to try. Connecting continues in
@@ -42,7 +42,7 @@ type Conn struct {
 
 	mu       sync.Mutex
 	current  *channel
-	channels map[*channel]bool // the current one, and earlier ones that have users
+	channels map[*channel]bool // the current channel, and replaced channels that are still in use
 	closed   bool
 }
 
@@ -52,12 +52,12 @@ type channel struct {
 	isCurrent context.Context // ends when the channel is replaced or closed
 	retire    context.CancelFunc
 
-	// Conn.mu guards these.
+	// Conn.mu guards the fields below.
 	users     int
 	searching bool
 }
 
-// New returns a connection to the target, which connects when it is first used.
+// New returns a Conn for the target. The Conn connects when it is first used.
 func New(target string, options ...grpc.DialOption) (*Conn, error) {
 	open := func() (*grpc.ClientConn, error) { return dial.GRPC(target, options...) }
 	first, err := open()
@@ -69,8 +69,8 @@ func New(target string, options ...grpc.DialOption) (*Conn, error) {
 	return c, nil
 }
 
-// Acquire returns a channel that stays open until ctx ends. The caller must end ctx. The channel is ready, or
-// else its calls fail at once with the cause.
+// Acquire returns a gRPC channel that stays open until ctx ends. The caller must end ctx. If the channel has failed
+// to connect, calls on it fail at once with the cause.
 func (c *Conn) Acquire(ctx context.Context) (*grpc.ClientConn, error) {
 	waiting, cancel := context.WithTimeout(ctx, connectWait)
 	defer cancel()
@@ -102,7 +102,7 @@ func (c *Conn) Report(used *grpc.ClientConn, result error) {
 	if status.Code(result) != codes.DeadlineExceeded || used.GetState() != connectivity.Ready {
 		return
 	}
-	if next, err := c.open(); err == nil { // New has shown that the options are valid
+	if next, err := c.open(); err == nil { // no error is expected: the same options worked in New
 		c.replace(used, next)
 	}
 }
@@ -121,7 +121,7 @@ func (c *Conn) Invoke(ctx context.Context, method string, request, response any,
 	return err
 }
 
-// NewStream implements grpc.ClientConnInterface. The caller must end ctx after the stream.
+// NewStream implements grpc.ClientConnInterface. The caller must cancel ctx when it has finished with the stream.
 func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
 	conn, err := c.acquire(ctx, ctx)
 	if err != nil {
@@ -157,7 +157,7 @@ func (c *Conn) Connect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ch := c.current
-	ch.Connect() // a search that is just ending would not connect the channel
+	ch.Connect() // Connect the channel here, because a search that is just ending would not do so.
 	if c.closed || ch.searching {
 		return
 	}
@@ -180,8 +180,9 @@ func (c *Conn) Close() error {
 	return errors.Join(errs...)
 }
 
-// search opens spare channels until ch is ready or replaced, for at most dial.Timeout. It goes on after
-// ch has failed, because gRPC does not tell when the next attempt of ch hangs.
+// search opens spare gRPC channels until the given channel is ready or replaced, for at most dial.Timeout. The search
+// continues after the given channel has failed to connect, because gRPC's next attempt may hang without any change of
+// state.
 func (c *Conn) search(ch *channel) {
 	ctx, cancel := context.WithTimeout(ch.isCurrent, dial.Timeout)
 	defer cancel()
@@ -196,7 +197,8 @@ func (c *Conn) search(ch *channel) {
 	ch.searching = false
 }
 
-// trySpare makes one attempt to connect after a delay, and replaces ch if that succeeds.
+// trySpare waits for the delay, and then tries once to connect a new channel. On success, the new channel replaces
+// ch.
 func (c *Conn) trySpare(ctx context.Context, ch *channel, delay time.Duration) {
 	select {
 	case <-time.After(delay):
@@ -205,7 +207,7 @@ func (c *Conn) trySpare(ctx context.Context, ch *channel, delay time.Duration) {
 	}
 	spare, err := c.open()
 	if err != nil {
-		return // New has shown that the options are valid
+		return // not expected: the same options worked in New
 	}
 	if connect(ctx, spare) != connectivity.Ready || ctx.Err() != nil {
 		spare.Close()
@@ -225,7 +227,8 @@ func connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
 	}
 }
 
-// replace makes next the current channel, provided that old is still the current channel. Otherwise it closes next.
+// replace makes its second argument the current channel, provided that its first argument is still the current
+// channel. Otherwise it closes the second argument.
 func (c *Conn) replace(old, next *grpc.ClientConn) {
 	c.mu.Lock()
 	ch := c.current
@@ -240,7 +243,8 @@ func (c *Conn) replace(old, next *grpc.ClientConn) {
 	c.release(ch)
 }
 
-// install makes conn the current channel. The Conn itself counts as one of its users. The caller holds mu.
+// install makes the given connection the current channel. The channel starts with one user, which is the Conn itself.
+// The caller holds c.mu.
 func (c *Conn) install(conn *grpc.ClientConn) {
 	isCurrent, retire := context.WithCancel(context.Background())
 	c.current = &channel{ClientConn: conn, isCurrent: isCurrent, retire: retire, users: 1}

@@ -20,8 +20,8 @@ import (
 	"github.com/miruvor/miruvor/internal/net/dial"
 )
 
-// Caller opens streams to one address. The clients that are generated from the
-// .proto files call through it.
+// Caller opens streams to one address. The clients that are generated from the .proto files use a Caller as their
+// connection.
 type Caller struct {
 	Address     string // host:port
 	Credentials credentials.TransportCredentials
@@ -39,8 +39,8 @@ const clusterKey = "cluster"
 
 var _ grpc.ClientConnInterface = Caller{}
 
-// NewStream connects, opens a stream and returns once the server serves it. The connection and the stream close when
-// ctx ends or an error is received.
+// NewStream connects, opens a stream and waits for the server's first heartbeat. The connection and the stream close
+// when ctx ends or an error is received.
 func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	connection, err := c.connect(ctx)
 	if err != nil {
@@ -62,7 +62,7 @@ func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string
 	return &clientStream{stream: stream{s}, ctx: ctx, close: func() { _ = d.Close() }}, nil
 }
 
-// connectError is a status that keeps its cause for errors.Is.
+// connectError is a gRPC status error for a failure to connect. It keeps the underlying error for errors.Is.
 type connectError struct{ cause error }
 
 func (e connectError) Error() string { return e.GRPCStatus().String() }
@@ -116,7 +116,7 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", address)
 }
 
-// secure does the TLS handshake, if any. It closes raw on failure.
+// secure does the TLS handshake, if TLS is configured. On failure it closes the given connection.
 func (c Caller) secure(ctx context.Context, address string, raw net.Conn) (net.Conn, error) {
 	secured, _, err := c.Credentials.ClientHandshake(ctx, address, raw)
 	if err != nil {

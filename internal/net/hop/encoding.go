@@ -39,18 +39,18 @@ func (encoding) MarshalAppend(to []byte, m drpc.Message) ([]byte, error) {
 
 func (encoding) Unmarshal(from []byte, m drpc.Message) error { return vtcodec.Read(from, m) }
 
-// finalStatus ends every served stream, also a successful one. DRPC errors have only a code
-// and a text, so the text holds the encoded gRPC status.
+// finalStatus is the error with which the server ends every stream, even a successful one. DRPC errors have only a
+// code and a text, so the text holds the encoded gRPC status.
 type finalStatus struct{ *status.Status }
 
-// statusCode marks an error whose text is a status.
+// statusCode is the DRPC error code of an error whose text is an encoded gRPC status.
 const statusCode = 1
 
 func (e finalStatus) Code() uint64 { return statusCode }
 
 func (e finalStatus) Error() string {
 	text, err := proto.Marshal(e.Proto())
-	if err != nil { // the message is not UTF-8, such as a quoted key
+	if err != nil { // the message is not valid UTF-8, for example because it quotes a binary key
 		said := status.New(e.Status.Code(), strings.ToValidUTF8(e.Message(), "?"))
 		text, err = proto.Marshal(said.Proto())
 	}

@@ -12,10 +12,11 @@ import (
 	"storj.io/drpc"
 )
 
-// errSilent ends a connection without heartbeats.
+// errSilent is the error of a connection on which the server's heartbeats have stopped.
 var errSilent = errors.New(fmt.Sprint("no heartbeat for ", maxMissed*heartbeatEvery))
 
-// heartbeat is a message of one zero byte. No protobuf field has the number zero.
+// heartbeat is a message of one zero byte. It cannot be mistaken for a protobuf message, because no protobuf field
+// has the number zero.
 type heartbeat struct{}
 
 var heartbeatBytes = []byte{0}
@@ -59,8 +60,9 @@ func sendHeartbeats(s drpc.Stream) {
 	}
 }
 
-// watchedConn is a connection that expects heartbeats. It measures silence in ticks rather than elapsed time. If this
-// process is paused, it therefore reads what has arrived meanwhile before it declares the server down.
+// watchedConn is a connection that expects heartbeats. It measures silence in ticks rather than elapsed time, so a
+// pause of this process does not count as silence. After such a pause, the data that has arrived meanwhile is read
+// before the server can be declared down.
 type watchedConn struct {
 	net.Conn
 
@@ -88,7 +90,7 @@ func (h *watchedConn) watch(until <-chan struct{}) {
 		}
 		missed := h.missed.Load()
 		if missed >= 0 && h.missed.CompareAndSwap(missed, missed+1) && missed == maxMissed {
-			_ = h.Conn.SetReadDeadline(time.Now()) // it fails if closed already
+			_ = h.Conn.SetReadDeadline(time.Now()) // fails only if the connection is already closed
 			return
 		}
 	}
@@ -97,7 +99,7 @@ func (h *watchedConn) watch(until <-chan struct{}) {
 // setUserTimeout makes the kernel close the connection if sent data stays unacknowledged for userTimeout.
 func setUserTimeout(c net.Conn) error {
 	tcp, ok := c.(*net.TCPConn)
-	if !ok { // in tests
+	if !ok { // tests use connections other than TCP
 		return nil
 	}
 	raw, err := tcp.SyscallConn()

@@ -4,9 +4,9 @@ import "time"
 
 // For caller.go.
 const (
-	// connectTimeout bounds only the TCP handshake, which is one round trip and does not wait for a busy process. It
-	// can be short, because on a slower link a store would miss its heartbeats anyway (maxMissed). After a partition,
-	// a new attempt also connects sooner than TCP's retransmissions would.
+	// connectTimeout bounds only the TCP handshake, which is one round trip and does not wait for a busy process. The
+	// timeout can be short, because on a link too slow for it a store would miss its heartbeats anyway (see
+	// maxMissed). After a partition, a new attempt also connects sooner than TCP's retransmissions would.
 	connectTimeout = time.Second
 )
 
@@ -19,13 +19,13 @@ const (
 
 // For heartbeat.go.
 const (
-	// A server sends a heartbeat when a stream opens and then periodically. After maxMissed intervals of silence the
-	// server counts as down; by then it has lost its leaderships. TCP cannot detect this, because the kernel still
-	// accepts data for a stopped process.
+	// A server sends a heartbeat when a stream opens, and then periodically. After maxMissed intervals of silence the
+	// server counts as down. By that time it has lost its leaderships. TCP cannot replace the heartbeats, because the
+	// kernel still accepts data for a stopped process.
 	heartbeatEvery = 250 * time.Millisecond
 	maxMissed      = 4
-	// userTimeout is how long data sent to a caller may stay unacknowledged. With the heartbeats
-	// it detects callers that have vanished.
+	// userTimeout is how long data sent to a caller may stay unacknowledged (TCP_USER_TIMEOUT). The server keeps
+	// sending heartbeats, so this timeout detects any caller that has vanished.
 	userTimeout = 3 * time.Second
 )
 

@@ -12,28 +12,28 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A store relays a connection for a caller that cannot reach another store. It copies bytes, so
-// TLS, the cluster check and heartbeats stay between the two ends, and it holds no messages.
+// A store relays a connection for a caller that cannot reach another store. The relay only copies bytes, and holds no
+// messages. TLS, the cluster check and heartbeats therefore work end to end.
 //
-// After its TLS handshake with the relay, the caller sends relayHeader, its cluster ID and the
-// target's store ID. The relay connects to the target and answers with relayHeader, or closes the
-// connection. A store of release 0.2 takes the 24 bytes for a wrong HTTP/2 preface, and closes too.
+// After its TLS handshake with the relay, the caller sends 24 bytes: relayHeader, the cluster ID and the target's
+// store ID. The relay connects to the target and answers with relayHeader, or closes the connection. A store of
+// release 0.2 takes the 24 bytes for a wrong HTTP/2 preface, and also closes the connection.
 const (
 	relayHeader = "RELAY!!1" // the same length as DRPC's header
-	// maxRelayed bounds a server's relayed connections, each of which has about 100 KiB of buffers.
-	// A router needs one for each store that it cannot reach.
+	// maxRelayed bounds a server's relayed connections, each of which has about 100 KiB of buffers. A router needs
+	// one relayed connection for each store that it cannot reach directly.
 	maxRelayed = 128
 )
 
-// Relay is a way to a store through another store.
+// Relay says how to reach a store through another store.
 type Relay struct {
-	Address string        // of the store that relays
-	Target  ident.StoreID // the store at Caller.Address
+	Address string        // the address of the store that relays the connection
+	Target  ident.StoreID // the store to reach, whose own address is Caller.Address
 }
 
 var errNotRelayed = errors.New("it does not reach the target, relays too many connections, or is of an older release")
 
-// dialRelay returns a connection whose other end is the target. ctx must have a deadline.
+// dialRelay connects to the target store through the relaying store. The context must have a deadline.
 func (c Caller) dialRelay(ctx context.Context) (net.Conn, error) {
 	raw, err := dialTCP(ctx, c.Via.Address)
 	if err != nil {
@@ -68,7 +68,8 @@ func (c Caller) requestRelay(relay net.Conn) error {
 // Relayed returns the number of connections that the server relays.
 func (s *Server) Relayed() int { return len(s.relayed) }
 
-// relay serves a connection that began with relayHeader, until either end or the server closes.
+// relay forwards a connection that began with relayHeader. It returns when the caller or the target disconnects, or
+// when this server is closed.
 func (s *Server) relay(caller net.Conn) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -103,8 +104,8 @@ func (s *Server) relay(caller net.Conn) {
 	_, _ = io.Copy(caller, target)
 }
 
-// readTarget returns the address that a request asks for, or "" to refuse it. Callers name a store
-// and never an address, so a relay leads nowhere outside the cluster.
+// readTarget reads a relay request, and returns the address of the requested store, or "" to refuse the request. A
+// request names a store ID and never an address, so a relay cannot lead outside the cluster.
 func (s *Server) readTarget(caller net.Conn) string {
 	var request struct{ Cluster, Store uint64 }
 	if err := binary.Read(caller, binary.BigEndian, &request); err != nil {

@@ -19,14 +19,14 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Server serves the streams of its registered services, on connections that a gRPC server accepts. The caller must
-// close it.
+// Server serves the streams of its registered services, on connections that a gRPC server accepts. Call Close when
+// the Server is no longer needed.
 type Server struct {
-	// Cluster, if not zero, makes the server refuse callers that name another
-	// cluster. Set it before the first connection.
+	// Cluster, if not zero, makes the server refuse callers that name another cluster. Set this field before the
+	// first connection.
 	Cluster ident.ClusterID
-	// Locate returns the address of a store to relay a connection to, or "" to refuse. Nil refuses
-	// all. Set it before the first connection.
+	// Locate returns the address of the store to which a connection should be relayed, or "" to refuse the
+	// connection. If Locate is nil, the server relays nothing. Set this field before the first connection.
 	Locate func(ident.StoreID) string
 
 	relayed chan struct{}     // holds one element for each relayed connection
@@ -37,7 +37,7 @@ type Server struct {
 
 	mu     sync.Mutex
 	closed bool
-	served sync.WaitGroup // connections and their heartbeats
+	served sync.WaitGroup // counts the goroutines that serve connections or send heartbeats
 }
 
 type method struct {
@@ -81,7 +81,8 @@ func (s *Server) HandleRPC(from drpc.Stream, name string) error {
 	return finalStatus{status.Convert(m.serve(m.service, serverStream{stream{from}}))}
 }
 
-// WrapCredentials makes a gRPC server use c and hand its DRPC connections to s.
+// WrapCredentials returns an option that makes a gRPC server use the given credentials, and hand the DRPC connections
+// over to this Server.
 func (s *Server) WrapCredentials(c credentials.TransportCredentials) grpc.ServerOption {
 	return grpc.Creds(protocolMux{c, s})
 }
@@ -122,12 +123,13 @@ func (d protocolMux) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 	return nil, nil, credentials.ErrConnDispatched
 }
 
-// serve serves a connection in the background until it or the server is closed.
+// serve runs the handler for a connection in a new goroutine. If the server is already closed, serve closes the
+// connection instead.
 func (s *Server) serve(c net.Conn, handle func(net.Conn)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		_ = c.Close() // the caller will find out
+		_ = c.Close() // the remote caller notices the closed connection
 		return
 	}
 	s.served.Go(func() { handle(c) })

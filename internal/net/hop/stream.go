@@ -12,8 +12,8 @@ import (
 	"storj.io/drpc"
 )
 
-// stream is what both ends have in common. As with gRPC, one goroutine may send
-// while another receives.
+// stream is the part that clientStream and serverStream share. As with gRPC, one goroutine may send while another
+// receives.
 type stream struct{ drpc.Stream }
 
 // SendMsg returns io.EOF when the other side has ended the stream. RecvMsg then returns the cause.
@@ -25,7 +25,7 @@ func (s stream) SendMsg(m any) error {
 	return status.Error(codes.Unavailable, plain(err))
 }
 
-// serverStream is the server's end.
+// serverStream is the server's end of a stream.
 type serverStream struct{ stream }
 
 var _ grpc.ServerStream = serverStream{}
@@ -44,7 +44,7 @@ func (serverStream) SetHeader(metadata.MD) error  { return nil }
 func (serverStream) SendHeader(metadata.MD) error { return nil }
 func (serverStream) SetTrailer(metadata.MD)       {}
 
-// clientStream is the caller's end. It owns its connection.
+// clientStream is the caller's end of a stream. It owns the stream's connection.
 type clientStream struct {
 	stream
 
@@ -55,7 +55,7 @@ type clientStream struct {
 
 var _ grpc.ClientStream = &clientStream{}
 
-// Context is the one that the stream was opened with.
+// Context returns the context with which the stream was opened.
 func (c *clientStream) Context() context.Context { return c.ctx }
 
 func (c *clientStream) RecvMsg(m any) error {

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// holder is the process that has a port.
+// holder is the process that listens on a port.
 type holder struct {
 	name string
 	pid  int
@@ -46,7 +46,7 @@ func listeners(table string, port uint16) []string {
 	defer f.Close()
 
 	const (
-		local, state, inode = 1, 3, 9 // columns
+		local, state, inode = 1, 3, 9 // column numbers in /proc/net/tcp
 		listening           = "0A"
 	)
 	suffix := fmt.Sprintf(":%04X", port)

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Limited is a listener with a connection limit. It accepts a few more for a short time, so that
-// the server can send them an error (see Surplus). These do not count against the limit.
-// Further connections are closed at once.
+// Limited is a listener with a connection limit. It accepts a few connections beyond the limit for a short time, so
+// that the server can send them an error (see Surplus). These surplus connections do not count against the limit. Any
+// further connections are closed at once.
 type Limited struct {
 	net.Listener
 
@@ -57,7 +57,7 @@ func (c *Limited) newSurplus(nc net.Conn) net.Conn {
 	return &countedConn{Conn: nc, remote: &remoteAddr{Addr: nc.RemoteAddr()}, release: release}
 }
 
-// tryIncrement adds one to count unless that exceeds the limit.
+// tryIncrement adds one to the counter unless the result would exceed the limit.
 func tryIncrement(count *atomic.Int64, limit int64) bool {
 	if count.Add(1) <= limit {
 		return true
@@ -71,7 +71,7 @@ type countedConn struct {
 	net.Conn
 
 	remote  *remoteAddr
-	release func() // may be called again
+	release func() // stops counting the connection; safe to call more than once
 }
 
 // Close frees the connection's slot.
@@ -89,14 +89,14 @@ func (g *countedConn) CloseWrite() error {
 	return nil
 }
 
-// RemoteAddr returns an address that also carries the connection's slot, for SlotOf. The address is the one
-// property that every server passes on, also through TLS.
+// RemoteAddr returns an address that also carries the connection's Slot, which SlotOf extracts. The address is used
+// for this because it is the only property of a connection that every server passes on, even through TLS.
 func (g *countedConn) RemoteAddr() net.Addr { return g.remote }
 
 type remoteAddr struct {
 	net.Addr
 
-	slot *Slot // nil for a surplus connection
+	slot *Slot // nil for a connection beyond the limit
 }
 
 // Surplus reports whether the connection with this remote address exceeds the connection limit.
@@ -105,7 +105,7 @@ func Surplus(a net.Addr) bool {
 	return limited && remote.slot == nil
 }
 
-// SlotOf returns the slot of the connection from an address, or nil.
+// SlotOf returns the Slot of the connection with the given remote address, or nil if the connection has none.
 func SlotOf(a net.Addr) *Slot {
 	if remote, limited := a.(*remoteAddr); limited {
 		return remote.slot

@@ -17,7 +17,8 @@ const (
 	sparedPart = 8
 	// 1/adminPart of the connections are reserved for administrators, but at most maxAdminRoom.
 	adminPart, maxAdminRoom = 32, 8
-	// loginTime is how long a new connection is safe from eviction. It covers a handshake and a password hash.
+	// loginTime is how long a full port must not close a new connection to admit another. The time is enough for a
+	// handshake and for hashing a password.
 	loginTime = 2 * time.Second
 )
 
@@ -28,5 +29,5 @@ const (
 	triesPerPort = 50
 )
 
-// maxReservations bounds the sockets of reserve.go. It covers the ports of some dozens of test clusters.
+// maxReservations bounds the ports that Reserve holds at one time. It is enough for some dozens of test clusters.
 const maxReservations = 1024

@@ -13,7 +13,7 @@ import (
 	"syscall"
 )
 
-// TCP listens on addr. flag names the flag that addr came from, for the error.
+// TCP listens on an address. The second argument names the flag that the address came from, and appears in errors.
 func TCP(addr, flag string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -25,7 +25,7 @@ func TCP(addr, flag string) (net.Listener, error) {
 // Func listens on a simulated network. Nil means TCP.
 type Func func(addr string) (net.Listener, error)
 
-// On listens on addr. flag names the flag that addr came from, for the error.
+// On listens on an address. The second argument names the flag that the address came from, and appears in errors.
 func (f Func) On(addr, flag string) (net.Listener, error) {
 	if f == nil {
 		return TCP(addr, flag)
@@ -42,8 +42,8 @@ func Check(addr, flag string) error {
 	return l.Close()
 }
 
-// CheckAdvertised checks the advertised address, or addr if there is none. It refuses a wildcard, with
-// which each peer would connect to itself.
+// CheckAdvertised checks the advertised address, or the listening address if none is advertised. It refuses a
+// wildcard such as 0.0.0.0, because a peer that dialled the wildcard would connect to its own machine.
 func CheckAdvertised(addr, advertised string) error {
 	own := advertised == ""
 	if own {

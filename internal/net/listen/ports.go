@@ -9,12 +9,12 @@ import (
 	"sync"
 )
 
-// candidates is the queue of ports that FreePorts tries. A tried port goes to the back,
-// because the caller that got it may not be listening yet.
+// candidates is the queue of ports that FreePorts tries. A tried port goes to the back of the queue, because the
+// caller that received the port may not be listening yet.
 var candidates struct {
 	sync.Mutex
 
-	ports []int // shuffled; nil before the first call
+	ports []int // in random order; nil before the first call of FreePorts
 }
 
 // FreePorts reserves n unused loopback ports. They lie below the ephemeral range, so that a

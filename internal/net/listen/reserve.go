@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// reservations are the sockets of Reserve, oldest first.
+// reservations holds the UDP sockets with which Reserve marks ports as taken, oldest first.
 var reservations struct {
 	sync.Mutex
 

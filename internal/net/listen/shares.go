@@ -23,7 +23,7 @@ import (
 //   - Under a memory ceiling, a port is also full when the ceiling grants it no more memory. A tenant must leave an
 //     eighth of that memory to the other tenants too.
 type Shares struct {
-	// Max is constant, as are the next three fields.
+	// Max is the connection limit. Neither Max nor the next three fields may change.
 	Max int
 	// Flag is the name of the flag that sets Max, for error messages.
 	Flag string
@@ -33,13 +33,13 @@ type Shares struct {
 	// OnEvict is called for each evicted connection. It is required if MayEvict is set.
 	OnEvict func()
 
-	account *budget.Account // nil without a ceiling
+	account *budget.Account // nil unless the port is under a memory ceiling
 
 	mu        sync.Mutex
-	open      atomic.Int64     // the ceiling reads it without mu
-	unclaimed list.List        // of *Slot, oldest first
-	held      map[claimant]int // a claimant without slots has no entry
-	ofTenants int              // the sum of held over all tenants
+	open      atomic.Int64     // the number of open connections; atomic because the memory ceiling reads it without the mutex
+	unclaimed list.List        // holds the *Slot of each connection that counts for no tenant or router, oldest first
+	held      map[claimant]int // the number of slots of each claimant that has any
+	ofTenants int              // the number of slots that all tenants hold together
 }
 
 // claimant identifies the party against whose share a claimed slot counts.
@@ -72,13 +72,14 @@ type Slot struct {
 	claimed atomic.Bool
 
 	// Guarded by shares.mu.
-	waiting  *list.Element // in shares.unclaimed
-	claimant claimant      // while it is claimed
-	tenant   uint64        // while it is claimed; also for an administrator
+	waiting  *list.Element // the slot's element in the list Shares.unclaimed
+	claimant claimant      // whose share the slot counts against; valid while the slot is claimed
+	tenant   uint64        // the client's tenant, even for an administrator; valid while the slot is claimed
 	released bool
 }
 
-// Join puts the connections under a memory ceiling, before the first one comes. The account may be nil.
+// Join puts the port's connections under a memory ceiling. Call it before the first connection arrives. The account
+// may be nil.
 func (s *Shares) Join(a *budget.Account) *Shares {
 	a.Track(&s.open, int64(s.Max))
 	s.account = a
@@ -88,7 +89,8 @@ func (s *Shares) Join(a *budget.Account) *Shares {
 // Explain returns a remark for the text of a refusal if the memory ceiling has lowered the limit.
 func (s *Shares) Explain() string { return s.account.Explain() }
 
-// Admit returns the slot of a new connection, or nil if the port is full. Closing conn must not block.
+// Admit returns the slot for a new connection, or nil if the port is full. The connection's Close method must not
+// block.
 func (s *Shares) Admit(conn io.Closer) *Slot {
 	s.mu.Lock()
 	var victim, slot *Slot
@@ -103,7 +105,7 @@ func (s *Shares) Admit(conn io.Closer) *Slot {
 	}
 	s.mu.Unlock()
 	if victim != nil {
-		_ = victim.conn.Close() // it may have been closed already
+		_ = victim.conn.Close() // the connection may already be closed
 		s.OnEvict()
 	}
 	return slot
@@ -115,7 +117,7 @@ func (s *Shares) Open() int { return int(s.open.Load()) }
 // Shares returns the Shares that the slot belongs to.
 func (t *Slot) Shares() *Shares { return t.shares }
 
-// Claimed reports whether the connection counts for a tenant, or for the routers.
+// Claimed reports whether the connection has been attributed to a tenant or to another router.
 func (t *Slot) Claimed() bool { return t.claimed.Load() }
 
 // Released reports whether the connection has been closed or evicted.
@@ -125,8 +127,8 @@ func (t *Slot) Released() bool {
 	return t.released
 }
 
-// Claim counts the connection towards a tenant's share. If that share is used up, the slot is left unclaimed, and
-// held is the tenant's number of connections. A slot that already counts for this tenant stays claimed.
+// Claim counts the connection towards a tenant's share. If that share is used up, Claim leaves the slot unclaimed,
+// and returns the tenant's number of connections and false. A slot that already counts for this tenant stays claimed.
 func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
 	s := t.shares
 	s.mu.Lock()
@@ -163,7 +165,7 @@ func (t *Slot) ClaimForRouter() {
 	}
 }
 
-// Release frees the slot. It may be called again, and the slot may be nil.
+// Release frees the slot. It is safe to call Release more than once, or on a nil Slot.
 func (t *Slot) Release() {
 	if t == nil {
 		return

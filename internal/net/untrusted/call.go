@@ -15,20 +15,21 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// transport is the stream in the context of a call. gRPC's public API returns only whole
-// messages, so these methods are the one way to see a message begin. gRPC does not promise to
-// keep them: if one changes, every call fails, and so does every test of a router.
+// transport is gRPC's internal stream, which the context of a call holds. gRPC's public API returns only whole
+// messages, so these methods are the only way to see a message begin. gRPC does not promise to keep these methods. If
+// one of them changes, every call fails, and so does every test of a router.
 type transport interface {
 	grpc.ServerTransportStream
 	HeaderWireLength() int
 	RecvCompress() string
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
-	WriteStatus(*status.Status) error // ends the call, and a Read that waits
+	WriteStatus(*status.Status) error // ends the call, and interrupts a blocked Read
 }
 
-// call holds the charges and the deadline of one call. The goroutine that receives owns it. On a
-// stream that goroutine can outlive the handler, which calls close.
+// call holds the budget charges and the deadline of one gRPC call. It is owned by the goroutine that receives the
+// call's messages. On a stream, that goroutine can still run after the handler has returned and the close method has
+// been called.
 type call struct {
 	gate         *Gate
 	receiveUnary func(any) error // a method value that is created only once
@@ -40,13 +41,13 @@ type call struct {
 
 	header   [5]byte
 	message  mem.Buffer // nil between messages
-	rest     []byte     // the part of message that is not decoded yet
-	overhead int        // bytes charged for decoding message
-	received int        // bytes of all messages
+	rest     []byte     // the part of the current message that is not decoded yet
+	overhead int        // bytes charged for decoding the current message
+	received int        // the total bytes of the messages received
 
 	timer   *time.Timer
-	expired bool        // the timer has fired, and may still use the call
-	idle    atomic.Bool // the timer runs between two messages
+	expired bool        // the timer has fired, and its goroutine may still use this struct
+	idle    atomic.Bool // true while the timer measures the wait between two messages
 
 	mu            sync.Mutex
 	closed        bool
@@ -91,7 +92,7 @@ func (c *call) open(ctx context.Context, trust Trust) error {
 	return c.chargeAs(trust)
 }
 
-// chargeAs moves the call's charges to the budgets for callers with the given trust. Call it only between two
+// chargeAs moves the call's charges to the budgets for callers with the given trust. It may be used only between two
 // messages.
 func (c *call) chargeAs(trust Trust) error {
 	if admit := c.gate.config.AdmitUser; trust == User && admit != nil {
@@ -139,7 +140,7 @@ func (c *call) close() {
 	c.messages.release()
 }
 
-// recycle closes a unary call.
+// recycle closes a unary call. It returns the struct to the Gate's pool, unless the call's timer has fired.
 func (c *call) recycle() {
 	c.close()
 	if !c.expired {

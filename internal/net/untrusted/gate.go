@@ -25,11 +25,12 @@ import (
 type Trust uint8
 
 const (
-	// Unknown callers share small budgets, and may not keep a stream waiting.
+	// Unknown is a caller that has not been identified. All such callers share small budgets, and their streams may
+	// not stay idle.
 	Unknown Trust = iota
-	// User has valid credentials, or needs none.
+	// User is a caller that has valid credentials, or needs none.
 	User
-	// Node is a process of the cluster. The Gate leaves its calls to gRPC.
+	// Node is a process of the cluster. The Gate does not limit the calls of such a process.
 	Node
 )
 
@@ -41,11 +42,12 @@ type Config struct {
 	AdmitUnknown func(ctx context.Context, fullMethod string) error
 	// AdmitUser may refuse the call of a caller whose Trust is User, as AdmitUnknown does for unknown callers.
 	AdmitUser func(ctx context.Context, fullMethod string) error
-	// MaxCalls bounds the open calls of users, and MaxBytes their messages that are being received.
+	// MaxCalls bounds the open calls of users. MaxBytes bounds the total size of the messages that are being received
+	// from users.
 	MaxCalls, MaxBytes int64
 	// Timeout bounds the wait for the next 64 KiB of a message. Default 30 s.
 	Timeout time.Duration
-	// OnBusy, if not nil, is told of each call that a budget has no room for.
+	// OnBusy, if not nil, is invoked whenever a gRPC call is refused because a budget is full.
 	OnBusy func()
 }
 
@@ -54,7 +56,7 @@ type Config struct {
 type Gate struct {
 	config         Config
 	users, unknown budgets
-	unaryCalls     sync.Pool // of *call, so that a unary call allocates nothing here
+	unaryCalls     sync.Pool // a pool of *call, so that the Gate allocates nothing for a unary call
 }
 
 // budgets has separate budgets for open calls and for their messages, so that large messages leave room for small
@@ -73,7 +75,8 @@ func NewGate(c Config) *Gate {
 	return g
 }
 
-// Join puts the budgets of one kind of callers under a ceiling, before the first call.
+// Join puts the two budgets for callers with the given trust under a memory ceiling. It must run before the first
+// gRPC call arrives.
 func (g *Gate) Join(trust Trust, calls, messages *budget.Account) {
 	g.budgetsOf(trust).calls.Join(calls)
 	g.budgetsOf(trust).messages.Join(messages)

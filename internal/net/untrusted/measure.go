@@ -29,8 +29,8 @@ func measure(wire []byte, into proto.Message) (length, overhead int) {
 	return length, overhead
 }
 
-// roomAfter returns room minus the additional memory that decoding a message takes. The result is negative if the
-// message does not fit or is malformed.
+// roomAfter subtracts the additional memory that decoding a message takes from the argument room. The result is
+// negative if the message does not fit or is malformed.
 func roomAfter(wire []byte, of protoreflect.MessageDescriptor, room int) int {
 	for len(wire) > 0 && room >= 0 {
 		number, kind, size := protowire.ConsumeField(wire)

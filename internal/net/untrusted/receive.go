@@ -20,8 +20,8 @@ import (
 
 const noRoom = "the gRPC requests that are being received leave no room for this one"
 
-// receive decodes the next message, or the next part of one. Like gRPC's RecvMsg, it ends the
-// call on an error. A message stays charged until the next one is asked for.
+// receive decodes the next message, or the next part of the current message. Like gRPC's RecvMsg, it ends the call on
+// an error. A message stays charged until the handler asks for the next message.
 func (c *call) receive(request any) (err error) {
 	if c.message == nil {
 		err = c.nextMessage()
@@ -173,7 +173,7 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 	var plain bytes.Buffer
 	from, err := compressor.Decompress(packed)
 	for err == nil {
-		if err := c.grow(2*partBytes, plain.Len()); err != nil { // the buffer doubles
+		if err := c.grow(2*partBytes, plain.Len()); err != nil { // charge twice the size, because the buffer grows by doubling
 			return err
 		}
 		_, err = io.CopyN(&plain, from, partBytes)
@@ -188,7 +188,7 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 	return nil
 }
 
-// decode charges what decoding adds to the size of a message, and then decodes it.
+// decode charges the additional memory that a message takes once decoded, and then decodes the message.
 func (c *call) decode(request proto.Message) error {
 	wire, size := c.rest, c.message.Len()
 	if c.trust == Unknown || size > unmeasuredBytes {

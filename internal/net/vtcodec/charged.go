@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Charged is a message that holds Bytes of a Budget. The transport releases them
-// when it has written or dropped the message. Without a budget, gRPC queues any
-// amount for a client that does not read.
+// Charged is a message together with the bytes that it has acquired from a budget. The transport releases the bytes
+// when it has written or dropped the message. Without a budget, gRPC would queue any amount for a client that does
+// not read.
 type Charged struct {
 	Message
 
@@ -19,7 +19,8 @@ type Charged struct {
 	Bytes  int
 }
 
-// Charge attaches n bytes, already acquired from b, to m. Send the result once.
+// Charge attaches to a message the n bytes that the caller has already acquired from the budget. The result must be
+// sent exactly once.
 func Charge(m Message, b *budget.Budget, n int) any {
 	if n == 0 {
 		return m
@@ -39,10 +40,11 @@ func (c *Charged) marshal() (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(b, pool)}, nil
 }
 
-// releasingPool releases a message's charge when gRPC returns the message's buffer. gRPC does not return the buffers
-// that are queued on a broken connection, so a garbage collection cleanup releases their charges. Any other
-// connection can delay one such cleanup until it reads its next message, because its framer still points to its last
-// buffer, which gRPC has reused.
+// releasingPool releases a message's charge when gRPC returns the message's buffer.
+//
+// gRPC does not return the buffers that are queued on a broken connection, so a garbage collection cleanup releases
+// their charges. Any other connection can delay one such cleanup. That connection's framer keeps pointing to its last
+// buffer until it reads its next message, even if gRPC has reused the buffer.
 type releasingPool struct {
 	mem.BufferPool
 
@@ -54,7 +56,8 @@ func (p *releasingPool) Put(b *[]byte) {
 	p.charge.release()
 }
 
-// charge must not refer to the message, or it would keep the message alive.
+// charge records the bytes that a message holds of a budget. It must not refer to the message, because the reference
+// would keep the message from being garbage collected.
 type charge struct {
 	budget *budget.Budget
 	bytes  atomic.Int64

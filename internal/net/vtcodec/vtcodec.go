@@ -1,10 +1,8 @@
-// Package vtcodec is the gRPC codec of the data path: messages that vtprotobuf
-// generated code for are written and read by that code, in pooled buffers; all
-// others (health, reflection) by google's.
+// Package vtcodec is the gRPC codec of the data path. It encodes and decodes messages with the code that vtprotobuf
+// has generated, in pooled buffers. Messages without such code (health, reflection) use gRPC's standard codec.
 //
-// It goes by the name "proto", so the bytes on the wire and the content type
-// are those that every gRPC client knows. It is given to a server or a
-// connection as an option and never registered for the whole process.
+// The codec has the name "proto", so the content type and the bytes on the wire are those that every gRPC client
+// knows. The codec is given to a server or a connection as an option, and is never registered for the whole process.
 package vtcodec
 
 import (
@@ -13,13 +11,14 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // registers the codec that reads everything else
+	_ "google.golang.org/grpc/encoding/proto" // registers the codec for messages without vtprotobuf code
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 )
 
-// Buffers is a pool of buffers for encoded messages. A buffer is at most twice as large as its message. gRPC's
-// default pool gives 1 MiB to a message of 33 KiB, and no budget would count the excess.
+// Buffers is a pool of buffers for encoded messages. The smallest buffer has 1,152 bytes. Any larger buffer is at
+// most twice as large as its message. gRPC's default pool gives 1 MiB to a message of 33 KiB, and no budget would
+// count the excess.
 var Buffers = newBuffers()
 
 func newBuffers() mem.BufferPool {
@@ -50,8 +49,8 @@ type Message interface {
 	MarshalToSizedBufferVT(to []byte) (int, error)
 }
 
-// unmarshaler is the method that protoc-gen-go-vtproto generates with the feature unmarshal. It copies what it
-// keeps, so the buffer can go back to its pool.
+// unmarshaler has the method that protoc-gen-go-vtproto generates with its feature "unmarshal". The method copies the
+// bytes that it keeps, so the buffer can go back to its pool.
 type unmarshaler interface{ UnmarshalVT(from []byte) error }
 
 func (codec) Name() string { return "proto" }
@@ -117,7 +116,7 @@ func Append(to []byte, v any) ([]byte, error) {
 	return to, nil
 }
 
-// Read reads a message that Append has written. It keeps nothing of the buffer.
+// Read decodes a message that Append has written. The decoded message does not refer to the buffer.
 func Read(from []byte, v any) error {
 	m, ok := v.(unmarshaler)
 	if !ok {

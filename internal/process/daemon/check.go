@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 )
 
-// load reads all sources, and checks the flags that the daemons have in common.
+// load reads the configuration from all its sources, and checks the flags that the daemons have in common.
 func (o *instance) load() (err error) {
 	d, flags := o.daemon, o.flags
 	if err := o.config.Load(os.Environ()); err != nil {
@@ -43,7 +43,7 @@ func (o *instance) checkTuning() error {
 	return nil
 }
 
-// check divides the memory, and then checks each daemon's own flags.
+// check determines how much memory each daemon of this process gets, and then checks each daemon's own flags.
 func (o *instance) check() error {
 	o.config.Log(o.common.Log)
 	if e := o.embedded; e != nil {
@@ -66,13 +66,14 @@ func (o *instance) check() error {
 // unit. So anything that is merely missing causes only a warning. An invalid value causes an error.
 func (o *instance) dryRun(out io.Writer) error {
 	var text bytes.Buffer
-	if err := o.each(func(i *instance) error { return i.config.Print(&text) }); err != nil { // before check fills in the budgets
+	// Print before o.check, which fills in the flags of the memory budgets.
+	if err := o.each(func(i *instance) error { return i.config.Print(&text) }); err != nil {
 		return err
 	}
 	for _, name := range o.daemon.Required {
 		if value := o.flags.Lookup(name).Value; value.String() == "" {
 			o.warnAbsent(fmt.Errorf("--%s is required", name))
-			_ = value.Set(name) // any text lets the other checks run
+			_ = value.Set(name) // a placeholder value, so that the other checks can run
 		}
 	}
 	if err := o.check(); err != nil {

@@ -41,25 +41,27 @@ import (
 
 // Daemon is one process that serves until it is told to stop.
 type Daemon struct {
-	Name  string // of the binary
-	Short string // what it does, in a line
+	Name  string // the name of the binary
+	Short string // a one-line description of the daemon
 	// Formats are the data formats that the daemon writes, for --version.
 	Formats []version.Format
 	// Linked names a library that the daemon is linked with, for --version.
 	Linked string
 	// Flags adds the daemon's own flags.
 	Flags func(*pflag.FlagSet)
-	// Essential names the flags that most operators set, in the order in which --help opens with
-	// them. Obsolete names those that are accepted and ignored. --help lists all others as tuning.
+	// Essential names the flags that most operators set. The output of --help lists them first, in this order.
+	// Obsolete names the flags that are accepted and ignored. All other flags are listed as tuning flags.
 	Essential, Obsolete []string
-	// Addresses are checked before Start.
+	// Addresses names the flags that hold addresses. Their values are checked before Start is called.
 	Addresses Addresses
 	// Memory says how to divide --memory among the daemon's budgets. The division happens before Start.
 	Memory Memory
-	// Required names the string flags that Check demands and that --print-config can do without.
+	// Required names the string flags that the Check function requires. With --print-config, a missing one causes
+	// only a warning.
 	Required []string
-	// Check makes every check of Start that needs no port or directory, once Memory is divided. Its errors name
-	// their flags as --flag, so that the file and line where a flag was set can be added.
+	// Check validates everything that can be validated without opening a port or a directory. It runs after the
+	// memory has been divided. Its errors must name flags in the form --flag, so that the file and line where a flag
+	// was set can be added.
 	Check func(Common) error
 	// Start opens ports and directories, before the pid file is written.
 	Start func(Common) (Runner, error)
@@ -83,9 +85,9 @@ type Common struct {
 // Runner serves until its context ends.
 type Runner interface{ Run(context.Context) error }
 
-// Main runs the daemon and ends the process: with 0 if it was told to stop, 2 for
-// an address or configuration that can never work, 1 otherwise.
-// The first signal stops it in good order, a second one at once.
+// Main runs the daemon and ends the process. The exit code is 0 if the daemon was told to stop, 2 for an address or
+// configuration that can never work, and 1 otherwise. The first signal stops the daemon gracefully, and a second
+// signal stops it at once.
 func Main(d Daemon) {
 	if err := Command(d).Execute(); err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", d.Name, err)
@@ -101,7 +103,7 @@ type instance struct {
 	daemon Daemon
 	flags  *pflag.FlagSet
 	runner Runner
-	// These link the two instances of a process that has an embedded daemon.
+	// If two daemons share a process, these fields point from each daemon's instance to the other's.
 	host, embedded *instance
 
 	common              Common
@@ -110,7 +112,7 @@ type instance struct {
 	tlsClientAuth       string
 	pidFile             string
 	memory              input.Memory
-	share               memory.Share // derived from the memory field
+	share               memory.Share // the memory that this daemon may use, derived from --memory
 	cores               uint
 	logLevel, logFormat string
 	timerSlack          time.Duration
@@ -202,7 +204,7 @@ func (o *instance) run(ctx context.Context, out io.Writer) error {
 	return o.serve(ctx)
 }
 
-// each calls step for this daemon, and then for its embedded daemon if it has one.
+// each calls the given function for this daemon, and then for the embedded daemon, if there is one.
 func (o *instance) each(step func(*instance) error) error {
 	if err := step(o); err != nil || o.embedded == nil {
 		return err
@@ -238,7 +240,8 @@ func (o *instance) serve(ctx context.Context) error {
 	return nil
 }
 
-// tune applies the runtime flags. scripts/bench-runtime measures what each saves.
+// tune applies the flags --cores and --timer-slack. The script scripts/bench-runtime measures what the timer slack
+// saves.
 func (o *instance) tune() {
 	if o.cores > 0 {
 		sched.SetProcs(int(o.cores))

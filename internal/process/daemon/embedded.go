@@ -14,15 +14,17 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// Embedded is a second daemon that can run in the process of another, its host.
+// Embedded is a second daemon that can run in the process of another daemon, which is called its host.
 //
-// It reads its file and its variables as it would in a process of its own, and has its own ports, certificate,
-// metrics and readiness. Settings that exist only once per process come from the host: see processFlags and
-// shareMemory. It starts after the host and stops before it, so it may use the host.
+// The embedded daemon reads its configuration file and environment variables as it would in a process of its own. It
+// has its own ports, certificate, metrics and readiness. Settings that exist only once per process come from the
+// host: see processFlags and shareMemory. The embedded daemon may use the host, because the host starts first and
+// stops last.
 type Embedded struct {
 	Daemon
 
-	// ConfigFlag is the host's flag that names the configuration file. If it is empty, the host runs alone.
+	// ConfigFlag is the host daemon's flag that names the embedded daemon's configuration file. If the flag's value
+	// is empty, the host runs alone.
 	ConfigFlag string
 }
 
@@ -30,13 +32,14 @@ type Embedded struct {
 var ErrHostEnded = errors.New("the other daemon of this process has ended")
 
 var (
-	// inheritedFlags default to the host's values.
+	// inheritedFlags are the flags for which an embedded daemon uses the host daemon's values by default.
 	inheritedFlags = []string{"pd", "insecure", "log-level", "log-format"}
-	// processFlags have no effect on an embedded daemon.
+	// processFlags are the flags that apply to a whole process. They have no effect on an embedded daemon.
 	processFlags = []string{"cores", "timer-slack", "pid-file"}
 )
 
-// loadEmbedded sets o.embedded, if the host's flags ask for it.
+// loadEmbedded creates the instance of the embedded daemon, if the host daemon's flags name a configuration file for
+// it.
 func (o *instance) loadEmbedded() error {
 	if o.daemon.Embedded == nil {
 		return nil
@@ -121,8 +124,8 @@ func (o *instance) shareMemory() error {
 	return nil
 }
 
-// partOfMemory returns the embedded daemon's part of the process's memory. It assumes that the process has at
-// least minTotal.
+// partOfMemory returns the embedded daemon's part of the process's memory. The argument is the least memory that the
+// process is assumed to have.
 func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	available, _ := memory.Available()
 	total := max(cmp.Or(o.host.memory.Of(available), available), minTotal)
@@ -139,8 +142,8 @@ func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	return part, nil
 }
 
-// serveBoth runs until ctx ends or one of the daemons does. The embedded daemon then finishes its
-// requests, and only afterwards is the host told to stop.
+// serveBoth runs the host daemon and the embedded daemon, until ctx ends or one of the daemons stops. The embedded
+// daemon then finishes its requests, and only afterwards is the host told to stop.
 func (o *instance) serveBoth(ctx context.Context) error {
 	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stopEmbedded := context.WithCancelCause(ctx)

@@ -27,8 +27,8 @@ func groupHelp(root *cobra.Command, d Daemon) {
 	})
 }
 
-// printUsage starts each heading with "Flags", by which scripts/man-page and the tests of the
-// reference pages find the groups.
+// printUsage prints the help with the flags in groups. Each heading starts with "Flags", because scripts/man-page and
+// the tests of the reference pages find the groups by that word.
 func (d Daemon) printUsage(cmd *cobra.Command) error {
 	var essential, tuning, obsolete pflag.FlagSet // these keep the order in which flags are added
 	for _, name := range slices.Concat(d.Essential, commonEssential) {

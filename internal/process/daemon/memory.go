@@ -15,7 +15,7 @@ import (
 // Memory says how a daemon uses --memory.
 type Memory struct {
 	Min memory.Size
-	// Divide sets the budgets that no flag has set. Nil: the daemon has no limit.
+	// Divide sets the memory budgets that no flag has set. If Divide is nil, the daemon has no memory limit.
 	Divide func(total memory.Size) memory.Plan
 }
 
@@ -26,9 +26,10 @@ func (m Memory) check(given memory.Size) error {
 	return nil
 }
 
-// apply divides the memory, sets Go's limit and logs the result. Too little memory is only a
-// warning: the process may never see the load that fills its buffers. configured are the other
-// daemons in the configuration file. It returns the size that it has divided.
+// apply divides the daemon's memory among its budgets, sets Go's memory limit and logs the result. It returns the
+// size that it has divided. The argument configured lists the other daemons in the configuration file.
+//
+// Too little memory causes only a warning, because the process may never see the load that fills its buffers.
 func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger) memory.Size {
 	if m.Divide == nil {
 		return 0
@@ -62,9 +63,9 @@ func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger)
 	return divided
 }
 
-// warnOfSharing warns if this daemon plans to use all available memory although other daemons may share it. The
-// daemon cannot choose a share itself: one file may configure several machines, and the first daemon to start
-// sees no other.
+// warnOfSharing warns if this daemon plans to use all available memory although other daemons may share that memory.
+// The daemon cannot choose a share itself, because it cannot be sure which daemons will run here. One file may
+// configure several machines, and the first daemon to start sees no other process.
 func warnOfSharing(source string, configured, running []string, log *slog.Logger) {
 	if len(running) > 0 || len(configured) > 0 && source == memory.Machine {
 		log.Warn("this process plans all the memory, but other daemons may share it", "from", source, "running", running, "configured", configured,

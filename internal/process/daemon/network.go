@@ -47,7 +47,8 @@ func (a Addresses) check(flags *pflag.FlagSet, log *slog.Logger) error {
 	return nil
 }
 
-// checkFlag checks one flag, and removes unusable entries if it is a list.
+// checkFlag checks the syntax of an address flag. If the flag holds a list, the unusable addresses are removed from
+// the list.
 func checkFlag(flag *pflag.Flag, form address.Form, log *slog.Logger) error {
 	if list, ok := flag.Value.(pflag.SliceValue); ok {
 		usable, err := address.Usable(form, "--"+flag.Name, list.GetSlice(), func(err error) {
@@ -64,7 +65,7 @@ func checkFlag(flag *pflag.Flag, form address.Form, log *slog.Logger) error {
 	return form.Check("--"+flag.Name, flag.Value.String())
 }
 
-// bypassProxies makes all connections of the process direct: a daemon talks only
-// to its cluster. The environment is the one switch that reaches gRPC, the etcd
-// client and the embedded etcd's peer transport, which has no option for it.
+// bypassProxies makes all connections of the process ignore HTTP proxies, because a daemon talks only to its cluster.
+// Only the environment can set this for gRPC, the etcd client and the embedded etcd together. The embedded etcd's
+// peer transport has no option for proxies.
 func bypassProxies() error { return os.Setenv("NO_PROXY", "*") }

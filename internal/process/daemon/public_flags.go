@@ -14,7 +14,7 @@ import (
 var (
 	// publicTypes are the types of flags that cannot hold free text, and so no secret.
 	publicTypes = strings.Fields("bool duration float64 int int32 int64 size uint uint32 uint64")
-	// publicChoices accept only a few fixed words, or a duration.
+	// publicChoices are the flags that accept only a few fixed words or a duration, and so cannot hold a secret.
 	publicChoices = strings.Fields(`copied-raft-log log-format log-level raft-log redis-multi-key redis-notify-keyspace-events
 		redis-pipelines tls-client-auth wal-sync wal-sync-interval`)
 	// publicAddresses are the flags whose values are shown if they match plainAddresses.

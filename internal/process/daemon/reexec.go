@@ -12,12 +12,12 @@ import (
 // reexecuted is the environment variable with the pid of a re-executed process.
 const reexecuted = "MIRUVOR_REEXECUTED"
 
-// reexec executes the program again under the same pid, so that all its threads inherit the timer
-// slack. If that fails, the program runs without it.
+// reexec executes the program again under the same pid, so that all its threads inherit the timer slack. If that
+// fails, the program runs without the slack.
 //
-// The slack is for Go's sysmon thread, which polls every 20 us whenever an idle process
-// gets work. In return any sleep can end that much later, and sysmon takes that much
-// longer to hand over the processor of a thread that waits for the disk.
+// The slack slows down Go's sysmon thread, which otherwise polls every 20 us whenever an idle process gets work. The
+// price is that any sleep can end late by up to the slack. The sysmon thread also takes that much longer to hand over
+// the processor of a thread that waits for the disk.
 func reexec(slack time.Duration) {
 	self := strconv.Itoa(os.Getpid())
 	if os.Getenv(reexecuted) == self {

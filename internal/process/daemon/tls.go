@@ -19,7 +19,7 @@ func (o *instance) tlsFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.tlsClientAuth, "tls-client-auth", "require", "`mode` for the certificates of applications and miructl: require or optional")
 }
 
-// checkTLS checks the flags without reading their files.
+// checkTLS checks the TLS flags without reading the files that they name.
 func (o *instance) checkTLS() error {
 	switch files := o.common.TLS; {
 	case o.tlsClientAuth != "require" && o.tlsClientAuth != "optional":
@@ -32,7 +32,7 @@ func (o *instance) checkTLS() error {
 	return nil
 }
 
-// openTLS checks the certificate files, and follows them until ctx ends.
+// openTLS checks the certificate files, and reloads them whenever they change, until ctx ends.
 func (o *instance) openTLS(ctx context.Context) (err error) {
 	o.common.TLS.ClientCertOptional = o.tlsClientAuth == "optional"
 	if o.common.TLS, err = o.common.TLS.Open(advertisedHosts(o.flags)...); err != nil {

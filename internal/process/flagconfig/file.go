@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/input"
 )
 
-// loadFile applies the daemon's section, then the shared keys. It does not look into the
-// other sections: their daemons may be of another release.
+// loadFile applies this daemon's section of the configuration file, and then the top-level keys that all daemons
+// share. It ignores the contents of the other sections, because their daemons may be of another release.
 func (l *Loader) loadFile() error {
 	if l.file == "" {
 		return nil

@@ -20,7 +20,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/input"
 )
 
-// Prefix starts the name of each variable.
+// Prefix starts the name of each environment variable that sets a flag.
 const Prefix = "MIRUVOR_"
 
 const commandLine = "the command line"
@@ -42,15 +42,15 @@ type Loader struct {
 	file    string
 	// sources says, for each flag that was set, where its value came from.
 	sources map[string]string
-	// ignored explains the variables and keys that have no effect.
+	// ignored holds an explanation for each environment variable or file key that has no effect.
 	ignored []string
 	// doubts are the values that may not mean what the user intended.
 	doubts []doubt
 	others []string
 	// unitDir is the directory that systemd gives the daemon for its data, if it runs as a unit.
 	unitDir string
-	// host is the Loader of the daemon in whose process this daemon runs (see Embed). The flags named in inherited
-	// default to the host's values.
+	// host is the Loader of the daemon in whose process this daemon runs (see Embed). The field inherited lists the
+	// flags that default to the host's values.
 	host      *Loader
 	inherited []string
 }
@@ -60,7 +60,8 @@ type doubt struct{ flag, warning string }
 // Error is a mistake in the configuration.
 type Error struct{ error }
 
-// New adds --config to flags. The flags defined so far are those that all daemons share.
+// New returns a Loader, and adds --config to the flag set. The flags that the set has at this point count as shared
+// by all daemons.
 func New(section string, flags *pflag.FlagSet) *Loader {
 	l := &Loader{section: section, flags: flags, sources: map[string]string{}}
 	flags.StringVar(&l.file, "config", "", fmt.Sprintf("YAML `file` with flags as keys, in the section %s; $%s and the command line override it",
@@ -69,16 +70,16 @@ func New(section string, flags *pflag.FlagSet) *Loader {
 	return l
 }
 
-// Embed prepares the loader of a daemon that runs in the process of another, and so has no command line. Call it
-// before Load, which then reads the given file. The inherited flags that have no source of their own take the
-// host's values.
+// Embed prepares the loader of a daemon that runs in the process of a host daemon, and so has no command line. Call
+// Embed before Load, which then reads the given file. The last argument lists the flags that take the host's values
+// unless the file or the environment sets them.
 func (l *Loader) Embed(file string, host *Loader, inherited []string) {
 	l.file, l.host, l.inherited = file, host, inherited
-	l.flags.Lookup("config").Changed = true // no variable may replace it
+	l.flags.Lookup("config").Changed = true // so that no environment variable can name another file
 }
 
-// Load sets the flags that the command line left out, which then count as changed.
-// environ has the form of os.Environ.
+// Load sets the flags that the command line left out, from the environment and the configuration file. These flags
+// then count as changed. The argument has the form of os.Environ.
 func (l *Loader) Load(environ []string) error {
 	l.flags.Visit(func(f *pflag.Flag) { l.sources[f.Name] = commandLine })
 	if err := errors.Join(l.loadEnvironment(environ), l.loadFile(), l.inherit()); err != nil {
@@ -110,7 +111,8 @@ func (l *Loader) Locate(err error) error {
 	return &Error{errors.New(strings.Join(lines, "\n"))}
 }
 
-// Warn saves a warning about a flag's value for Log: there is no logger until all flags are read.
+// Warn saves a warning about a flag's value, which the Log method prints later. No logger exists until all flags are
+// read.
 func (l *Loader) Warn(flag, warning string) { l.doubts = append(l.doubts, doubt{flag, warning}) }
 
 // Log reports the sources that Load used, what it ignored, and the warnings.

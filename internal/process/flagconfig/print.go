@@ -36,7 +36,7 @@ func (l *Loader) Print(w io.Writer) error {
 	return err
 }
 
-// node is the value of a flag, in a style that takes one line.
+// node returns the value of a flag as a YAML node that prints on one line.
 func (l *Loader) node(f *pflag.Flag) *yaml.Node {
 	scalar := func(value string) *yaml.Node {
 		n := &yaml.Node{Kind: yaml.ScalarNode, Value: redact(f, value)}

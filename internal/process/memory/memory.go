@@ -17,7 +17,7 @@ import (
 // MiB is a mebibyte.
 const MiB = 1 << 20
 
-// cgroupMount is where cgroup v2 is, below the root directory.
+// cgroupMount is the mount point of cgroup v2, relative to the root directory.
 const cgroupMount = "sys/fs/cgroup"
 
 // Size is a number of bytes.
@@ -31,14 +31,14 @@ func (s Size) String() string {
 	return fmt.Sprintf("%dMiB", s/MiB)
 }
 
-// The values of the source result of Available.
+// These are the sources of a memory limit that the function Available can report.
 const (
 	Machine = "machine"
 	Cgroup  = "cgroup"
 )
 
-// Available returns the lowest limit of this process's cgroup or the machine's memory, whichever
-// is less, and which of the two it is. It returns 0 if neither is known.
+// Available returns the memory that this process can use: the machine's memory or the lowest limit of the process's
+// cgroup, whichever is less. The second result says which of the two applies. The size is 0 if neither is known.
 func Available() (size Size, source string) {
 	machine, _ := memlimit.FromSystem()
 	killedAbove, _ := memlimit.FromCgroup()
@@ -48,8 +48,8 @@ func Available() (size Size, source string) {
 	return wholeMiB(Size(machine)), Machine
 }
 
-// throttledAbove returns the lowest memory.high (systemd's MemoryHigh) of this process's cgroup and
-// its ancestors, or 0. Only cgroup v2 has it.
+// throttledAbove returns the lowest memory.high (systemd's MemoryHigh) of this process's cgroup and its ancestors, or
+// 0. Only cgroup v2 has this setting.
 func throttledAbove(root fs.FS) (limit uint64) {
 	cgroups, _ := fs.ReadFile(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(cgroups)) {
@@ -64,5 +64,5 @@ func throttledAbove(root fs.FS) (limit uint64) {
 	return limit
 }
 
-// lower returns the lower of two limits, where 0 is none.
+// lower returns the lower of two limits. Zero means no limit.
 func lower(a, b uint64) uint64 { return cmp.Or(min(a, b), a, b) }

@@ -29,7 +29,7 @@ type Part struct {
 	Size Size
 }
 
-// Total is the sum of the plan.
+// Total returns Go's memory limit plus all planned memory outside the Go runtime.
 func (p Plan) Total() Size {
 	total := p.Go
 	for _, part := range p.Outside {
@@ -38,8 +38,8 @@ func (p Plan) Total() Size {
 	return total
 }
 
-// Plus adds the plan of a second daemon in the same process. size is that daemon's memory. The names of its parts are
-// prefixed with the daemon's name.
+// Plus adds the plan of a second daemon in the same process, given that daemon's name and total memory. The names of
+// the added parts are prefixed with the daemon's name.
 func (p Plan) Plus(name string, size Size, other Plan) Plan {
 	named := func(parts ...Part) (renamed []Part) {
 		for _, part := range parts {
@@ -60,16 +60,17 @@ const program = 48 * MiB
 // Store holds the budgets of a store.
 type Store struct {
 	BlockCache, ValueCache, Memtables Size
-	// Log bounds the retained entries. They are in the Go heap, and again in the log's files.
+	// Log bounds the retained Raft log entries. Each entry is held twice: in the Go heap, and in the log's files.
 	Log Size
-	// MinLog raises the default of Log.
+	// MinLog is a lower bound for the default of the field Log.
 	MinLog Size
-	// Requests bounds unanswered requests, and separately replies until they are sent.
+	// Requests is the size of two separate budgets: one for unanswered requests, and one for replies that are not
+	// sent yet.
 	Requests Size
 	// Collections bounds the appliers' caches of collection data: head records and tree nodes.
 	Collections Size
-	// Recency is the size of the table that tracks recently used keys for eviction. Most stores never allocate it,
-	// so it does not raise Go's limit, and comes out of the garbage collector's headroom.
+	// Recency is the size of the table that tracks recently used keys for eviction. Most stores never allocate the
+	// table, so the plan does not raise Go's limit for it. Its memory comes out of the garbage collector's headroom.
 	Recency Size
 }
 
@@ -79,7 +80,7 @@ func (s *Store) Divide(total Size) Plan {
 	s.ValueCache = cmp.Or(s.ValueCache, fraction(total, 16, 32, 64))
 	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
 	s.Requests = cmp.Or(s.Requests, fraction(total, 16, 32, 256))
-	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // the workers divide it
+	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // divided among the workers
 	s.Recency = cmp.Or(s.Recency, fraction(total, 128, 4, 256))
 	p := Plan{
 		// A Raft log may exceed its budget during a snapshot, and the garbage collector needs headroom.
@@ -108,11 +109,11 @@ func (s *Store) Divide(total Size) Plan {
 	return p
 }
 
-// LogFiles is the budget of a store's log files: the retained entries, as much again for
-// obsolete entries in old files, and slack.
+// LogFiles returns the budget for a store's Raft log files. It covers the retained entries, as much again for
+// obsolete entries in old files, and some slack.
 func LogFiles(retained Size) Size { return 2*retained + 64*MiB }
 
-// GoOnly is the plan of a process without caches outside the Go runtime. It leaves a tenth
+// GoOnly returns the plan of a process without caches outside the Go runtime. The plan leaves a tenth of the memory
 // unused, because Go's limit is soft.
 func GoOnly(total Size) Plan {
 	return Plan{Go: wholeMiB(total - total/10 - program), Outside: []Part{{"program", program}}}

@@ -24,10 +24,10 @@ type Router struct {
 
 // The memory of one unit, for the budgets that count things instead of bytes.
 const (
-	connectionBytes = 64 << 10 // with TLS and its buffers
-	watchBytes      = 64 << 10 // with a full queue; an idle one takes a quarter
+	connectionBytes = 64 << 10 // a connection with TLS and its buffers
+	watchBytes      = 64 << 10 // a watch with a full queue; an idle watch takes a quarter of this
 	callBytes       = 16 << 10 // a small request with its goroutine
-	jobBytes        = 2 << 10  // with a small command and its reply
+	jobBytes        = 2 << 10  // a job with a small command and its reply
 )
 
 // Divide derives each budget that is still zero from the total memory.
@@ -75,7 +75,8 @@ func (r *Router) Divide(total Size) Plan {
 // again.
 func (r *Router) MaxLive() Size { return wholeMiB((r.goLimit + r.StoreHeap) / 5 * 4) }
 
-// Accounts has the account of each budget of a router. The zero value stands for a router without a ceiling.
+// Accounts holds each router budget's account with the memory ceiling. The zero value stands for a router without a
+// ceiling.
 type Accounts struct {
 	Requests, KeyWaits, Scans, Gathered, Watches                         *budget.Account
 	GRPCConnections, GRPCCalls, GRPCMessages, GRPCResponses, GRPCBacklog *budget.Account
@@ -138,9 +139,9 @@ func (r *Router) table(a *Accounts) []accountRow {
 	}
 }
 
-// unit returns the bytes to charge for one item, such as a connection. size is an item's usual size, and count is the
+// unit returns the bytes to charge for one item, such as a connection. Its arguments are an item's usual size and the
 // allowed number of items. If that many items would not fit in a quarter of the memory, the administrator evidently
-// expects smaller items, and each is charged an equal part of that quarter.
+// expects smaller items. Each item is then charged an equal part of that quarter.
 func (r *Router) unit(size Size, count int) Size {
 	return max(1, min(size, r.total/4/Size(max(1, count))))
 }
@@ -152,15 +153,15 @@ func (r *Router) reserved() (sum Size) {
 	return sum
 }
 
-// RedisCaches has the bytes of the caches that serve Redis clients. A cache stays full, so it has memory
-// of its own beside the ceiling.
+// RedisCaches holds the sizes in bytes of the caches that serve Redis clients. A cache stays full, so it gets memory
+// of its own instead of sharing the memory ceiling with the router's budgets.
 type RedisCaches struct {
 	Cursors, Records, Tracking int
-	// Scripts bounds the scripts that SCRIPT LOAD has loaded, and separately all other scripts.
+	// Scripts is the size of two separate caches: one for the scripts of SCRIPT LOAD, and one for all other scripts.
 	Scripts int
 }
 
-// RedisCachesOf derives the caches from the budget for Redis commands.
+// RedisCachesOf derives the sizes of the caches from the size of the budget for Redis commands.
 func RedisCachesOf(budgetBytes int64) RedisCaches {
 	eighth := int(budgetBytes / 8)
 	return RedisCaches{Cursors: eighth, Records: eighth, Tracking: 2 * eighth, Scripts: min(eighth, 32*MiB)}

@@ -16,7 +16,8 @@ import (
 type Share struct {
 	Size    Size
 	Machine Size
-	// CgroupLimit is set if it is below Machine. Cgroup names the cgroup that has this limit.
+	// CgroupLimit is the cgroup's memory limit, and is set only if that limit is below the machine's memory. The
+	// field Cgroup names the cgroup that has this limit.
 	CgroupLimit Size
 	Cgroup      string
 }
@@ -32,8 +33,8 @@ func ShareOf(size Size) Share {
 	return share
 }
 
-// limitingCgroup returns the outermost cgroup of this process that has the limit. With cgroup v1 it
-// returns the process's own.
+// limitingCgroup returns the outermost cgroup of this process that has the given limit. With cgroup v1 it returns the
+// process's own cgroup.
 func limitingCgroup(root fs.FS, limit Size) (name string) {
 	cgroups, _ := fs.ReadFile(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(cgroups)) {
@@ -55,7 +56,7 @@ func limitingCgroup(root fs.FS, limit Size) (name string) {
 	return name
 }
 
-// readLimit returns 0 for "max", and for a file that is missing.
+// readLimit reads a limit from a cgroup file. It returns 0 if the file is missing or says "max".
 func readLimit(root fs.FS, dir, file string) uint64 {
 	text, _ := fs.ReadFile(root, path.Join(dir, file))
 	limit, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
@@ -64,7 +65,8 @@ func readLimit(root fs.FS, dir, file string) uint64 {
 
 type shareKey struct{}
 
-// WithShare attaches the share to the context in which a daemon runs, for its reports.
+// WithShare attaches a Share to the context in which a daemon runs, so that the daemon can include the Share in its
+// reports.
 func WithShare(ctx context.Context, share Share) context.Context {
 	return context.WithValue(ctx, shareKey{}, share)
 }

@@ -18,7 +18,7 @@ var procs struct {
 	sync.Mutex
 
 	fixed bool // true once SetProcs has been called
-	extra int  // the sum of AddProcs
+	extra int  // the sum of the arguments of all AddProcs calls
 }
 
 // SetProcs fixes GOMAXPROCS at n, whatever the CPU limit is or becomes.
@@ -29,7 +29,7 @@ func SetProcs(n int) {
 	runtime.GOMAXPROCS(n + procs.extra)
 }
 
-// AddProcs raises GOMAXPROCS by n until AddProcs(-n). Then Go follows the CPU limit
+// AddProcs raises GOMAXPROCS by n, and AddProcs(-n) undoes that. Once all raises are undone, Go follows the CPU limit
 // again, unless SetProcs or the environment has fixed the number.
 func AddProcs(n int) {
 	procs.Lock()
@@ -43,8 +43,8 @@ func AddProcs(n int) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + n)
 }
 
-// SetTimerSlack locks the goroutine to its thread and sets that thread's timer slack: how late the kernel may wake
-// it. Both last until restore is called. Errors from the kernel are ignored.
+// SetTimerSlack locks the goroutine to its thread, and sets that thread's timer slack, which is how late the kernel
+// may wake the thread. The returned function undoes both. Errors from the kernel are ignored.
 func SetTimerSlack(slack time.Duration) (restore func()) {
 	runtime.LockOSThread()
 	before, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)

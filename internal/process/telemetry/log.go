@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// NewLogger returns a logger that writes to w. level is debug, info, warn or
-// error; format is text or json. Empty means info and text.
+// NewLogger returns a logger that writes to w. The level is "debug", "info", "warn" or "error", and the format is
+// "text" or "json". Empty strings select "info" and "text".
 func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	least, err := parseLevel(level)
 	if err != nil {
@@ -42,8 +42,8 @@ func parseLevel(level string) (slog.Level, error) {
 	}
 }
 
-// printableJSON escapes what slog leaves raw in a line of JSON: DEL, and C1 and bidirectional
-// controls. A key with these could drive the terminal that shows the log.
+// printableJSON escapes the characters that slog leaves raw in a line of JSON: DEL, C1 controls and bidirectional
+// controls. A logged key with such characters could control the terminal that shows the log.
 type printableJSON struct{ to io.Writer }
 
 func (p printableJSON) Write(line []byte) (int, error) {

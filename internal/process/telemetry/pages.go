@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/diagpb"
 )
 
-// maxPageReads bounds the concurrent reads of each page. The bound is per page, because the metrics of a
-// deadlocked process may hang, and its goroutines must then still be readable.
+// maxPageReads bounds the concurrent reads of each diagnostic page. Each page has its own bound, because the metrics
+// page of a deadlocked process may hang, and the page with the goroutine stacks must then still be readable.
 const maxPageReads = 2
 
 // Pages serves the pages of a Server over gRPC, to the processes of the cluster.

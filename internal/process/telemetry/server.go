@@ -25,8 +25,8 @@ import (
 // Options says what a Server shows. The zero value shows a process without
 // metrics of its own that is always ready.
 type Options struct {
-	// Registry holds the metrics. The server adds those of the Go runtime and
-	// of the process. Nil means a new one.
+	// Registry holds the metrics. The server adds the metrics of the Go runtime and of the process. If Registry is
+	// nil, the server creates a registry.
 	Registry *prometheus.Registry
 	// Ready returns nil if the process can serve, else a reason for the operator. It is called for
 	// each request, from any goroutine.
@@ -37,7 +37,7 @@ type Options struct {
 	// TLS names the process's certificate files. The server reports their expiry, and Pages uses them to decide which
 	// callers to admit. The metrics port itself has no TLS.
 	TLS tlsconfig.Files
-	// Listen replaces TCP.
+	// Listen, if not nil, opens the listeners on a simulated network instead of TCP.
 	Listen listen.Func
 }
 
@@ -61,7 +61,7 @@ type Server struct {
 	pages     *Pages
 }
 
-// Listen opens the port. Nothing is answered before Serve.
+// Listen opens the port and returns its Server. No request is answered until Serve is called.
 func Listen(addr string, o Options) (*Server, error) {
 	o = o.withDefaults()
 	if err := registerRuntime(o.Registry, o.TLS); err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ResetAdministrator makes FirstAdministrator an enabled administrator with one password. It creates
-// the user if needed, and keeps its other roles and its tokens.
+// ResetAdministrator makes the user FirstAdministrator an enabled administrator whose only password is the given one.
+// It creates the user if needed. An existing user keeps its other roles and its tokens.
 func ResetAdministrator(p *pdpb.AccessPolicy, password *pdpb.Secret) {
 	u := Find(p.Users, FirstAdministrator)
 	if u == nil {

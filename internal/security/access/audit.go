@@ -17,12 +17,12 @@ import (
 // Outcomes of an Event.
 const (
 	Done    = "done"
-	Refused = "refused" // for lack of credentials or rights
+	Refused = "refused" // the caller lacked credentials or rights
 	Failed  = "failed"
 )
 
-// Event is a line of the audit log. No field may hold a secret or a value. User is empty unless
-// the user exists, because a mistyped name may be a password.
+// Event is a line of the audit log. No field may hold a secret or a stored value. The field User is empty unless the
+// user exists, because an unknown name may be a password that was typed in the wrong place.
 type Event struct {
 	User, Remote string
 	Listener     string // grpc, http, redis or admin
@@ -34,15 +34,15 @@ type Event struct {
 
 // Audit writes the audit log. It is safe for concurrent use.
 type Audit struct {
-	file     slog.Handler // nil without a file
+	file     slog.Handler // nil if no audit log file is configured
 	log      *slog.Logger
 	refusals *rate.Limiter
 	omitted  atomic.Uint64
 	repeats  repeats
 }
 
-// OpenAudit appends JSON lines to the file at path. Events go to log if path is empty or a
-// write fails. It keeps no file open, so the file can be rotated by renaming it.
+// OpenAudit returns an Audit that appends JSON lines to the given file. Events go to the logger instead if the path
+// is empty or a write fails. The file is not kept open, so it can be rotated by renaming.
 func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 	a := &Audit{log: log, refusals: rate.NewLimiter(refusalsPerSecond, refusalBurst), repeats: repeats{series: map[Event]*series{}}}
 	if path == "" {

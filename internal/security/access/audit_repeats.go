@@ -9,8 +9,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// routineActions are those that a continuous backup or a standby repeats for each delta. None changes
-// keys, users or settings. Routers and placement drivers spell their actions differently.
+// routineActions are the actions that a continuous backup or a standby repeats for each delta. None of them changes
+// keys, users or settings. The spellings differ because some names come from routers and some from placement drivers.
 var routineActions = map[string]bool{
 	"create_cut": true, "release_cut": true, "export_access": true, "report_backup": true, "ExportAccess": true,
 	"VerifyShards": true, "RebuildReplica": true, "IsolateNamespace": true, "ReadKeptCopy": true, // miructl repeats these until they are done
@@ -49,8 +49,8 @@ func (r *repeats) admit(e Event, now time.Time) (omitted uint64, ok bool) {
 	return omitted, true
 }
 
-// seriesOf returns the rate-limiting state for the repeats of an event. If too many series are active, a new series
-// is not stored, and all its events are logged.
+// seriesOf returns the rate-limiting state for the repeats of an event. If maxSeries different events are already
+// tracked, the state of a new event is not stored, so all its repeats are logged.
 func (r *repeats) seriesOf(e Event, now time.Time) *series {
 	if s := r.series[e]; s != nil {
 		return s

@@ -73,7 +73,7 @@ func (a *Authenticator) checkPassword(ctx context.Context, p *Policy, name, pass
 		return Identity{}, err
 	}
 	defer a.release()
-	if id, ok := a.cached(p, key); ok { // a caller ahead in the queue may have cached it
+	if id, ok := a.cached(p, key); ok { // an earlier caller may have cached the password meanwhile
 		return id, nil
 	}
 	// For an unknown user, hash against a dummy secret, so that the refusal takes as long as for a wrong password.
@@ -130,7 +130,7 @@ func (a *Authenticator) find(secrets []*pdpb.Secret, password string) *pdpb.Secr
 	return nil
 }
 
-// Hashes counts the slow hashes so far.
+// Hashes returns the number of password hashes computed so far.
 func (a *Authenticator) Hashes() uint64 { return a.hashes.Load() }
 
 func (a *Authenticator) acquire(ctx context.Context) error {

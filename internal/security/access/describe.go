@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Changes describes how two records differ, one line per namespace, role or user, without secrets.
+// Changes describes how two access policies differ, one line per namespace, role or user, without secrets.
 func Changes(from, to *pdpb.AccessPolicy) (lines []string) {
 	if from.Enabled != to.Enabled {
 		lines = append(lines, fmt.Sprintf("set authentication: enabled=%t", to.Enabled))
@@ -87,7 +87,7 @@ func describeQuota(q *pdpb.Quota) string {
 func DescribeGrants(grants []*pdpb.Grant) []string {
 	lines := []string{}
 	for _, g := range grants {
-		if RightsOf(g) == 0 { // ACL SETUSER keeps its rules in such a grant
+		if RightsOf(g) == 0 { // ACL SETUSER stores its rules in a grant without rights
 			lines = append(lines, fmt.Sprintf("note %q", g.Prefix))
 			continue
 		}

@@ -20,8 +20,8 @@ func CheckKeyspaceEvents(classes string) error {
 	return nil
 }
 
-// KeyspaceEvents returns the stored notify-keyspace-events of a namespace, or of the root for the empty
-// name. The policy may be nil.
+// KeyspaceEvents returns the stored notify-keyspace-events setting of a namespace. The empty name means the root
+// namespace. The policy may be nil.
 func (p *Policy) KeyspaceEvents(namespace string) (classes string, stored bool) {
 	var value *string
 	switch {
@@ -37,7 +37,8 @@ func (p *Policy) KeyspaceEvents(namespace string) (classes string, stored bool) 
 	return *value, true
 }
 
-// HasKeyspaceEvents reports whether a record stores notify-keyspace-events for the root or a namespace.
+// HasKeyspaceEvents reports whether a policy stores notify-keyspace-events for any namespace, including the root
+// namespace.
 func HasKeyspaceEvents(record *pdpb.AccessPolicy) bool {
 	return record != nil && record.KeyspaceEvents != nil ||
 		slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return n.KeyspaceEvents != nil })

@@ -34,16 +34,16 @@ func ParseEviction(name string) (pdpb.Eviction, error) {
 	return 0, errors.New("choose allkeys-lru, volatile-lru or off")
 }
 
-// Evicts reports whether a quota, which may be nil, makes its namespace a cache.
+// Evicts reports whether a quota makes its namespace a cache that evicts keys. The quota may be nil.
 func Evicts(q *pdpb.Quota) bool { return q.GetEviction() != pdpb.Eviction_EVICTION_UNSPECIFIED }
 
-// HasCache reports whether any namespace evicts.
+// HasCache reports whether any namespace is a cache that evicts keys.
 func HasCache(record *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return Evicts(n.Quota) })
 }
 
-// KeepEviction copies the stored eviction settings into a new policy. That policy comes from an older release, which
-// drops these settings. A namespace is skipped if the new policy has removed its limits.
+// KeepEviction copies the stored eviction settings into a new policy. Use it for a policy from an older release,
+// which drops these settings. A namespace is skipped if it has no data limits in the new policy.
 func KeepEviction(next, stored *pdpb.AccessPolicy) {
 	for _, n := range next.Namespaces {
 		// n may be the stored record itself, which other goroutines are reading. In that case the condition is false,

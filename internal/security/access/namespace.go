@@ -15,7 +15,8 @@ func NamespaceOf(record *pdpb.Namespace) keyspace.Namespace {
 	return keyspace.Namespace{Name: record.GetName(), Spread: record.GetSpread()}
 }
 
-// Namespace returns a namespace that serves clients, or nil. It must not be changed.
+// Namespace returns the record of the named namespace, or nil if the namespace does not exist or is being removed.
+// The caller must not change the record.
 func (p *Policy) Namespace(name string) *pdpb.Namespace { return p.namespaces[name] }
 
 // HasKeyspaces reports whether the cluster has reserved the key prefixes of databases and namespaces.

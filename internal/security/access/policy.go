@@ -40,20 +40,20 @@ const (
 type Identity struct {
 	User   string
 	Method Method
-	// ExpiresAtMs is the Unix time at which Resolve starts to fail; zero means never.
+	// ExpiresAtMs is the Unix time from which Policy.Resolve rejects the identity. Zero means never.
 	ExpiresAtMs int64
 
-	proof string // the hash of the secret, or the listed name of the certificate
+	proof string // the hash of the secret, or the certificate name that the user's record lists
 }
 
 // Policy is an immutable snapshot of users and their rights.
 type Policy struct {
 	record       *pdpb.AccessPolicy
 	users        map[string]*User
-	identities   map[Identity]*User // of users that are not disabled
+	identities   map[Identity]*User // maps each identity of an enabled user to that user
 	tokens       map[string]Identity
 	certificates map[string]Identity
-	namespaces   map[string]*pdpb.Namespace // without those that are being removed
+	namespaces   map[string]*pdpb.Namespace // the namespaces by name, except any that are being removed
 }
 
 // Compile builds a Policy from a stored record, which must not change afterwards. A nil record gives the policy of a
@@ -123,7 +123,7 @@ func (p *Policy) Enabled() bool { return p.record.Enabled }
 // it.
 func (p *Policy) Record() *pdpb.AccessPolicy { return p.record }
 
-// User returns a user, also a disabled one, or nil.
+// User returns the named user, even if the user is disabled. It returns nil for an unknown name.
 func (p *Policy) User(name string) *User { return p.users[name] }
 
 // Resolve returns the user of an identity. It fails once the user is disabled or removed, or

@@ -11,7 +11,7 @@ import (
 // Right is a set of rights.
 type Right uint8
 
-// The rights. A grant of Admin includes the other two.
+// These are the rights. A grant of Admin includes Read and Write.
 const (
 	Read Right = 1 << iota
 	Write
@@ -63,26 +63,28 @@ func BuiltinRoles() []*pdpb.AccessRole {
 // User is a user's rights under one Policy. Its checks do not allocate.
 type User struct {
 	record *pdpb.User
-	grants [][]*pdpb.Grant // its own, and those of each role
+	grants [][]*pdpb.Grant // the user's own grants, and the grants of each of the user's roles
 
-	namespace    *pdpb.Namespace // in which the grants apply; nil is the root
+	namespace    *pdpb.Namespace // the namespace in which the grants apply; nil means the root namespace
 	confined     bool            // confined says that the user has no rights outside its namespace, and none on the cluster.
-	hasKeyspaces bool            // see Policy.HasKeyspaces
+	hasKeyspaces bool            // the cluster has reserved the key prefixes of databases and namespaces
 }
 
 // Name returns the user's name.
 func (u *User) Name() string { return u.record.Name }
 
-// Record returns the user as stored, with quota and hashes. It must not be changed.
+// Record returns the user's stored record, including the quota and the hashes of secrets. The caller must not change
+// the record.
 func (u *User) Record() *pdpb.User { return u.record }
 
 // Grants returns the user's own grants and those of its roles.
 func (u *User) Grants() []*pdpb.Grant { return slices.Concat(u.grants...) }
 
-// Key reports whether the user has all the rights on a full key.
+// Key reports whether the user has all the needed rights on a key. The key includes its namespace and database
+// prefix.
 func (u *User) Key(need Right, key []byte) bool { return u.onKeys(need, key, coversName) }
 
-// Prefix reports whether the user has all the rights on every key with a prefix.
+// Prefix reports whether the user has all the needed rights on every key with the given prefix.
 func (u *User) Prefix(need Right, prefix []byte) bool { return u.onKeys(need, prefix, coversPrefix) }
 
 // Channel reports whether the user may subscribe (Read) or publish (Write) to a channel.
@@ -90,7 +92,7 @@ func (u *User) Channel(need Right, channel []byte) bool {
 	return u.onChannels(need, channel, coversName)
 }
 
-// ChannelPrefix is Channel for every channel with a prefix.
+// ChannelPrefix reports whether the user has the needed rights on every channel with the given prefix.
 func (u *User) ChannelPrefix(need Right, prefix []byte) bool {
 	return u.onChannels(need, prefix, coversPrefix)
 }

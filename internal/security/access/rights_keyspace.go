@@ -13,7 +13,7 @@ import (
 // that spells out a reserved prefix. A grant on a prefix such as "_", which is only the start of a reserved prefix,
 // does not.
 
-// Namespace returns where the user's grants apply. Nil is the root.
+// Namespace returns the namespace in which the user's grants apply. Nil means the root namespace.
 func (u *User) Namespace() *pdpb.Namespace { return u.namespace }
 
 // ConfinedByToken reports whether only the token in use limits the user to a namespace. With other credentials the
@@ -28,8 +28,8 @@ func (u *User) In(namespace *pdpb.Namespace) *User {
 	return &moved
 }
 
-// confinedTo is like In, but the copy has no rights outside the namespace. If the namespace is nil, it has no
-// rights at all.
+// confinedTo returns a copy of the user whose grants apply in the given namespace, and that has no rights outside it.
+// If the namespace is nil, the copy has no rights at all.
 func (u *User) confinedTo(namespace *pdpb.Namespace) *User {
 	moved := u.In(namespace)
 	moved.confined = true
@@ -47,8 +47,8 @@ func (u *User) Databases() int {
 	return 1
 }
 
-// KeyGrants returns the grants that apply in a database, with full keys. Those that reach beyond
-// one database are among the grants of database 0.
+// KeyGrants returns the user's grants on the keys of a database, with the database's prefix added to their keys.
+// Grants that cover more than one database are returned only for database 0.
 func (u *User) KeyGrants(db int) (grants []*pdpb.Grant) {
 	namespace := NamespaceOf(u.namespace)
 	add := func(g *pdpb.Grant, prefix []byte) {
@@ -80,7 +80,8 @@ func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) 
 	})
 }
 
-// onChannels is onKeys for channels, which all databases of a namespace share.
+// onChannels reports whether the user has the needed rights on a channel, or on a prefix of channels. All databases
+// of a namespace share their channels.
 func (u *User) onChannels(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
 	channel := full
 	if u.namespace != nil {
@@ -89,8 +90,8 @@ func (u *User) onChannels(need Right, full []byte, covers func(*pdpb.Grant, []by
 	return u.reaches(full) && u.has(need, func(g *pdpb.Grant) bool { return g.Channel && covers(g, channel) })
 }
 
-// reaches reports whether a full key or channel is within the user's namespace. For a user of the root it is
-// always true.
+// reaches reports whether a full key or channel is within the user's namespace. The result is always true for a user
+// of the root namespace.
 func (u *User) reaches(full []byte) bool {
 	_, inside := NamespaceOf(u.namespace).Cut(full)
 	return inside || u.namespace == nil

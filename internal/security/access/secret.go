@@ -14,7 +14,7 @@ import (
 
 const (
 	// Iterations is the number of PBKDF2 iterations for new passwords. Unlike Argon2, PBKDF2 needs almost no memory,
-	// so logins do not count towards a process's memory limit.
+	// so a process need not plan memory for logins.
 	Iterations = 600_000
 	// MaxPasswordBytes bounds passwords and tokens.
 	MaxPasswordBytes = 1024
@@ -23,8 +23,8 @@ const (
 	tokenPrefix = "mvt_"
 )
 
-// HashPassword hashes a new password. Only tests pass fewer than Iterations. A server that
-// hashes for a client uses Authenticator.Hash.
+// HashPassword hashes a new password. Only tests may pass fewer iterations than the constant Iterations. A server
+// that hashes a client's password calls Authenticator.Hash instead.
 func HashPassword(password string, iterations uint32) (*pdpb.Secret, error) {
 	if password == "" || len(password) > MaxPasswordBytes {
 		return nil, fmt.Errorf("a password must have 1 to %d bytes", MaxPasswordBytes)
@@ -44,15 +44,16 @@ func matches(s *pdpb.Secret, password string) bool {
 	return err == nil && subtle.ConstantTimeCompare(hash, s.Hash) == 1
 }
 
-// NewToken returns a token and its record. It has 128 random bits, so a fast hash is enough.
+// NewToken returns a new token and the record to store for it. The token has 128 random bits, so a fast hash protects
+// it well enough.
 func NewToken(id string) (string, *pdpb.Secret) {
 	token := tokenPrefix + rand.Text()
 	hash := sha256.Sum256([]byte(token))
 	return token, &pdpb.Secret{Id: id, Hash: hash[:]}
 }
 
-// Credentials are what a caller presents. Secret is a password or a token. Without User it is
-// any user's token, or the password of DefaultUser.
+// Credentials are what a caller presents. The field Secret is a password or a token. If the field User is empty, the
+// secret is either a token of any user or the password of DefaultUser.
 type Credentials struct {
 	User   string
 	Secret string `json:"-"`

@@ -17,7 +17,8 @@ func StorageQuotas(record *pdpb.AccessPolicy) map[string]uint64 {
 	return limits
 }
 
-// KeepStorageQuotas copies into a new policy the stored storage limits that it lacks.
+// KeepStorageQuotas copies storage limits from the stored policy into a new policy, wherever the new policy sets
+// none.
 func KeepStorageQuotas(next, stored *pdpb.AccessPolicy) {
 	limits := StorageQuotas(stored)
 	keep := func(name string, q *pdpb.Quota) *pdpb.Quota {

@@ -11,10 +11,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// validName excludes the colon, which ends the name in a Basic header.
+// validName matches the allowed names. It excludes the colon, which ends the user name in an HTTP Basic header.
 var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$`)
 
-// ErrNoAdministrator refuses a policy that could never be changed again.
+// ErrNoAdministrator is the error for a policy without an administrator. Such a policy could never be changed again.
 var ErrNoAdministrator = errors.New("the cluster would have no administrator: first give another enabled user the role admin, " +
 	"and a password, a certificate name or a token that does not expire")
 
@@ -81,7 +81,7 @@ func validateUser(u *pdpb.User, roles names) error {
 }
 
 // validateCredentials checks a user's credentials. A token or certificate name must identify only one user, so the
-// function records them in the taken set to detect duplicates.
+// function records these in the given set to detect duplicates.
 func validateCredentials(u *pdpb.User, taken names) error {
 	passwords, tokens := names{}, names{}
 	for _, s := range u.Passwords {

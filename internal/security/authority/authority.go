@@ -31,7 +31,7 @@ func Days(n int) Validity {
 	return Validity{now.Add(-time.Hour), now.AddDate(0, 0, n)}
 }
 
-// CA returns the path of the trusted authorities.
+// CA returns the path of the file that lists the trusted CAs.
 func (d Dir) CA() string { return d.path("ca.pem") }
 
 // Key returns the path of the signing key.
@@ -80,7 +80,7 @@ func (d Dir) RotateTo(other Dir) error {
 	return d.save(signer, key, slices.DeleteFunc(trusted, signer.Equal))
 }
 
-// prepareRotation keeps a copy of the key, and returns the trusted authorities.
+// prepareRotation copies the signing key to ca.key.old, and returns the trusted CAs.
 func (d Dir) prepareRotation() ([]*x509.Certificate, error) {
 	trusted, err := d.trusted()
 	if err != nil {
@@ -96,7 +96,7 @@ func (d Dir) prepareRotation() ([]*x509.Certificate, error) {
 	return trusted, durable.WriteFile(d.oldKey(), key, 0o600)
 }
 
-// Signer returns the authority that signs.
+// Signer returns the certificate of the CA that signs new certificates.
 func (d Dir) Signer() (*x509.Certificate, error) {
 	signer, err := d.signer()
 	if err != nil {
@@ -105,7 +105,7 @@ func (d Dir) Signer() (*x509.Certificate, error) {
 	return signer.Leaf, nil
 }
 
-// DropOld removes all authorities but the one that signs.
+// DropOld stops trusting all CAs except the CA that signs new certificates.
 func (d Dir) DropOld() error {
 	signer, err := d.signer()
 	if err != nil {

@@ -24,8 +24,8 @@ import (
 
 var hostName = regexp.MustCompile(`^(\*\.)?([\w-]+\.)*[\w-]*[A-Za-z][\w-]*$`)
 
-// Node describes the certificate of the daemons at the given hosts. It covers loopback too, for
-// tools on the same machine.
+// Node returns the certificate template for the daemons at the given hosts. The certificate also covers the loopback
+// addresses, for tools on the same machine.
 func Node(hosts ...string) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: tlsconfig.NodeName},
@@ -46,7 +46,7 @@ func Node(hosts ...string) (*x509.Certificate, error) {
 	return template, nil
 }
 
-// Client describes the certificate of a user.
+// Client returns the certificate template for a user.
 func Client(user string) (*x509.Certificate, error) {
 	switch {
 	case user == tlsconfig.NodeName:
@@ -57,8 +57,8 @@ func Client(user string) (*x509.Certificate, error) {
 	return &x509.Certificate{Subject: pkix.Name{CommonName: user}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, nil
 }
 
-// Issue writes name.pem and a new name.key. It replaces only a certificate with the same common
-// name. The certificate expires with the authority at the latest.
+// Issue writes a certificate and a new key to the files <name>.pem and <name>.key. It replaces an existing
+// certificate only if the common name is the same. The certificate expires no later than its CA.
 func (d Dir) Issue(name string, template *x509.Certificate, v Validity) (tlsconfig.Files, error) {
 	files := tlsconfig.Files{CA: d.CA(), Cert: d.path(name + ".pem"), Key: d.path(name + ".key")}
 	if name == "" || strings.EqualFold(name, "ca") || strings.ContainsAny(name, `/\`) {

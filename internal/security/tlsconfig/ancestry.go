@@ -11,16 +11,16 @@ import (
 // Ancestry describes the CAs on which a certificate depends. It ignores the current time, so it includes CAs that
 // have expired.
 type Ancestry struct {
-	// Authority is the first CA to expire in the longest-lived chain; nil if unknown. The chain goes
-	// on past a trusted intermediate, because clients may trust only its root.
+	// Authority is the CA that expires first, in the longest-lived of the certificate's chains. It is nil if unknown.
+	// A chain is followed past a trusted intermediate CA, because clients may trust only the root CA.
 	Authority *x509.Certificate
 	// ChainIDs identify the certificates of the chain. A peer must trust one of them. TrustedIDs identify the
 	// certificates in the CA file.
 	ChainIDs, TrustedIDs []uint64
 }
 
-// ancestryOf computes the Ancestry of a certificate. presented holds the certificates of Files.Cert, the leaf first.
-// trusted holds those of Files.CA.
+// ancestryOf computes the Ancestry of a certificate. The first argument holds the certificates of Files.Cert, the
+// leaf first. The second holds the certificates of Files.CA.
 func ancestryOf(presented, trusted []*x509.Certificate) (a Ancestry) {
 	for _, ca := range trusted {
 		a.TrustedIDs = append(a.TrustedIDs, idOf(ca.RawSubject, ca.SubjectKeyId))
@@ -45,7 +45,8 @@ func ancestryOf(presented, trusted []*x509.Certificate) (a Ancestry) {
 	return a
 }
 
-// chainsOf returns the paths that lead from a certificate as far up as the CAs allow.
+// chainsOf returns each chain from a certificate up through its issuers, as far as the issuers are among the given
+// CAs.
 func chainsOf(leaf *x509.Certificate, cas []*x509.Certificate) (chains [][]*x509.Certificate) {
 	paths := [][]*x509.Certificate{{leaf}}
 	for i := 0; i < len(paths); i++ {
@@ -72,7 +73,8 @@ func issuersOf(cert *x509.Certificate, cas []*x509.Certificate) []*x509.Certific
 	})
 }
 
-// idOf gives a CA an ID that outlasts a renewal with the same key. It serves diagnosis, not authentication.
+// idOf returns an ID for a CA, which stays the same if the CA is renewed with the same key. The ID is for diagnosis,
+// not for authentication.
 func idOf(name, keyID []byte) uint64 {
 	sum := sha256.Sum256(slices.Concat(name, keyID))
 	return binary.BigEndian.Uint64(sum[:])

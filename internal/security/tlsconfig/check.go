@@ -21,7 +21,7 @@ const (
 	Unusable
 )
 
-// Issue is something wrong with the files, and its remedy.
+// Issue is a problem with the TLS files, and its remedy.
 type Issue struct {
 	Severity   Severity
 	What, Todo string
@@ -32,7 +32,7 @@ func (i Issue) String() string { return i.What + ": " + i.Todo }
 // Use says what a certificate must be good for, besides identifying a client.
 type Use struct {
 	Server bool
-	Hosts  []string // that peers connect to
+	Hosts  []string // the host names or IP addresses that peers connect to
 }
 
 // Report describes a certificate.
@@ -81,7 +81,7 @@ func (r Report) worseThan(previous Report) error {
 	return nil
 }
 
-// Check reads the files and reports what peers will object to. Key and CA may be empty.
+// Check reads the files and reports what peers will object to. The fields f.Key and f.CA may be empty.
 func (f Files) Check(use Use, now time.Time) (Report, error) {
 	if f.Cert == "" {
 		return Report{}, errNoCertificate
@@ -112,7 +112,9 @@ func (f Files) check(c *contents, use Use, now time.Time) Report {
 		add(Doubtful, "check the clocks of this machine and of the issuer", "is not valid before %s", date(cert.NotBefore))
 	case c.roots != nil:
 		switch err := c.verify(now); {
-		case authorityExpired && err == nil: // the file also trusts a CA below the expired one, but clients may not
+		// Verification has passed because the CA file also trusts an intermediate CA below the expired CA. Clients
+		// may not trust that intermediate.
+		case authorityExpired && err == nil:
 			add(Expiring, rotate, "has an authority that expired on %s", date(r.Authority.NotAfter))
 		case authorityExpired:
 			add(Doubtful, rotate, "has an authority that expired on %s", date(r.Authority.NotAfter))

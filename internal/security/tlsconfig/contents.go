@@ -19,11 +19,12 @@ type texts struct{ cert, key, ca string }
 type contents struct {
 	texts
 	pair  tls.Certificate
-	chain []*x509.Certificate // of Cert, the leaf first
-	roots *x509.CertPool      // nil without CA
-	// ancestry is zero without Cert.
+	chain []*x509.Certificate // the certificates in Files.Cert, the leaf first
+	roots *x509.CertPool      // the trusted CAs; nil if Files.CA is not set
+	// ancestry is zero if Files.Cert is not set.
 	ancestry Ancestry
-	// damaged is set if a certificate in Cert or CA was skipped, as in a partly written file.
+	// damaged is set if an unreadable certificate in Files.Cert or Files.CA was skipped, as happens with a partly
+	// written file.
 	damaged bool
 }
 
@@ -36,7 +37,8 @@ func (f Files) read() (t texts, err error) {
 			continue
 		}
 		text, err := ReadPEM(file.path)
-		// The readable blocks of a bundle may be all that is needed.
+		// Tolerate an encoding error if the file has a readable block, because the readable blocks may be all that is
+		// needed.
 		if block, _ := pem.Decode(text); err != nil && (block == nil || !errors.Is(err, errEncoding)) {
 			return t, fmt.Errorf("tls: read %s: %w", file.flag, err)
 		}

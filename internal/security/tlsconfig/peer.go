@@ -13,11 +13,12 @@ import (
 // because every issuer can set it and etcd can check it.
 const NodeName = "miruvor-node"
 
-// Peer is what a certificate proves about the other end of a connection. It is zero without one.
+// Peer is what a certificate proves about the other end of a connection. It is zero if that end has no verified
+// certificate.
 type Peer struct {
-	Verified bool   // a trusted authority signed its certificate
-	Node     bool   // it is a store, router or placement driver
-	User     string // the common name, unless it is a node
+	Verified bool   // a trusted CA has signed the peer's certificate
+	Node     bool   // the peer is a store, router or placement driver
+	User     string // the certificate's common name; empty if Node is true
 }
 
 // PeerOf identifies the peer after a handshake. The state may be nil.
@@ -41,8 +42,7 @@ func PeerFrom(ctx context.Context) Peer {
 	return Peer{}
 }
 
-// AdmitsAsNode reports whether a peer may make the cluster's internal calls. Without an authority
-// every peer may.
+// AdmitsAsNode reports whether a peer may make the cluster's internal calls. If no CA is configured, every peer may.
 func (f Files) AdmitsAsNode(p Peer) bool {
 	if f.RequireRole {
 		return p.Node

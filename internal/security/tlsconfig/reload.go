@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// reloader holds the last usable contents of the files. Each handshake compares them with the
-// files, which costs far less than the handshake and works however the files are replaced.
+// reloader holds the last usable contents of the TLS files. Each handshake reads the files again to look for a
+// change. That costs far less than the handshake itself, and works no matter how the files are replaced.
 type reloader struct {
 	files Files
 	use   Use  // what a server's reloaded certificate must be valid for
@@ -18,10 +18,11 @@ type reloader struct {
 	// reading is set while a handshake reads the files. Other handshakes skip the read, so a stalled disk delays only
 	// one handshake.
 	reading atomic.Bool
-	report  atomic.Pointer[Report] // written by Open, then by Watch
+	report  atomic.Pointer[Report] // the latest check of the files, stored by Files.Open and Files.Watch
 }
 
-// reloader returns the shared reloader that Open has created. Without Open, it reads the files into a new one.
+// reloader returns the shared reloader that Files.Open has created. If Open was not called, the files are read into a
+// new reloader.
 func (f Files) reloader() (*reloader, error) {
 	if f.shared != nil {
 		return f.shared, nil
@@ -43,7 +44,8 @@ func (f Files) reloader() (*reloader, error) {
 	return r, nil
 }
 
-// latest returns the contents for a handshake.
+// latest returns the contents of the TLS files for a handshake. It reloads the files unless another handshake is
+// doing so.
 func (r *reloader) latest() *contents {
 	if r.reading.CompareAndSwap(false, true) {
 		_ = r.reload() // Watch reports the error

@@ -25,10 +25,11 @@ import (
 // Files names PEM files and says which peers are accepted. No files means no encryption.
 type Files struct {
 	Cert string // this process's certificate, with its chain
-	Key  string // the key of Cert
-	CA   string // the authorities that others' certificates must come from
+	Key  string // the private key of that certificate
+	CA   string // the CAs that must have issued the certificates of peers
 
-	// RequireRole accepts only node certificates on internal ports, and from servers.
+	// RequireRole demands a node certificate (see NodeName) from the callers of internal ports, and from the servers
+	// that this process connects to.
 	RequireRole bool
 	// ClientCertOptional admits clients without a certificate, except on internal ports.
 	ClientCertOptional bool
@@ -94,8 +95,8 @@ func (f Files) serverConfig(base *tls.Config) (*tls.Config, error) {
 	}}, nil
 }
 
-// Client returns what a client needs. Without CA it trusts the authorities of
-// the system; with Cert and Key it shows its certificate to servers that ask.
+// Client returns the gRPC credentials of a client. If f.CA is empty, the client trusts the system's CAs. If f.Cert
+// and f.Key are set, the client shows its certificate to servers that ask.
 func (f Files) Client() (credentials.TransportCredentials, error) {
 	if !f.Enabled() {
 		return insecure.NewCredentials(), nil
@@ -107,8 +108,8 @@ func (f Files) Client() (credentials.TransportCredentials, error) {
 	return clientCredentials{credentials.NewTLS(nil), r, f.verifyRole}, nil
 }
 
-// ClientConfig is Client for a short-lived client of Redis or HTTP. It reads the files once, and
-// returns nil if nothing is to be encrypted.
+// ClientConfig returns the TLS settings for a short-lived Redis or HTTP client. It reads the files only once, and
+// returns nil if TLS is off.
 func (f Files) ClientConfig() (*tls.Config, error) {
 	if !f.Enabled() {
 		return nil, nil
@@ -138,8 +139,8 @@ func (c clientCredentials) ClientHandshake(ctx context.Context, server string, r
 func (c *contents) clientConfig(verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, RootCAs: c.roots, VerifyConnection: verify,
-		// With the field Certificates, Go would withhold a certificate that the server does not trust, and the client
-		// would silently become anonymous.
+		// Use the callback instead of the field Certificates. With that field, Go would withhold a certificate that
+		// the server does not trust, and the client would silently become anonymous.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.pair, nil },
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Open checks the files of a daemon that peers reach at the given hosts. All credentials of the
-// result share one copy of the files, which Watch and Report describe.
+// Open checks the TLS files of a daemon that peers reach at the given hosts. All credentials that are made from the
+// returned Files share one loaded copy of the files. The methods Watch and Report work on that copy.
 func (f Files) Open(hosts ...string) (Files, error) {
 	switch {
 	case f.RequireRole && f.CA == "":
@@ -73,7 +73,7 @@ func (f Files) Watch(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// Report describes the certificate in use without reading a file. It is zero before Open.
+// Report describes the certificate in use without reading a file. The result is zero unless f came from Open.
 func (f Files) Report() Report {
 	if f.shared == nil {
 		return Report{}

@@ -20,7 +20,7 @@ type Probe struct {
 	worstLive, worstCharged int64
 }
 
-// Start takes the present heap as the baseline. The test's input must exist by then, and stay alive.
+// Start returns a Probe whose baseline is the present heap. The test's input must already exist, and must stay alive.
 func Start(charged func() int64) *Probe {
 	return &Probe{charged: charged, before: live(), visits: map[string]int{}}
 }
@@ -42,7 +42,7 @@ func (p *Probe) Sample(place string) {
 	}
 }
 
-// Check fails the test if more than allowance bytes were uncharged at any sample.
+// Check fails the test if, at any sample, the uncharged memory exceeded the given number of bytes.
 func (p *Probe) Check(t testing.TB, allowance int64) {
 	t.Helper()
 	p.mu.Lock()

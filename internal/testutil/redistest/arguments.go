@@ -67,7 +67,7 @@ func unixMilliseconds(r *rand.Rand) string {
 	return one(r, []string{"1", "0", "-1", "4102444800000", "abc", "9223372036854775807"})
 }
 
-// expiry is an option of SET and GETEX, with its argument.
+// expiry draws an expiry option for SET or GETEX, together with the option's argument.
 func expiry(r *rand.Rand, bare string) []string {
 	switch r.IntN(6) {
 	case 0:
@@ -92,7 +92,7 @@ func mixed(r *rand.Rand, word string) string {
 	return word
 }
 
-// some returns the results of a random number of calls of f. The number is in the range [1, most].
+// some calls f a random number of times, from 1 up to the given maximum, and returns the results.
 func some(r *rand.Rand, most int, f func(*rand.Rand) string) []string {
 	var all []string
 	for range 1 + r.IntN(most) {

@@ -11,7 +11,7 @@ import (
 
 // ThreeWays draws n random commands, including some that work on keys of any type. It returns steps that run them
 // from an empty database three times: one by one, in transactions, and in scripts. The scripts omit the commands that
-// are listed in notInScripts.
+// the argument notInScripts lists.
 func ThreeWays(seed uint64, n int, keys []string, draw func(*rand.Rand) []string, notInScripts ...string) (steps []Step) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	var groups [][]Step

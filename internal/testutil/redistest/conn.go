@@ -17,7 +17,7 @@ type Conn struct {
 	in  *bufio.Reader
 }
 
-// Timeout bounds one answer.
+// Timeout bounds the wait for one answer.
 const Timeout = 20 * time.Second
 
 // Dial connects, and closes the connection at the end of the test.
@@ -66,7 +66,8 @@ func (c *Conn) Answer() string {
 	return answer
 }
 
-// Read is like Answer, but for tests that expect the connection to end.
+// Read reads one answer. Unlike Answer, it returns an error instead of failing the test, for tests that expect the
+// connection to end.
 func (c *Conn) Read() (string, error) {
 	_ = c.net.SetReadDeadline(time.Now().Add(Timeout))
 	var raw []byte

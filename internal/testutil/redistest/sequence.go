@@ -23,11 +23,11 @@ func Sequence(seed uint64, n int) []Step {
 	for len(steps) < n {
 		s := step(r)
 		switch r.IntN(40) {
-		case 0: // an argument too few
+		case 0: // drop the last argument
 			if len(s.Args) > 1 {
 				s.Args = s.Args[:len(s.Args)-1]
 			}
-		case 1: // or too many
+		case 1: // add a surplus argument
 			s.Args = append(s.Args, one(r, []string{"extra", "nx", "10", ""}))
 		}
 		steps = append(steps, s)
@@ -124,7 +124,7 @@ func step(r *rand.Rand) Step {
 	panic("the shares add up to the total")
 }
 
-// brief makes a key expire almost at once.
+// brief draws a command that makes a key expire almost at once.
 func brief(r *rand.Rand) []string {
 	switch r.IntN(4) {
 	case 0:
@@ -222,7 +222,8 @@ func unknown(r *rand.Rand) []string {
 		one(r, []string{"bogus", "BOG\nUS"}), one(r, values), one(r, values))
 }
 
-// Run carries a sequence out on both servers and stops at the first difference. It returns our answers.
+// Run sends the steps to both Redis and Miruvor, and fails the test at the first difference. It returns Miruvor's
+// answers.
 func Run(t testing.TB, theirs, ours *Conn, steps []Step) (answers []string) {
 	t.Helper()
 	for n, s := range steps {
@@ -238,10 +239,10 @@ func Run(t testing.TB, theirs, ours *Conn, steps []Step) (answers []string) {
 	return answers
 }
 
-// pause is longer than the TTLs that brief sets.
+// pause is the wait for a key to expire. It is longer than the TTLs that the function brief draws.
 const pause = 40 * time.Millisecond
 
-// history writes the last steps.
+// history formats the last few steps for a failure message.
 func history(steps []Step) string {
 	var b strings.Builder
 	for _, s := range steps[max(0, len(steps)-12):] {

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/net/listen"
 )
 
-// Redis starts a redis-server with an empty memory and one database, and
-// returns its address. Without the program the test is skipped. Flags override the defaults.
+// Redis starts an empty redis-server, and returns its address. The test is skipped if redis-server is not installed.
+// The given flags override the defaults.
 func Redis(t testing.TB, flags ...string) string {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")

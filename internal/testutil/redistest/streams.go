@@ -72,8 +72,9 @@ func withoutTimes(list node) node {
 	return list
 }
 
-// comparableInfo strips an XINFO reply of the parts that may differ. old is set for Redis 7.0, which has no active
-// times, does not create a consumer whose read returns nothing, and miscounts a group's entries after deletions.
+// comparableInfo strips an XINFO reply of the parts that may differ. The argument old is true for Redis 7.0. That
+// version has no active times, does not create a consumer whose read returns nothing, and miscounts a group's entries
+// after deletions.
 func comparableInfo(n node, old bool) node {
 	reduced := node{text: n.text}
 	if len(n.items) == 0 || n.items[0].name() != "name" && n.items[0].name() != "length" {

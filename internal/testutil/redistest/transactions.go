@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// runAll is a script that runs the commands in ARGV, each after its length, and returns all replies.
+// runAll is a script that runs the commands in ARGV, and returns all replies. Each command is preceded by its number
+// of words.
 const runAll = `local replies, i = {}, 1
 while i <= #ARGV do
   local n = tonumber(ARGV[i])
@@ -33,7 +34,7 @@ func Transactions(seed uint64, n int) []Step {
 			steps = append(steps, eval(r))
 		case 5:
 			steps = append(steps, oddity(r), renaming(r))
-		default: // what was committed
+		default: // read back what was committed
 			key := tagged(r)
 			steps = append(steps, words("get "+key), words("pttl "+key))
 		}
@@ -71,12 +72,15 @@ func transaction(r *rand.Rand) (steps []Step) {
 		s := onOneTag(r)
 		switch r.IntN(20) {
 		case 0:
-			steps = append(steps, words(one(r, []string{"multi", "watch {tag}a", "nosuch"}))) // not queued
+			// MULTI does not queue these commands.
+			steps = append(steps, words(one(r, []string{"multi", "watch {tag}a", "nosuch"})))
 		case 1:
 			s = words(one(r, []string{"unwatch", "select 0", "client getname"}))
 		case 2:
 			s = Step{Args: []string{"script", "load", runAll}}
-			steps = append([]Step{s}, steps...) // an EXEC that fails may load it here, but not on Redis
+			// Load the script before the transaction too. An EXEC that fails may load the script in Miruvor, but not
+			// in Redis.
+			steps = append([]Step{s}, steps...)
 		case 3, 4:
 			s = eval(r)
 			steps = append([]Step{{Args: []string{"script", "load", runAll}}}, steps...)
@@ -103,7 +107,7 @@ func eval(r *rand.Rand) Step {
 	return s
 }
 
-// onOneTag draws a command on keys, and moves it to the tagged keys.
+// onOneTag draws a command that has keys, and replaces them with keys that share one hash tag.
 func onOneTag(r *rand.Rand) Step {
 	if r.IntN(10) == 0 {
 		return renaming(r)
@@ -130,8 +134,8 @@ func renaming(r *rand.Rand) Step {
 	return words(fmt.Sprintf(form, tagged(r), tagged(r)))
 }
 
-// repeatable excludes numbers that Lua cannot hold, and comparisons of TTLs that depend on
-// whether a millisecond has passed.
+// repeatable reports whether a command's reply can be compared between the servers. It rejects numbers that Lua
+// cannot hold, and comparisons of TTLs that depend on whether a millisecond has passed.
 func repeatable(args []string) bool {
 	relative := args[0] == "expire" || args[0] == "pexpire"
 	return !slices.ContainsFunc(args, func(arg string) bool {
@@ -149,7 +153,7 @@ func oddity(r *rand.Rand) Step {
 	}))
 }
 
-// differ is Differ for a step whose reply may hold those of other commands.
+// differ is like the function Differ, but also handles a reply that nests the replies of other commands.
 func (s Step) differ(redis, ours string) string {
 	head := fmt.Sprintf("*%d\r\n", len(s.Inner))
 	if len(s.Inner) == 0 || !strings.HasPrefix(redis, head) || !strings.HasPrefix(ours, head) {
@@ -158,7 +162,7 @@ func (s Step) differ(redis, ours string) string {
 	theirRest, ourRest := bufio.NewReader(strings.NewReader(redis[len(head):])), bufio.NewReader(strings.NewReader(ours[len(head):]))
 	for _, inner := range s.Inner {
 		var a, b []byte
-		_, _ = readAnswer(theirRest, &a), readAnswer(ourRest, &b) // Conn has parsed them before
+		_, _ = readAnswer(theirRest, &a), readAnswer(ourRest, &b) // cannot fail: Conn has already parsed both replies
 		if diff := inner.differ(string(a), string(b)); diff != "" {
 			return fmt.Sprintf("%.80q: %s", inner.Args, diff)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// Authority issues certificate files. Asking for the same ones again renews them in place.
+// Authority issues certificate files. Asking for the same certificate again renews its files in place.
 type Authority struct{ authority.Dir }
 
 // NewAuthority creates a certificate authority in a temporary directory.
@@ -20,7 +20,7 @@ func NewAuthority(t testing.TB) Authority {
 	return a
 }
 
-// Node returns the files of a daemon on loopback.
+// Node issues the certificate files for a daemon that listens on loopback.
 func (a Authority) Node(t testing.TB) tlsconfig.Files {
 	t.Helper()
 	template, _ := authority.Node() // Node fails only for an invalid host
@@ -31,7 +31,7 @@ func (a Authority) Node(t testing.TB) tlsconfig.Files {
 	return files
 }
 
-// Client returns the files of a user.
+// Client issues the certificate files for a user.
 func (a Authority) Client(t testing.TB, user string) tlsconfig.Files {
 	t.Helper()
 	template, err := authority.Client(user)

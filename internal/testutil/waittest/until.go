@@ -21,7 +21,7 @@ func Until(t testing.TB, what string, holds func() bool) {
 	})
 }
 
-// UntilNil waits until check returns nil.
+// UntilNil waits until the given function returns nil, and fails the test if that never happens.
 func UntilNil(t testing.TB, what string, check func() error) {
 	t.Helper()
 	for began := time.Now(); ; {

@@ -7,13 +7,13 @@ import (
 	"testing/synctest"
 )
 
-// InVirtualTime runs a test in a bubble of [synctest], where the clock advances only while all of
-// its goroutines wait.
+// InVirtualTime runs a test in a bubble of [synctest], where the clock advances only while all of the bubble's
+// goroutines wait.
 //
-// Under the race detector it limits the process to one core meanwhile. Go 1.26 runs all timers of
-// a bubble in one context of the detector, which crashes if two cores use that context at once
-// (https://go.dev/issue/78156). The detector finds races on one core too, because it looks for
-// missing synchronization and not for simultaneous accesses.
+// Under the race detector, the process is limited to one core during the test. Go 1.26 runs all timers of a bubble in
+// one context of the detector, which crashes if two cores use that context at once (https://go.dev/issue/78156). The
+// detector finds races on one core too, because it looks for missing synchronization and not for simultaneous
+// accesses.
 func InVirtualTime(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	if raceDetector {

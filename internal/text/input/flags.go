@@ -16,7 +16,8 @@ var (
 	pathPlaceholders = []string{"file", "directory", "binary", "program"}
 )
 
-// Command applies Flags to a command and all its subcommands. Warnings go to the command's standard error.
+// Command calls the function Flags for the flags of a command and of all its subcommands. Warnings go to the
+// command's standard error.
 func Command(cmd *cobra.Command) {
 	warn := func(flag, warning string) { cmd.PrintErrf("%s: warning: --%s: %s\n", cmd.Root().Name(), flag, warning) }
 	Flags(cmd.PersistentFlags(), warn)

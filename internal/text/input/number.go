@@ -47,7 +47,8 @@ func inBytes(text string, warn func(string)) (string, error) {
 	if _, err := strconv.ParseInt(text, 0, 64); err == nil || text == "" {
 		return text, nil
 	}
-	// Scripts rely on 1,000,000 and 1000.0, but in many countries comma and point have swapped roles.
+	// Sizes such as 1,000,000 and 1000.0 are accepted, because scripts rely on them. They cause a warning, because in
+	// many countries comma and point have swapped roles.
 	plain := text
 	if thousands.MatchString(text) {
 		plain = strings.ReplaceAll(text, ",", "")

@@ -29,7 +29,7 @@ func Path(text string, warn func(string)) (string, error) {
 	return expanded, err
 }
 
-// WarnOfPlaceholder warns if a value seems to expect an expansion that it does not get.
+// WarnOfPlaceholder warns if a value contains a placeholder, such as $NAME, that will not be expanded.
 func WarnOfPlaceholder(text string, warn func(string)) {
 	if found := placeholder.FindString(text); found != "" {
 		warn(fmt.Sprintf("%q is taken literally: write the value itself; only paths expand ~/ and ${NAME}", found))
@@ -55,8 +55,8 @@ func expand(text string) (string, error) {
 	return expanded, nil
 }
 
-// literalPart returns the longest prefix of path that contains ~ or a variable, yet exists on disk under that literal
-// name. It returns "" if there is none.
+// literalPart returns the longest prefix of the path that contains ~ or a variable, yet exists on disk under that
+// literal name. It returns "" if there is none.
 func literalPart(path string) string {
 	for ; expandable.MatchString(path); path = filepath.Dir(path) {
 		if exists(path) {

@@ -55,7 +55,7 @@ func document(text []byte) (*yaml.Node, error) {
 		switch err := decoder.Decode(&next); {
 		case errors.Is(err, io.EOF):
 			return root, nil
-		case err != nil && bytes.ContainsRune(text, '\u00a0'): // as in text copied from a web page
+		case err != nil && bytes.ContainsRune(text, '\u00a0'): // text copied from a web page can contain no-break spaces
 			return nil, fmt.Errorf("%w (replace the no-break spaces, U+00A0, with plain ones)", err)
 		case err != nil:
 			return nil, fmt.Errorf("%w (save as UTF-8, indent with spaces, and quote values such as \"[::1]:7400\")", err)
@@ -77,7 +77,7 @@ func (e Entry) Empty() bool { return e.value.Tag == "!!null" }
 // IsMapping reports whether the value has entries of its own.
 func (e Entry) IsMapping() bool { return e.value.Kind == yaml.MappingNode }
 
-// Text returns a single value.
+// Text returns the entry's value. It fails if the value is missing, a list or a mapping.
 func (e Entry) Text() (string, error) {
 	switch {
 	case e.Empty():
@@ -110,8 +110,8 @@ func (e Entry) Entries(what string) ([]Entry, error) {
 	return m.entries, nil
 }
 
-// merger collects the first entry of each key. It visits a mapping once, because aliases can form
-// cycles.
+// merger combines YAML mappings, and keeps the first entry for each key. It visits each mapping only once, because
+// aliases can form cycles.
 type merger struct {
 	entries []Entry
 	keys    map[string]bool

@@ -18,7 +18,7 @@ func (o *options) clockFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.file, "clock-offset-file", "", "`file` with a duration that is added to the wall clock")
 	o.config.Now = c.now
 	f.Func("boot-id-file", "`file` with the machine's boot ID, if it exists", func(path string) error {
-		id, _ := os.ReadFile(path) // it is missing until the first reboot
+		id, _ := os.ReadFile(path) // the file is missing until the first simulated reboot
 		o.config.OSBoot = string(id)
 		return nil
 	})

@@ -21,7 +21,7 @@ import (
 type options struct {
 	config kvnode.Config
 	rocks  rocks.Config
-	node   *kvnode.Node // set by start
+	node   *kvnode.Node // set by the start method
 }
 
 func (o *options) start(c daemon.Common) (_ daemon.Runner, err error) {
@@ -46,10 +46,10 @@ func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.
 	return e, metrics.Register(e.Collector())
 }
 
-// openKeptEngine opens the database of a replaced store, so that its data can be read. It runs beside the store's own
-// engine, with only enough memory for one scan.
+// openKeptEngine opens the database of a replaced store, so that the old data can be read. This second engine runs
+// beside the store's own engine, with only enough memory for one scan.
 func (o *options) openKeptEngine(dir string) (engine.Engine, error) {
-	if files, _ := os.ReadDir(dir); len(files) == 0 { // RocksDB would create a database
+	if files, _ := os.ReadDir(dir); len(files) == 0 { // RocksDB would create a new database in an empty directory.
 		return nil, fmt.Errorf("%s is missing or empty", dir)
 	}
 	c := o.rocks
@@ -73,7 +73,7 @@ func (o *options) check(daemon.Common) error {
 	return r.Check()
 }
 
-// divide sets the budgets that no flag has set.
+// divide derives from the total memory each budget that no flag has set.
 func (o *options) divide(total memory.Size) memory.Plan {
 	c, r := &o.config, &o.rocks
 	s := memory.Store{

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/router"
 )
 
-// embeddedRouter describes the router of --router-config. This is the only place where a store and a router meet.
+// embeddedRouter describes the router that --router-config runs in the store's process. No other code connects the
+// packages of a store and a router.
 func (o *options) embeddedRouter() *daemon.Embedded {
 	var c router.Config
 	d := router.Daemon(&c)

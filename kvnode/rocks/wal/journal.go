@@ -7,21 +7,22 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A record of the journal is the blob of a PutLogData, which RocksDB logs with its batch and
-// otherwise ignores. Most bytes of a record are values that the batch has just put. Writing them
-// twice would double the log, so the blob refers to them:
+// A journal record is stored as the blob of a PutLogData, which RocksDB logs with its write batch and otherwise
+// ignores. Most bytes of a record are values that the same batch has just put. Writing these values twice would
+// double the log, so the blob refers to them:
 //
 //	blob   u8 format; uvarints for shard, generation, first and last; pieces
 //	piece  uvarint length and literal bytes; uvarint distance and length of bytes in the batch
 //
-// A distance counts back from the blob's tag, because RocksDB joins concurrent batches into one.
+// A distance counts back from the blob's tag. An offset from the batch's start would not work, because RocksDB joins
+// concurrent batches into one.
 const journalFormat = 1
 
 const (
 	// valueHeadBytes is an upper bound on the header of a stored value: the part before the bytes that come from the
 	// command.
 	valueHeadBytes = 32
-	// The search for a value in a record uses probeBytes of that value.
+	// probeBytes is how many bytes of a value are used to search for that value in a journal record.
 	probeBytes = 32
 	// BatchHeaderBytes precede the first operation of a batch.
 	BatchHeaderBytes = 12
@@ -38,9 +39,9 @@ const (
 	tagDeleteRange         = 0xf
 )
 
-// AppendJournal appends the encoding of a journal record to blob. operations is the part of the write batch that
-// directly precedes the record. Values that these operations put are encoded as references. The search for them
-// follows the order of the record, and takes linear time.
+// AppendJournal appends the encoding of a journal record to its first argument. The last argument is the part of the
+// write batch that directly precedes the record. Values that the batch puts in that part are encoded as references.
+// The search for these values follows the order of the record, and takes linear time.
 func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte) []byte {
 	blob = append(blob, journalFormat)
 	for _, v := range [...]uint64{key.Shard, uint64(key.Generation), key.First, key.Last} {
@@ -63,8 +64,8 @@ func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte
 	return appendPiece(blob, record, 0, 0)
 }
 
-// findSuffix returns where record contains value, which may lack some of its first bytes there. The length is
-// zero if there is no match.
+// findSuffix returns the position and length of a stored value within a journal record. The match may lack up to
+// valueHeadBytes of the value's beginning. The length is zero if there is no match.
 func findSuffix(record, value []byte) (at, length int) {
 	head := valueHeadBytes
 	at = bytes.Index(record, value[head:head+probeBytes])
@@ -83,10 +84,10 @@ func appendPiece(blob, literal []byte, distance, length int) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(blob, uint64(distance)), uint64(length))
 }
 
-// JournalRecord is a record in a log. It is valid only during its visit.
+// JournalRecord is a journal record in a write-ahead log. It is valid only during the callback of ScanJournal.
 type JournalRecord struct {
 	engine.JournalKey
-	// From and To are the offsets of its batch in the file.
+	// From and To are the file offsets at which the record's write batch begins and ends.
 	From, To       int64
 	before, pieces []byte
 }

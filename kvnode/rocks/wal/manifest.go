@@ -12,13 +12,12 @@ import (
 
 // manifest is what RocksDB's MANIFEST file says about the logs.
 type manifest struct {
-	minLog     uint64            // logs below it are obsolete
+	minLog     uint64            // logs with a lower number are obsolete
 	familyLogs map[uint64]uint64 // the oldest log that each column family needs
 	// flushedAt has the numbers of the logs that were started by a flush which has since completed. A flush syncs all
 	// earlier logs before it is recorded.
 	flushedAt map[uint64]bool
-	// flushedUpTo is the highest sequence number that a flush has written. All
-	// commits up to it were synced.
+	// flushedUpTo is the highest sequence number that a flush has written. All commits up to this number were synced.
 	flushedUpTo uint64
 	// ingested has the sequence number of each table whose entries all share one number. Releases up to 0.2 ingest
 	// tables over deleted keys, which uses up a sequence number without a log record.
@@ -68,9 +67,9 @@ func (m *manifest) skipIngested(next uint64) uint64 {
 	return next
 }
 
-// mayBeIngested reports whether a single sequence number that is missing between two logs may belong to an
-// ingested table, which the MANIFEST's summary no longer shows as such. It cannot be a commit that a power cut
-// has lost, because a later table exists.
+// mayBeIngested reports whether a single sequence number that is missing between two logs may belong to an ingested
+// table. The summary at the start of a MANIFEST does not show which tables were ingested. If a summarized table
+// reaches that number, the number cannot be a commit that a power cut has lost.
 func (m *manifest) mayBeIngested(before, after *logFile) bool {
 	return before.ending == endOfFile && before.next > 0 && after.first == before.next+1 && before.next <= m.summarized
 }
@@ -155,7 +154,7 @@ func (m *manifest) apply(record []byte) error {
 	return nil
 }
 
-// addTable returns the highest sequence number of the table.
+// addTable parses the fields of a new table, and returns the table's highest sequence number.
 func (m *manifest) addTable(f *fields) uint64 {
 	f.number()     // level
 	f.number()     // file number

@@ -20,7 +20,7 @@ type Prefix struct {
 
 	missing uint64 // the lowest sequence number known to be absent, 0 if unknown
 	flushed bool   // the commits lost in the gap had been synced by a flush
-	cuts    []cut  // oldest log first
+	cuts    []cut  // the truncations that Trim will make, oldest log first
 	logs    []*logFile
 }
 
@@ -34,9 +34,10 @@ type cut struct {
 type logFile struct {
 	path   string
 	number uint64
-	intact int64 // bytes
+	intact int64 // the length of the intact part, in bytes
 	ending ending
-	// first and next bound its sequence numbers, and are 0 without a commit.
+	// first and next are the bounds of the log's sequence numbers, as the range [first, next). Both fields are 0 if
+	// the log has no commit.
 	first, next uint64
 }
 
@@ -58,7 +59,7 @@ func Scan(dir string) (Prefix, error) {
 	return findPrefix(m, logs), nil
 }
 
-// listLogs lists the logs from a number on, oldest first.
+// listLogs lists the write-ahead logs with the given number or a higher one, oldest first.
 func listLogs(dir string, from uint64) ([]*logFile, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -124,9 +125,9 @@ func findPrefix(m *manifest, logs []*logFile) Prefix {
 	return p
 }
 
-// endsBeforeTables reports whether the logs end before commits that a flush has written to a table. That is a
-// gap, although no later log reveals it: the table of one family does not hold the earlier commits of the
-// others.
+// endsBeforeTables reports whether the logs end before commits that a flush has written to a table. That is a gap,
+// although no later log reveals it. The table holds the data of only one column family, so the earlier commits to
+// other families are lost.
 func (p *Prefix) endsBeforeTables(m *manifest) bool {
 	if p.missing == 0 { // no log has a commit
 		return len(p.logs) > 0 && m.flushedAfter(p.logs[0].number)
@@ -142,13 +143,13 @@ func (p *Prefix) discard(logs []*logFile) {
 	}
 }
 
-// LostSynced reports whether the prefix lacks a commit that had been synced,
-// given a sequence number up to which the caller knows of a sync.
+// LostSynced reports whether the prefix lacks a commit that had been synced. The argument is the highest sequence
+// number that the caller knows to be synced.
 func (p Prefix) LostSynced(synced uint64) bool {
 	return p.flushed || p.missing > 0 && p.missing <= synced
 }
 
-// Whole reports whether the logs need no attention.
+// Whole reports whether the logs have no gap and no damaged record.
 func (p Prefix) Whole() bool { return len(p.Affected()) == 0 }
 
 // Affected returns the paths of the logs that Trim cuts or that RocksDB abandons
@@ -162,9 +163,8 @@ func (p Prefix) Affected() (paths []string) {
 	return paths
 }
 
-// Trim discards what follows the prefix. The caller has held the lock of the
-// database since before Scan. The newest log goes first, so that the next Scan
-// finds the same prefix after a crash in between.
+// Trim truncates the logs to the prefix. The caller must have held the database's lock since before Scan. The newest
+// log is truncated first, so that the next Scan finds the same prefix if a crash interrupts Trim.
 func (p Prefix) Trim() error {
 	for _, c := range slices.Backward(p.cuts) {
 		f, err := os.OpenFile(c.path, os.O_WRONLY, 0)

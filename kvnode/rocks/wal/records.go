@@ -33,21 +33,21 @@ type ending int
 
 const (
 	endOfFile ending = iota
-	zeros            // RocksDB skips them silently
-	corrupt          // RocksDB ends its recovery here
+	zeros            // zero bytes, which RocksDB skips silently
+	corrupt          // a damaged record, at which RocksDB ends its recovery
 )
 
 // recordReader assembles records from the blocks of one file.
 type recordReader struct {
 	visit   func(record []byte) error
 	record  []byte
-	partial bool  // record lacks its last fragment
-	intact  int64 // offset behind the last complete record
-	next    int64 // offset behind the record that is being visited
+	partial bool  // the record that is being assembled still lacks its last fragment
+	intact  int64 // the offset just after the last complete record
+	next    int64 // the offset just after the record that is being visited
 }
 
-// readRecords visits the records of a file up to the first damage, and returns
-// the offset behind the last one. A record is valid only during its visit.
+// readRecords calls the function for each record of a file, up to the first damage. It returns the offset just after
+// the last intact record. A record's bytes are valid only during the call.
 func readRecords(path string, visit func(record []byte) error) (int64, ending, error) {
 	r := recordReader{visit: visit}
 	end, err := r.readFile(path, math.MaxInt64)
