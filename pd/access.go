@@ -50,7 +50,8 @@ func (a *accessService) ExportAccess(ctx context.Context, req *pdpb.ExportAccess
 		return nil, a.service.statusOf(t, meta.Refuse("this cluster has namespaces, and a copy of its users without them would widen their rights: upgrade miructl"))
 	}
 	policy.Revision, policy.Nonces, policy.WatchKey = 0, nil, nil
-	policy.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED // it describes this cluster's keys
+	// Clear this field too, because it describes only this cluster's keys.
+	policy.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 	a.service.server.record(principalOf(ctx), "the hashes of "+plural.Of(len(policy.Users), "user"), nil)
 	return &pdpb.ExportAccessResponse{Policy: policy}, nil
 }
@@ -126,7 +127,8 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 		if _, err := current.Resolve(p.identity, time.Now()); err != nil {
 			return nil, meta.Refuse("%v", err)
 		}
-		// this field describes only this cluster's keys
+		// Drop unknown fields. They escape the size limit on the stored record, and could make route updates too
+		// large to send.
 		req.Password.ProtoReflect().SetUnknown(nil)
 		next := proto.CloneOf(current.Record())
 		access.Find(next.Users, p.identity.User).Passwords = []*pdpb.Secret{req.Password}
@@ -139,8 +141,9 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 	return &pdpb.SetPasswordResponse{Unconfirmed: t.awaitRouters(ctx)}, nil
 }
 
-// change stores the access policy that edit returns, unless it is nil, and writes the audit log. It returns the
-// leadership term in which it ran. accessChange explains the argument local.
+// change stores the access policy that the callback edit returns, and writes the audit log. A nil policy changes
+// nothing. The result is the leadership term in which the change ran. The argument local is explained at
+// accessChange.local.
 func (a *accessService) change(ctx context.Context, local bool, edit func(*access.Policy) (*pdpb.AccessPolicy, error)) (*term, error) {
 	t, err := a.service.leading()
 	if err != nil {
@@ -184,7 +187,9 @@ func (s *Server) storeAccess(t *term, change accessChange) error {
 func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
 	if err := t.metaTerm.WriteAccess(t.ctx, next); err != nil {
 		if !errors.As(err, new(meta.Refusal)) {
-			t.end(err) // only the next term can know which policy is stored
+			// The outcome of the write is unknown. End this leadership term, so that the next term reads the stored
+			// policy.
+			t.end(err)
 		}
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 
 var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has users, and this router is too old to check them: upgrade it")
 
-// accessFeed adds the access policy to one stream of routes.
+// accessFeed adds the access policy to the route updates that are streamed to one watcher, such as a router.
 type accessFeed struct {
 	wanted  bool // the watcher enforces the policy
 	trusted bool // the watcher may read password hashes
@@ -25,9 +25,9 @@ type accessFeed struct {
 	sentDurability  *metapb.Durability
 }
 
-// complete adds the access policy to an update, and returns what to send, or nil. It fails for a watcher that is
-// too old to enforce the policy. Such a router would serve without authentication, or let the users of a
-// namespace reach keys outside it.
+// complete adds the access policy to a route update, and returns what to send, or nil. It fails for a router that is
+// too old to enforce the policy. Such a router would serve without authentication, or let a namespace's users reach
+// keys outside their namespace.
 func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpdate, error) {
 	policy := t.policy.Load()
 	switch {

@@ -73,7 +73,8 @@ func (c accessChange) altersCopiedUsers() bool {
 		part := proto.CloneOf(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles})
 		if own := access.Find(part.Users, c.by.identity.User); own != nil && c.by.user != nil && c.by.user.Administers() {
 			own.Passwords, own.Certificates = nil, nil
-			// A token for a namespace would keep the standby from copying the removal of that namespace.
+			// Only tokens without a namespace are exempt. A token for a namespace would keep the standby from copying
+			// the removal of that namespace.
 			own.Tokens = slices.DeleteFunc(own.Tokens, func(s *pdpb.Secret) bool { return s.Namespace == "" })
 		}
 		return part

@@ -17,8 +17,8 @@ type admin struct {
 	service *service
 }
 
-// do runs a function on the coordinator of the current term. It fails before the first
-// cluster snapshot.
+// do runs a function on the coordinator of the current leadership term. It fails if the coordinator has not built its
+// first cluster snapshot yet.
 func (a *admin) do(ctx context.Context, what func(*coordinator) error) error {
 	t, err := a.service.leading()
 	if err != nil {

@@ -37,7 +37,7 @@ func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsReques
 	return resp, err
 }
 
-// described converts an operation for the API. The shard is nil if it has ended.
+// described converts an operation for the API. The argument sh is nil if the operation has ended.
 func (c *coordinator) described(op *operation.Operation, sh *cluster.ShardInfo) *pdpb.Operator {
 	o := &pdpb.Operator{
 		Number: op.Number, Shard: uint64(op.Shard), By: op.By, Why: op.Why,
@@ -71,8 +71,8 @@ func (c *coordinator) described(op *operation.Operation, sh *cluster.ShardInfo) 
 // cancelled is the reason recorded for `miructl op cancel`.
 const cancelled = "by an administrator"
 
-// CancelOperator implements pdpb.PlacementServer. It drops the admin request first, which
-// would otherwise start another operation.
+// CancelOperator implements pdpb.PlacementServer. It first drops the administrator's stored request for the shard,
+// because that request would otherwise start another operation.
 func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) (*pdpb.CancelOperatorResponse, error) {
 	return &pdpb.CancelOperatorResponse{}, a.do(ctx, func(c *coordinator) error {
 		if found, err := c.cancelSplit(ctx, req); found {

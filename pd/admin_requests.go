@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// An admin request stays in etcd until it is done, so it survives a change of leader. The
-// admin scheduler plans requests that have no operation.
+// An administrator's request to change a shard stays in etcd until it is fulfilled, so it survives a change of
+// leader. The scheduler named admin starts an operation for each request that has no running operation.
 
 // startRequest persists a request and starts its operation.
 func (c *coordinator) startRequest(ctx context.Context, op *operation.Operation, request *pdpb.AdminRequest) error {
@@ -86,7 +86,8 @@ func (c *coordinator) dropRequests(ctx context.Context, shard uint64) error {
 	})
 }
 
-// requestIssues reports requests that have no operation.
+// requestIssues returns a health issue if administrators' requests are older than requestStuckAfter and have no
+// running operation.
 func (c *coordinator) requestIssues(now time.Time) []health.Issue {
 	var idle []*pdpb.AdminRequest
 	for _, r := range c.placing.config.GetWishes() {

@@ -24,7 +24,7 @@ import (
 // ChangeShard implements pdpb.PlacementServer.
 func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error) {
 	resp := &pdpb.ChangeShardResponse{}
-	req = proto.CloneOf(req) // resumeChange may change it after the call has ended
+	req = proto.CloneOf(req) // Copy the request, because resumeChange may modify it after this call has returned.
 	err := a.do(ctx, func(c *coordinator) error {
 		sh := c.placing.snapshot.Shard(ident.ShardID(req.Shard))
 		if sh == nil {
@@ -97,8 +97,8 @@ func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Opera
 	return c.placing.controller.ByNonce(req.Nonce)
 }
 
-// resumeChange reports whether an earlier attempt of the request has already made the change. It also sets
-// req.To to the store that this attempt chose, so that a retry does not move a second replica or leader.
+// resumeChange reports whether an earlier attempt of the request has already made the change. It also sets req.To to
+// the store that the earlier attempt chose, so that a retry does not move a second replica or leader.
 func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest) (done bool, err error) {
 	to, repeated, err := c.metaTerm.ReadCallTarget(ctx, req.Nonce)
 	if !repeated {
@@ -114,8 +114,8 @@ func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, r
 	return false, nil
 }
 
-// targetLayout returns the requested layout and warnings about it. If the request names no
-// target store, it records the chosen one.
+// targetLayout returns the placement of replicas that the administrator asks for, and warnings about that placement.
+// If no target store was named, targetLayout chooses one and records it in the AdminRequest.
 func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest, request *pdpb.AdminRequest) (operation.Layout, []string, error) {
 	pc := placement.NewPlanContext(c.placing.snapshot, c.placing.rules)
 	c.placing.controller.Book(pc)
@@ -149,7 +149,8 @@ func (c *coordinator) targetLayout(sh *cluster.ShardInfo, req *pdpb.ChangeShardR
 	}
 }
 
-// warn says that repair will undo a change that misses the target number of voters.
+// warn returns a warning if a change would leave a shard with more or fewer voters than configured, because the
+// repair scheduler will undo such a change.
 func (c *coordinator) warn(voters int) []string {
 	if wanted := c.placing.rules.Replicas; voters != wanted && !c.paused("repair") && !c.paused(everything) {
 		return []string{fmt.Sprintf("%s wanted, so the scheduler repair will undo this: "+
@@ -193,7 +194,8 @@ func chooseHost(pc *placement.PlanContext, sh *cluster.ShardInfo, from, to ident
 	return to, nil
 }
 
-// refusals gives the reasons of the verdicts, such as "stores 1, 2: it has a replica of the shard".
+// refusals formats the reasons why stores were rejected as targets, such as "stores 1, 2: it has a replica of the
+// shard".
 func refusals(verdicts []placement.Verdict) string {
 	const most = 8 // limits the reasons, and the stores listed for each reason
 	var reasons []string
@@ -252,7 +254,8 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 		if req.Supposed != nil {
 			in, err = c.inputWithSetting(req.Supposed)
 		}
-		// While the cluster snapshot has an obstacle, nothing is planned, however unbalanced the cluster is.
+		// While the cluster snapshot has an Obstacle, such as missing reports, the schedulers plan nothing. Refuse,
+		// because an empty plan would look like a balanced cluster.
 		if why := in.Snapshot.Obstacle; err == nil && why != "" {
 			return meta.Refuse("no plan is available yet: %s", why)
 		}
@@ -263,7 +266,7 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 	}); err != nil {
 		return nil, err
 	}
-	// The cluster snapshot is immutable, so the coordinator need not wait for this.
+	// The rest runs outside the coordinator, which is safe because the cluster snapshot is immutable.
 	resp := &pdpb.PlanBalanceResponse{}
 	before := schedule.Accounts(in)
 	ops, after, cut := schedule.Forecast(in, running)

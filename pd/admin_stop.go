@@ -56,8 +56,8 @@ func (c *coordinator) checkStop(id ident.StoreID) (grant cluster.StopGrant, obst
 	return grant, obstacle
 }
 
-// storeStopGrant writes the grant to etcd, and then to the view. A write with an unknown outcome is harmless,
-// because the caller gets an error and stops no store.
+// storeStopGrant writes a store's permission to stop to etcd, and then to the in-memory cluster.View. A write with an
+// unknown outcome is harmless, because the caller gets an error and stops no store.
 func (c *coordinator) storeStopGrant(ctx context.Context, grant cluster.StopGrant) error {
 	if err := c.metaTerm.WriteStopGrant(ctx, meta.StopGrant(grant)); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (c *coordinator) storeStopGrant(ctx context.Context, grant cluster.StopGran
 	return nil
 }
 
-// loadStopGrant adopts the grant of an earlier term.
+// loadStopGrant loads from etcd any permission to stop that an earlier leader has granted to a store.
 func (c *coordinator) loadStopGrant(ctx context.Context) error {
 	grant, err := c.metaTerm.ReadStopGrant(ctx)
 	if err != nil {

@@ -54,7 +54,7 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 	return resp, err
 }
 
-// changeStore changes a store's record, in etcd and in the view.
+// changeStore changes a store's record, in etcd and in the in-memory cluster.View.
 func (c *coordinator) changeStore(ctx context.Context, id ident.StoreID, change func(*metapb.Store) error) error {
 	release, err := c.holdRegistry(ctx)
 	if err != nil {
@@ -100,8 +100,8 @@ func undrain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store
 		func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
 }
 
-// setState changes the state of a store unless its record says removed. The cluster snapshot may not
-// show a removal whose response was lost.
+// setState changes the state of a store, unless the stored record says that the store was removed. Checking the
+// cluster snapshot is not enough, because the snapshot may lack a removal whose response was lost.
 func setState(s *metapb.Store, to metapb.StoreState) error {
 	if s.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return meta.Refuse("store %d was removed permanently", s.Id)
@@ -119,7 +119,8 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 	if info.Connected() && !left.Empty {
 		return nil, nil, meta.Refuse("store %v runs and has %s: drain it first (miructl store drain %v)", info.ID, plural.Of(left.ReplicasLeft, "replica"), info.ID)
 	}
-	if info.Connected() && info.KeptCopies > 0 { // no command reaches a removed store
+	// Once the store is removed, no command can read or discard the copies that it has kept.
+	if info.Connected() && info.KeptCopies > 0 {
 		return nil, nil, meta.Refuse("store %v keeps %s that may hold writes which the cluster lacks: see `miructl kept ls`, and discard what it lists first",
 			info.ID, plural.Choose(info.KeptCopies, "copy", "copies"))
 	}
@@ -132,7 +133,7 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 		// record allows counts as a member.
 		sh := &c.placing.snapshot.Shards[i]
 		if sh.Generation == 0 {
-			continue // never formed, so it has no data
+			continue // the shard has never started, so it has no data
 		}
 		if sh.Leader == 0 && (sh.Peer(info.ID) != nil || slices.Contains(sh.Hosts, info.ID)) {
 			return nil, nil, meta.Refuse("shard %v has no leader and may need what store %v has: "+

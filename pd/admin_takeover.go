@@ -8,12 +8,13 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// A client repeats its call until a leader answers (R79). A call may therefore reach a new leader that still
-// lacks the stores' reports, and an earlier attempt may have taken effect. Most calls set a state, and can
-// simply be repeated. A call that chooses or removes its target first stores that target in etcd, under the
-// call's ID, so that a retry finds it.
+// A client repeats its call until a leader answers (R79). A call may therefore reach a new leader that still lacks
+// the stores' reports, and an earlier attempt may have taken effect. Most calls set a state, and can simply be
+// repeated. A call that chooses or removes its target first stores that target in etcd, under the call's ID, so that
+// a retry finds the same target.
 
-// deferRefusal makes the caller ask again if a refusal may rest on reports that have not arrived yet.
+// deferRefusal turns a refusal into an error that the client retries, while this leader still lacks reports from the
+// stores. The missing reports may be the cause of the refusal.
 func (t *term) deferRefusal(err error) error {
 	if errors.As(err, new(meta.Refusal)) && !t.informed.Load() {
 		return client.NotYet("for now, " + err.Error())

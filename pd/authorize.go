@@ -37,7 +37,8 @@ func principalOf(ctx context.Context) principal {
 	return p
 }
 
-// authorizeUnary runs after forwarding, because only the leader knows the policy.
+// authorizeUnary checks the permissions of a call. It runs after the call has been forwarded to the leader, because
+// only the leader knows the access policy.
 func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	p, err := s.authorize(ctx, info.FullMethod)
 	if err != nil {
@@ -48,7 +49,8 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName {
 		return resp, err
 	}
-	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok { // log it without the cursor, which holds a key and differs for each page
+	// Log this request without its cursor, which holds a key and differs for each page.
+	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok {
 		req = &pdpb.ReadKeptCopyRequest{Store: read.Store, Name: read.Name}
 	}
 	// Requests of the Access service hold password hashes, so they are not logged here. That service writes its own
@@ -76,7 +78,8 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 		return principal{}, s.notLeader()
 	}
 	policy, p := t.policy.Load(), principal{Origin: s.originOf(ctx), method: method}
-	// A starting store checks its flags against the cluster's settings.
+	// The cluster's own processes may use the read-only calls, because a starting store checks its flags against the
+	// cluster's settings.
 	isProcess := p.Trusted && p.User == "" && client.CallerOf(ctx).Member != ""
 	views := wanted == client.ForMonitors || method == pdpb.Access_ListNamespaces_FullMethodName
 	switch {
@@ -107,7 +110,7 @@ func (p principal) lacks(role string) error {
 	return status.Errorf(codes.PermissionDenied, "user %s may not call %s: it needs the role %s", p.user.Name(), path.Base(p.method), role)
 }
 
-// authenticate completes p. A password or token takes precedence over a certificate.
+// authenticate fills in the identity of the given principal. A password or token takes precedence over a certificate.
 func (s *Server) authenticate(ctx context.Context, policy *access.Policy, p *principal) (err error) {
 	switch authorization := header(ctx, client.AuthorizationKey); {
 	case p.User == tlsconfig.NodeName, p.Node && p.User == "" && authorization == "":

@@ -24,9 +24,11 @@ const (
 	maxBackups         = 16
 	maxBackupTextBytes = 1024
 	maxBackupInterval  = 24 * time.Hour
-	// A backup is late after three intervals and backupGrace, which outlasts an election or a takeover.
+	// A backup counts as late after three of its intervals plus backupGrace. The grace is longer than an election or
+	// a takeover.
 	backupGrace = 30 * time.Second
-	// brokenChainNotice is how long cluster health reports that a backup's chain of deltas has ended or was damaged.
+	// brokenChainNotice is how long cluster health reports that a chain of incremental backups has ended or was
+	// damaged.
 	brokenChainNotice = 24 * time.Hour
 )
 
@@ -78,7 +80,7 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 		Newest: reportedTime(r.NewestMs, now), LacksBase: r.LacksBase, Error: plainText(r.Error),
 		Broken: reportedTime(r.BrokenMs, now), BrokenBy: plainText(r.BrokenBy), Standby: r.Standby,
 	}
-	// A cluster is the standby of one location at most.
+	// A cluster can be the standby of only one backup location, so drop its standby reports for other locations.
 	all = slices.DeleteFunc(slices.Clone(all), func(known meta.Backup) bool {
 		return b.Standby && known.Standby && known.Location != b.Location
 	})
@@ -87,7 +89,9 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 		return nil, meta.Refuse("%d backups have reported: end those that have stopped with miructl backup forget", maxBackups)
 	case i < 0:
 		all = append(all, b)
-	case b.Newest.Before(all[i].Newest) && !b.Standby: // a backup process that has not found its chain yet
+	// The report is older than the stored report, because the backup process has not found the existing backups yet.
+	// Take only its error.
+	case b.Newest.Before(all[i].Newest) && !b.Standby:
 		all[i].Error = b.Error
 	default:
 		b.Since = all[i].Since
@@ -96,8 +100,8 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 	return all, nil
 }
 
-// reportedTime converts a time from a backup's report, and caps it at now. Otherwise a clock that is ahead could
-// hide that the backup has stopped.
+// reportedTime converts a time from a backup's report, and caps the result at the present time. Otherwise a clock
+// that is ahead could hide that the backup has stopped.
 func reportedTime(ms uint64, now time.Time) time.Time {
 	if ms == 0 {
 		return time.Time{}

@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// backupProcessShown is how long a backup process stays listed after a report. It spans two reports.
+	// backupProcessShown is how long a backup process stays listed after a report. The time covers two report
+	// intervals.
 	backupProcessShown    = 25 * time.Second
 	maxBackupProcesses    = 4 * maxBackups
 	maxBackupProcessBytes = 8 << 10
 )
 
-// backupProcesses holds the recent reports of backup processes, including spares. They show what runs now, so they
-// are not stored. A report does not change once it is in the list.
+// backupProcesses holds the recent reports of backup processes, including spare processes that wait to take over. The
+// reports only show what runs now, so they are not stored in etcd. A report does not change once it is in the list.
 type backupProcesses struct {
 	mu  sync.Mutex
 	all []*pdpb.BackupProcess // the oldest first

@@ -18,10 +18,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// certificateReports holds the issues that other processes have sent with Discover.
+// certificateReports holds the issues with TLS certificates that other processes have reported in their Discover
+// calls.
 type certificateReports struct {
 	mu sync.Mutex
-	// bySender is keyed by host too, because routers may advertise the same address.
+	// bySender is keyed by the sender's host and name. The name alone is not unique, because routers may advertise
+	// the same address.
 	bySender map[string]certificateReport
 }
 
@@ -32,7 +34,7 @@ type certificateReport struct {
 
 func (r certificateReport) expired() bool { return time.Since(r.at) > certificateReportShown }
 
-// noteCertificates replaces the issues of the calling process.
+// noteCertificates records the certificate issues that the calling process reports, in place of its earlier report.
 func (s *Server) noteCertificates(ctx context.Context, issues []*pdpb.Finding) {
 	member := client.CallerOf(ctx).Member
 	from, ok := peer.FromContext(ctx)
@@ -54,7 +56,7 @@ func (s *Server) noteCertificates(ctx context.Context, issues []*pdpb.Finding) {
 	c.bySender[sender] = certificateReport{time.Now(), certificateIssues(member, issues)}
 }
 
-// findCertificates returns the issues of this driver and of the processes that report to it.
+// findCertificates returns the certificate issues of this driver, and of the processes that report to this driver.
 func (s *Server) findCertificates() []health.Issue {
 	all := certificateIssues(s.memberName(), client.CertificateIssues(s.config.TLS))
 	s.certificates.mu.Lock()

@@ -46,7 +46,8 @@ func (c Config) checkPorts() error {
 	return nil
 }
 
-// checkFirstPassword only warns about the file's contents, because an existing cluster ignores them.
+// checkFirstPassword checks --admin-password-file. A problem with the file's contents causes only a warning, because
+// an existing cluster ignores the file.
 func (c Config) checkFirstPassword() error {
 	if c.AdminPasswordFile == "" {
 		return nil
@@ -57,7 +58,7 @@ func (c Config) checkFirstPassword() error {
 	case password != strings.TrimSpace(password):
 		c.Log.Warn("the password in --admin-password-file begins or ends with a space, which counts as part of it")
 	}
-	// Only an IP address can be checked here. New checks a host name after it has resolved it.
+	// Only an IP address can be checked here. A host name is checked later, when the function New has resolved it.
 	addr, err := netip.ParseAddrPort(c.Addr)
 	if exposed := err == nil && !addr.Addr().IsLoopback() || c.Addr[0] == ':'; exposed && !c.TLS.RequireRole && !c.Insecure {
 		return errors.New("--admin-password-file: clients could bypass users: " + needsRoles)

@@ -25,19 +25,19 @@ type suspension struct {
 	rebuild bool
 }
 
-// workerRepairs suspends and rebuilds the replicas of one worker.
+// workerRepairs takes one worker's replicas out of service when their data is not trusted, and rebuilds them.
 type workerRepairs struct {
 	feature
-	// byShard has the repairs in progress. A repair outlasts its replica's handle, which a restart or a seal
-	// replaces.
+	// byShard has the repairs in progress. A repair outlasts its replicaHandle, because a replica gets a new handle
+	// when it restarts or is sealed.
 	byShard map[ident.ShardID]*repair
 }
 
 // suspended reports whether the replica's data is not trusted. Only the replica's worker may call it.
 func (h *replicaHandle) suspended() bool { return h.repair != nil }
 
-// noteDamagedSpace suspends the replica that uses a space, if one still does and err says that the data is damaged.
-// Any goroutine may call it.
+// noteDamagedSpace suspends the replica that uses the given space, if the error says that the data is damaged. It
+// does nothing if no replica uses the space any more. Any goroutine may call it.
 func (s *Store) noteDamagedSpace(space engine.Space, err error) {
 	if !errors.Is(err, engine.ErrDamaged) {
 		return
@@ -87,7 +87,8 @@ func (wr *workerRepairs) suspend(h *replicaHandle, s suspension) {
 	wr.store.changed()
 }
 
-// attach continues the suspension of a copy under a new handle, or ends it if the copy is replaced.
+// attach is called for a new replicaHandle. If the shard's replica was suspended, the new handle stays suspended
+// unless the untrusted data has been replaced.
 func (wr *workerRepairs) attach(h *replicaHandle) {
 	r := wr.byShard[h.shard]
 	switch {
@@ -115,7 +116,8 @@ func (h *replicaHandle) checkSuspended() *kvpb.ErrorDetail {
 	return h.ifLeading(h.suspendedRefusal(h.repair.reason))
 }
 
-// suspendedRefusal makes the router try another replica. Any goroutine may call it.
+// suspendedRefusal returns the error of a replica whose data is not trusted. The error makes the router try another
+// replica. Any goroutine may call this method.
 func (h *replicaHandle) suspendedRefusal(reason string) *kvpb.ErrorDetail {
 	store := h.status.Load().Peer.Store()
 	d := refused(kvpb.Reason_REASON_NOT_LEADER, h.shard,
@@ -125,5 +127,5 @@ func (h *replicaHandle) suspendedRefusal(reason string) *kvpb.ErrorDetail {
 }
 
 // maySendSnapshot reports false if the replica's data may be wrong despite valid checksums. Unreadable data needs no
-// such check, because its checksums make the snapshot fail.
+// such check, because sending it fails with a checksum error.
 func (h *replicaHandle) maySendSnapshot() bool { return !h.suspended() || !h.repair.differs }

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// failReplica handles an error of a replica's machine. Damaged data stops that machine only (R45). Any other
-// error stops the store, and then it returns false.
+// failReplica handles an error of a replica's state machine. Damaged data stops only that state machine (R45). Any
+// other error stops the store, and failReplica returns false.
 func (a *applier) failReplica(h *replicaHandle, doing string, err error) bool {
 	if !errors.Is(err, engine.ErrDamaged) {
 		a.store.fault(doing, err)
@@ -34,7 +34,8 @@ func (a *applier) dropRuns(p *progress, h *replicaHandle) {
 	p.states = p.states[:first]
 }
 
-// runsDropped returns jobs that were not applied to the worker, which answers their proposals.
+// runsDropped is an event that hands unapplied jobs back to the worker. The worker answers the proposals in those
+// jobs.
 type runsDropped []job
 
 func (e runsDropped) handle(w *worker) {
@@ -63,7 +64,8 @@ func (e machineStopped) handle(w *worker) {
 	h.repair.attempt.forced = true
 }
 
-// failSplitOnDamage gives up the copy of a split if err says that one of its spaces is damaged. It returns other errors.
+// failSplitOnDamage stops copying data for a split if the error says that data is damaged. Any other error is
+// returned unchanged.
 func (a *applier) failSplitOnDamage(x *split, err error) error {
 	if !errors.Is(err, engine.ErrDamaged) {
 		return err

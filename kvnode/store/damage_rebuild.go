@@ -37,7 +37,8 @@ type repair struct {
 type rebuildAttempt struct {
 	// ticks counts the ticks of this attempt during which no snapshot was arriving.
 	ticks int
-	// forced says that the old copy cannot apply the next entry, so that waiting gains nothing.
+	// forced says that the replica cannot apply the next entry to its old data, so postponing the rebuild gains
+	// nothing.
 	forced bool
 	// ending is set once the applier has been told to end the attempt (step 3 in the comment on type repair). The
 	// replica then accepts no further snapshot.
@@ -50,7 +51,7 @@ func (h *replicaHandle) isFrozen() bool { return h.suspended() && h.repair.attem
 
 func (h *replicaHandle) isRestarting() bool { return h.isFrozen() && h.repair.attempt.ending }
 
-// tick advances the repair of a replica, if it is suspended.
+// tick advances the repair of a suspended replica. It does nothing for other replicas.
 func (wr *workerRepairs) tick(h *replicaHandle) {
 	if !h.suspended() {
 		return
@@ -68,9 +69,9 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 	}
 }
 
-// mayRequestCopy reports whether the replica may ask any member for a snapshot. A replica whose applied index
-// was unreadable may not, because it cannot check that the snapshot is new enough. It rejoins instead, and gets
-// a snapshot from its leader.
+// mayRequestCopy reports whether the replica may ask any member for a snapshot. A replica whose applied index was
+// unreadable may not, because it cannot check that the snapshot is new enough. Such a replica rejoins with a new ID
+// instead, and gets a snapshot from its leader.
 func (h *replicaHandle) mayRequestCopy() bool {
 	return h.repair.rebuild && h.appliedIndex.Load() > 0 && len(h.joinTargets()) > 0
 }
@@ -130,7 +131,8 @@ func (wr *workerRepairs) isReceiving(h *replicaHandle) (receiving bool) {
 func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
 	id, sources := h.raft.Identity(), h.joinTargets()
 	leader := max(0, slices.Index(sources, h.status.Load().Leader.Store()))
-	to := ident.NewPeerID(sources[(leader+turn)%len(sources)], 1, 1) // only the store matters
+	// Only the store in this replica ID matters. The boot and the number are placeholders.
+	to := ident.NewPeerID(sources[(leader+turn)%len(sources)], 1, 1)
 	m := raftpb.Message{From: uint64(id.Peer), To: uint64(to)}
 	if !h.repair.attempt.forced {
 		m.Vote = requestCanWait
@@ -151,7 +153,8 @@ func (h *replicaHandle) postpones(request *transport.Envelope) bool {
 	return request.Message.Vote == requestCanWait && h.raft.CatchUps().FeedsOtherThan(request.From)
 }
 
-// accept takes a staged snapshot that the replica has requested, and reports whether it still wants it.
+// accept takes a staged snapshot that the replica has requested. It returns false if the replica no longer wants the
+// snapshot.
 func (wr *workerRepairs) accept(h *replicaHandle, incoming *incomingSnapshot) bool {
 	if !h.isFrozen() || !h.mayRequestCopy() {
 		return false
@@ -165,10 +168,11 @@ func (wr *workerRepairs) endAttempt(h *replicaHandle, incoming *incomingSnapshot
 	wr.worker.applier.jobs.post(job{task: settleCopy{h, incoming}})
 }
 
-// settleCopy switches a frozen replica to a snapshot, if there is a usable one, and makes its state durable.
+// settleCopy is the applier's task that ends an attempt to rebuild a frozen replica. It switches the replica to a
+// snapshot, if a usable snapshot has arrived, and makes the replica's state durable.
 type settleCopy struct {
 	replica  *replicaHandle
-	incoming *incomingSnapshot // nil if none has come
+	incoming *incomingSnapshot // nil if no snapshot has arrived
 }
 
 func (t settleCopy) execute(a *applier) bool {
@@ -205,7 +209,8 @@ func (t settleCopy) replace(a *applier) bool {
 	return true
 }
 
-// openSnapshot returns a machine on the staged snapshot, if that may replace the replica's copy.
+// openSnapshot opens a state machine on the staged snapshot. It returns an error if the snapshot must not replace the
+// replica's data.
 func (t settleCopy) openSnapshot(e engine.Engine) (*fsm.Machine, error) {
 	view, err := e.View(t.incoming.space)
 	if err != nil {
@@ -231,7 +236,7 @@ func (t settleCopy) openSnapshot(e engine.Engine) (*fsm.Machine, error) {
 // copySettled is the durable state on which a frozen replica restarts.
 type copySettled struct {
 	replica *replicaHandle
-	view    engine.View // held by the replica's machine
+	view    engine.View // The replica's state machine holds the reference to this view.
 	state   fsm.State
 	conf    fsm.Configuration
 }
@@ -251,8 +256,8 @@ func (e *copySettled) handle(w *worker) {
 	if !w.repairs.replaceRunning(h) {
 		return
 	}
-	e.view.Retain() // for the handle
-	e.view.Retain() // for its machine
+	e.view.Retain() // the new handle holds one reference
+	e.view.Retain() // the handle's state machine holds another reference
 	old.repair.attempts.extend(w.ticks, rebuildRequestTicks, maxRepairPauseTicks)
 	w.retire(old, old.suspendedRefusal(old.repair.reason))
 	w.applier.jobs.post(job{task: releaseHandle{old}})
@@ -280,7 +285,8 @@ func (e *copySettled) successor() *replicaHandle {
 	return h
 }
 
-// replaceRunning makes h the shard's running replica. It returns false if the replica is already being sealed.
+// replaceRunning records the given handle as the shard's running replica. It returns false if the replica is already
+// being sealed.
 func (wr *workerRepairs) replaceRunning(h *replicaHandle) (replaced bool) {
 	wr.store.update(h.shard, func(l *lifecycle) {
 		replaced = l.phase == phaseRunning
@@ -291,7 +297,8 @@ func (wr *workerRepairs) replaceRunning(h *replicaHandle) (replaced bool) {
 	return replaced
 }
 
-// releaseHandle closes the views of a replaced handle, after its last tasks.
+// releaseHandle is a task that closes the engine views of a replaced replicaHandle. It runs after all other tasks of
+// that handle.
 type releaseHandle struct{ replica *replicaHandle }
 
 func (t releaseHandle) execute(*applier) bool {

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// recordSuspension stores the suspension of a copy that differs from the other replicas. A damaged copy needs no
-// record, because the next read finds the damage again. The task runs on the applier, so that it is ordered with
-// the replacement of the copy.
+// recordSuspension is a task that durably records that a replica is suspended because its data differs from the other
+// replicas. Unreadable data needs no record, because the next read finds the damage again. The task runs on the
+// applier, so that it cannot race with the replacement of the data.
 type recordSuspension struct {
 	replica *replicaHandle
 	suspension
@@ -33,7 +33,8 @@ func (t recordSuspension) execute(a *applier) bool {
 	return err == nil
 }
 
-// resumeSuspensions loads the stored suspensions. It must run before the replicas start.
+// resumeSuspensions loads the stored records of the replicas whose data is not trusted. It must run before the
+// replicas start.
 func (s *Store) resumeSuspensions() error {
 	records, err := s.config.Local.Suspensions()
 	if err != nil {
@@ -47,7 +48,7 @@ func (s *Store) resumeSuspensions() error {
 	return nil
 }
 
-// resumedState is a replica's applied state at a start.
+// resumedState is the applied state that a replica has when the store starts.
 type resumedState struct {
 	fsm.State
 	conf fsm.Configuration

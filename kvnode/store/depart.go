@@ -2,9 +2,9 @@ package store
 
 import "context"
 
-// Depart transfers this store's leaderships, so that its groups need no election timeout when
-// it stops. The store keeps serving. Depart returns when no leadership has a transfer target
-// left, or when ctx ends.
+// Depart transfers this store's leaderships, so that the Raft groups need not wait for an election timeout when the
+// store stops. The store keeps serving. Depart returns when no remaining leadership can be transferred, or when the
+// context ends.
 func (s *Store) Depart(ctx context.Context) {
 	s.depart()
 	for s.departing() && s.departed.wait(ctx) {
@@ -38,7 +38,7 @@ func (depart) handle(w *worker) {
 	}
 }
 
-// countLeaderships publishes the progress that Depart waits for.
+// countLeaderships publishes how many leaderships the worker still has to transfer. Depart waits for zero.
 func (w *worker) countLeaderships() {
 	if !w.departing {
 		return

@@ -29,22 +29,23 @@ type Durability struct {
 	store  *Store
 	rules  atomic.Pointer[syncRules]
 	leases shard.LeaseSwitch
-	// confirmed is the plan that is synced and in force. Pending is the newest that has arrived.
+	// confirmed is the plan that is synced and in force. The field pending is the newest plan that has arrived.
 	confirmed, pending atomic.Pointer[metapb.DurabilityPlan]
 }
 
-// syncRules say what a store syncs, and when; immutable.
+// syncRules say what a store syncs, and when. A value is immutable.
 type syncRules struct {
 	sync SyncPolicy
-	// every is the interval of the state syncer, zero for none.
+	// every is the interval between two periodic syncs of the engine. Zero turns them off.
 	every time.Duration
-	// allLogsOnDisk says that a committed entry is on most of its replicas' disks.
+	// allLogsOnDisk says that all stores keep their Raft logs on disk, so a committed entry is on the disks of a
+	// majority.
 	allLogsOnDisk bool
 	// boundsLag says that leaders refuse writes while their followers lag with their syncs (R52).
 	boundsLag bool
 }
 
-// SyncOf returns the values of Config.Sync and Config.SyncEvery for a durability.
+// SyncOf converts durability settings to the values of Config.Sync and Config.SyncEvery.
 func SyncOf(d *metapb.Durability) (SyncPolicy, time.Duration) {
 	d = d.Settled()
 	switch d.WalSync {
@@ -137,7 +138,7 @@ func (r syncRules) tightenedBy(other *syncRules) *syncRules {
 	return &r
 }
 
-// Report confirms the plan to the placement driver.
+// Report returns the message that tells the placement driver which durability plan is in force on this store.
 func (d *Durability) Report() *pdpb.DurabilityReport {
 	plan := d.confirmed.Load()
 	running := proto.CloneOf(plan.Assigned)

@@ -13,9 +13,9 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// workerEligibility derives the conditions, such as a slow disk, of the worker's replicas and of the other stores.
-// shard.Fitness acts on them (R72), without the placement driver. A replica's disk counts against it only while a
-// majority of the shard's voters have better disks (R50).
+// workerEligibility finds the conditions, such as a slow disk, that make the worker's replicas or other stores unfit
+// to lead. shard.Fitness acts on these conditions (R72), without the placement driver. A bad disk counts against a
+// replica only while a majority of the shard's voters have better disks (R50).
 //
 // A hung disk needs two more measures:
 //
@@ -25,21 +25,23 @@ import (
 //     has the routers resend all unanswered ones.
 type workerEligibility struct {
 	feature
-	// disk is the watchdog's verdict at the last tick.
+	// disk is the state of this store's disk at the last tick, as judged by the watchdog.
 	disk peerpb.DiskState
 	// better lists the live stores whose disks were better than this store's at the last tick.
 	better []ident.StoreID
 }
 
-// replicaEligibility is the state of workerEligibility for a leader.
+// replicaEligibility is the state that workerEligibility keeps for each leading replica.
 type replicaEligibility struct {
 	// hungTicks counts how long the replica has led on a hung disk, although a majority of voters has better disks.
 	hungTicks int
-	// syncLagWaived is set while the leader accepts writes beyond MaxSyncLag; see waivesSyncLag.
+	// syncLagWaived is set while the leader accepts writes although its followers' syncs lag by more than MaxSyncLag.
+	// The method waivesSyncLag sets it.
 	syncLagWaived bool
 }
 
-// tick compares the disks, and wakes the leaders that must act.
+// tick compares the state of this store's disk with those of the other stores, and wakes the quiesced leaders that
+// must react.
 func (e *workerEligibility) tick() {
 	w := e.worker
 	diskBefore, betterBefore := e.disk, len(e.better)
@@ -69,7 +71,8 @@ func (e *workerEligibility) tick() {
 
 func (e *workerEligibility) keepsLeadersAwake() bool { return e.store.skewed() || len(e.better) > 0 }
 
-// tickReplica updates a replica's conditions, and counts how long it leads on a hung disk.
+// tickReplica updates the conditions that make a replica unfit to lead, and counts the ticks for which the replica
+// has led on a hung disk.
 func (e *workerEligibility) tickReplica(h *replicaHandle) {
 	e.update(h)
 	h.eligibility.syncLagWaived = h.eligibility.syncLagWaived && h.raft.Fitness().NeedsFrozenVoter()
@@ -97,7 +100,7 @@ func (e *workerEligibility) waivesSyncLag(h *replicaHandle) bool {
 	return h.eligibility.syncLagWaived
 }
 
-// of returns the conditions of one of the worker's replicas.
+// of returns the conditions, such as a slow disk, that make one of the worker's replicas unfit to lead.
 func (e *workerEligibility) of(h *replicaHandle) fitness.Conditions {
 	return fitness.ClockSkew.If(e.store.skewed()) |
 		fitness.DiskSlow.If(e.hasBetterMajority(h)) |
@@ -108,7 +111,7 @@ func (e *workerEligibility) of(h *replicaHandle) fitness.Conditions {
 		fitness.Frozen.If(h.isFrozen())
 }
 
-// ofStore returns the conditions that the heartbeats of another store show.
+// ofStore returns the conditions, such as a slow disk, that the heartbeats of another store reveal.
 func (e *workerEligibility) ofStore(store ident.StoreID) fitness.Conditions {
 	if !e.worker.isLive(store) {
 		return fitness.Unresponsive
@@ -120,7 +123,7 @@ func (e *workerEligibility) ofStore(store ident.StoreID) fitness.Conditions {
 		fitness.DiskLow.If(peer.room >= roomScarce)
 }
 
-// hasBetterMajority reports whether the voters with better disks could run the shard alone.
+// hasBetterMajority reports whether a majority of the shard's voters have healthier disks than this store.
 func (e *workerEligibility) hasBetterMajority(h *replicaHandle) bool {
 	if len(e.better) == 0 {
 		return false

@@ -27,23 +27,24 @@ import (
 // excess again. A request that proposes nothing does not wake a quiesced shard.
 type workerEviction struct{ feature }
 
-// replicaEviction is a leader's state for the namespaces of its shard, by prefix. The worker owns it.
+// replicaEviction is a leader's eviction state for the namespaces in its shard. The maps are keyed by namespace
+// prefix. The worker owns this state.
 type replicaEviction struct {
 	sweeps map[string]*cacheSweep
-	// removals counts the keys that this replica has evicted or expired as leader, during the Raft term that the next
-	// field holds.
+	// removals counts the keys that this replica has evicted or expired as leader. The counts cover only the Raft
+	// term in the field term.
 	removals map[string]removals
 	term     uint64
 }
 
 type removals struct{ evicted, expired uint64 }
 
-// cacheSweep is the search for a cache's least recently used keys. While busy is set, one evictionStep owns the
-// Sweep.
+// cacheSweep is the search for a cache's least recently used keys. While the field busy is set, one evictionStep owns
+// the embedded Sweep.
 type cacheSweep struct {
 	lru.Sweep
 	busy bool
-	// cold is the result of the last step that has ended.
+	// cold describes the least recently used keys, as found by the last completed evictionStep.
 	cold lru.ColdKeys
 	// firstMs and usedMs are the times of the first and the last Evict request for the cache at this leader.
 	firstMs, usedMs uint64
@@ -61,7 +62,7 @@ type evictionStep struct {
 	response *kvpb.EvictResponse
 	victims  []lru.Row
 	err      error         // an error from the engine
-	proposal *fsm.Proposal // nil until the victims are proposed
+	proposal *fsm.Proposal // nil until the deletion of the victims is proposed
 }
 
 // begin starts an Evict request that has passed admission.
@@ -124,7 +125,7 @@ func (s *cacheSweep) coldKeys(nowMs uint64) *kvpb.ColdKeys {
 func (s *evictionStep) execute(a *applier) bool {
 	h := s.replica
 	s.err = s.choose(h.machine)
-	err := s.err // copy it now: the worker owns s once s is posted
+	err := s.err // Copy the error now. Once the step is posted, the worker owns it.
 	a.worker.inbox.post(s)
 	return err == nil || a.failReplica(h, "choose the keys to evict", err)
 }
@@ -205,8 +206,8 @@ func (s *evictionStep) propose(w *worker) {
 	w.touch(s.replica)
 }
 
-// respond reports the sizes without the keys that were deleted. No key was deleted if the batch has met a lock,
-// or the shard's mode allows no writes.
+// respond reports the namespace's size after subtracting the deleted keys. No key was deleted if the batch of deletes
+// ran into a transaction's lock, or if the shard's mode allows no writes.
 func (s *evictionStep) respond() {
 	got, prefix := s.response, s.request.Call.GetEvict().Prefix
 	if s.proposal != nil {
@@ -236,7 +237,7 @@ func (e *replicaEviction) countExpired(term uint64, reaps *fsm.Proposal) {
 	}
 }
 
-// count adds to the removals of a namespace, and returns the sum.
+// count adds to a namespace's numbers of evicted and expired keys, and returns the totals for the given Raft term.
 func (e *replicaEviction) count(term uint64, prefix []byte, more removals) removals {
 	if term != e.term || e.removals == nil {
 		e.term, e.removals = term, map[string]removals{}
@@ -251,7 +252,7 @@ func (e *replicaEviction) count(term uint64, prefix []byte, more removals) remov
 	return sum
 }
 
-// tick frees what is kept for namespaces that are no longer caches.
+// tick frees the eviction state of namespaces that are no longer caches.
 func (we *workerEviction) tick() {
 	if we.worker.ticks%evictionTicks != 0 {
 		return

@@ -2,18 +2,18 @@ package store
 
 import "sync"
 
-// EvictionFence keeps a router with an outdated access policy from evicting keys (R58). Such a router may still
-// take a namespace for a cache after the operator has turned its eviction off, or has raised its quota.
+// EvictionFence keeps a router with an outdated access policy from evicting keys (R58). Such a router may still treat
+// a namespace as a cache after an administrator has turned eviction off, or may not know of a raised quota.
 //
-// Each eviction target names the revision of the policy that it was computed from, and the placement driver tells
-// the store the current revision. The fence admits a target of that revision, and one of a revision that is later
-// than any the store has heard of, because a router may learn of a change first. It refuses:
+// Each eviction request names the revision of the policy that its target size was computed from. The placement driver
+// tells the store the current revision. The fence admits the current revision. It also admits a revision that is
+// later than any the store has heard of, because a router may learn of a change first. It refuses:
 //
-//   - an earlier revision;
-//   - until the store restarts, a revision that the driver has had before its records were restored from an older copy.
+//   - a revision before the current one;
+//   - until the store restarts, a revision that the driver had before its records were restored from an older copy.
 //
-// A restarted store begins with the revision in its copy of the driver's records, so an outage of the driver stops
-// no eviction. The fence is safe for concurrent use.
+// A restarted store begins with the revision in its copy of the driver's records, so an outage of the driver stops no
+// eviction. The fence is safe for concurrent use.
 type EvictionFence struct {
 	mu sync.Mutex
 	// current is the last revision that the placement driver has reported, and highest is the highest so far. Both
@@ -21,8 +21,8 @@ type EvictionFence struct {
 	current, highest uint64
 }
 
-// SetRevision records the driver's revision of the access policy. It ignores zero, which a response without a
-// revision has.
+// SetRevision records the placement driver's revision of the access policy. It ignores zero, which means that the
+// driver's response had no revision.
 func (f *EvictionFence) SetRevision(revision uint64) {
 	if revision == 0 {
 		return

@@ -13,10 +13,10 @@ import (
 
 // recency records when the keys of caches are used (R57). It is safe for concurrent use.
 //
-// A store learns from the routers' Evict requests which namespaces are caches. Without any it has no
-// table, and a request costs it one atomic load.
+// A store learns from the routers' Evict requests which namespaces are caches. If there are no caches, no table of
+// uses is allocated, and the cost per request is one atomic load.
 type recency struct {
-	current atomic.Pointer[trackedCaches] // nil without caches; replaced under mu
+	current atomic.Pointer[trackedCaches] // current is nil if no namespace is a cache. Replacing it requires the mutex.
 
 	mu      sync.Mutex
 	namedMs map[string]uint64 // namedMs has the time of the last Evict request for each namespace, by prefix.
@@ -28,7 +28,8 @@ type trackedCaches struct {
 	table    *lru.Table
 }
 
-// track records the uses of a cache's keys for the next cacheLeaseMs, and returns the table.
+// track turns on the recording of key uses for the cache with the given prefix, for the next cacheLeaseMs. It returns
+// the table that holds the uses.
 func (r *recency) track(prefix []byte, nowMs uint64, tableBytes int) *lru.Table {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,7 +87,8 @@ func (r *recency) noteUses(request *Request, nowMs uint64) {
 	}
 }
 
-// measures reports whether an op only asks for the size of a collection, as the count for a quota does.
+// measures reports whether an op only asks for the size of a collection. Such ops are sent, for example, to count
+// usage for a quota.
 func measures(op []byte) bool {
 	return len(op) > 0 && (collection.CodeOf(op) == collection.Size || collection.CodeOf(op) == collection.Usage)
 }

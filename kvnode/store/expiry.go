@@ -19,8 +19,8 @@ func (at readTime) undecided(r *keys.Record) bool {
 	return r.Expired(at.leader) && !r.Expired(at.shard)
 }
 
-// readTime returns the times by which a read decides expiry. A retried read keeps its earlier leader time, which the
-// shard's time has reached by now. It therefore need not wait for the shard's time again.
+// readTime returns the times by which a read decides expiry. A retried read keeps the leader time of its earlier
+// attempt. The shard's time has reached that value by now, so the read need not wait again.
 func (h *replicaHandle) readTime(before readTime) readTime {
 	at := readTime{shard: h.time.Load(), leader: before.leader}
 	if at.leader == 0 {
@@ -91,14 +91,15 @@ func (e *expiryAwaited) abandon() { e.request.refuse(e.request.store.shuttingDow
 func expiryProposalDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	if d := p.Failure; d != nil {
-		// Whatever became of the entry, the read had no effect.
+		// The read is safe to retry whether or not the proposed entry commits, because a read has no effect.
 		r.refuse(retryAtLeader(r.shard(), d))
 		return
 	}
 	r.store.workerOf(r.shard()).inbox.post(&expiryCommitted{r})
 }
 
-// retryAtLeader turns the failure of a proposal that the store has made for a request into a refusal.
+// retryAtLeader returns a NOT_LEADER refusal, which makes the router retry. It is used when an entry that the store
+// has proposed on behalf of a request fails.
 func retryAtLeader(shard ident.ShardID, failure *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	d := refused(kvpb.Reason_REASON_NOT_LEADER, shard, "%s", failure.Message)
 	d.Store = failure.Store
@@ -124,8 +125,8 @@ func (e *expiryCommitted) abandon() {
 	e.request.refuse(e.request.store.shuttingDown(e.request.shard()))
 }
 
-// read passes a read to its replica. Any replica with recent enough state serves a stale read;
-// otherwise the leader serves it as a linearizable one.
+// read passes a read to its replica. If the read allows stale data, any replica whose state is recent enough serves
+// it. Otherwise the leader serves it as a linearizable read.
 func (w *worker) read(h *replicaHandle, r *Request) {
 	stale := request.Stale(r.Call)
 	if stale == nil {

@@ -20,38 +20,39 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// replicaHandle is a running replica, shared by the loops.
+// replicaHandle is a running replica. The store's goroutines, such as the worker and the applier, share it.
 type replicaHandle struct {
 	shard   ident.ShardID
 	row     *metapb.Shard // the placement driver's record when the replica was created
 	view    engine.View   // set by the worker under the store's mutex
-	locks   *fsm.Txns     // the transaction locks that belong to view, and are set with it
+	locks   *fsm.Txns     // locks holds the transaction locks on the data in the field view. Both fields are set together.
 	machine *fsm.Machine  // owned by the applier
 	// sending holds the outgoing snapshots by receiver. Store.mu guards it.
 	sending map[ident.PeerID]*snapshot.Job
 
 	// Owned by the worker.
-	raft         *shard.Replica
-	spill        *replicaSpill // nil without Config.SpillDir
-	repair       *repair       // nil unless the replica is suspended
-	leader       *leaderRecord // nil unless the replica is a leader that serves LocalReads
-	permitted    bool
-	quiescence   quiescence
-	room         replicaRoom
-	rejoinReason string // why the replica has a new ID; empty once it has rejoined
+	raft       *shard.Replica
+	spill      *replicaSpill // nil without Config.SpillDir
+	repair     *repair       // nil unless the replica is suspended
+	leader     *leaderRecord // nil unless the replica is a leader that serves LocalReads
+	permitted  bool
+	quiescence quiescence
+	room       replicaRoom
+	// rejoinReason says why the replica has a new ID. It is empty once the replica has rejoined its group.
+	rejoinReason string
 	damage       *localpb.Damage
 	maxVote      uint64 // the highest term that the store voted in, under any replica ID
 	touched      bool
-	unapplied    []job // committed, not yet passed to the applier
+	unapplied    []job // unapplied holds committed entries that have not been passed to the applier yet.
 	queueState   queueState
 	txns         replicaTxns
 	eviction     replicaEviction
 	confirmation confirmation
 	eligibility  replicaEligibility
 	lastVerify   verifyProposal
-	// snapshotPauses has the stores to which the last snapshot has failed.
+	// snapshotPauses has a backoff for each store to which the last transfer of a snapshot failed.
 	snapshotPauses map[ident.StoreID]backoff
-	// peersConf is the index of the configuration that worker.peerStores covers.
+	// peersConf is the log index of the Raft configuration from which worker.peerStores was last computed.
 	peersConf uint64
 
 	// These are the replica's states in the packages of the same names. The worker sets and owns them (host.go).
@@ -60,12 +61,12 @@ type replicaHandle struct {
 	waits  *waits.Replica
 	cuts   *cuts.Replica
 
-	// The applier publishes these after each commit, and the worker after a snapshot. The data in the view may be
-	// newer than the time field says, but never older, because that field decides whether the view may serve a stale
-	// read.
+	// The applier publishes the following fields after each commit, and the worker does so after a snapshot. The
+	// field time decides whether the replica may serve a stale read. So the replica's data may be newer than that
+	// field says, but never older.
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
-	version      atomic.Uint64 // of the newest write
+	version      atomic.Uint64 // the version of the newest write
 	nextDue      atomic.Uint64 // no record expires before this time
 	level        risingLevel
 	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split
@@ -85,7 +86,7 @@ type replicaHandle struct {
 type replicaStatus struct {
 	shard.Status
 	rejoinReason  string
-	suspension    suspension // zero unless it is suspended
+	suspension    suspension // zero unless the replica is suspended
 	frozen        bool
 	syncLagWaived bool
 }
@@ -98,7 +99,7 @@ func (h *replicaHandle) publishStatus() {
 	h.status.Store(status)
 }
 
-// vote is the record of a vote of the replica.
+// vote builds the record in which the store persists the replica's Raft vote.
 func (h *replicaHandle) vote(hard raftpb.HardState) *localpb.Vote {
 	return &localpb.Vote{Peer: uint64(h.raft.Identity().Peer), Term: hard.Term, Vote: hard.Vote, MaxTerm: h.maxVote}
 }
@@ -107,7 +108,7 @@ func (h *replicaHandle) epoch() *metapb.Epoch {
 	return &metapb.Epoch{Generation: h.row.Generation, Version: h.row.Version}
 }
 
-// checkEpoch refuses a request that was routed with another epoch, or to a shard that has ended.
+// checkEpoch refuses a request whose epoch differs from the replica's, or whose shard has ended in a split.
 func (h *replicaHandle) checkEpoch(e *metapb.Epoch) *kvpb.ErrorDetail {
 	if h.end.Load() != nil && e.GetGeneration() <= h.row.Generation {
 		return h.ended()
@@ -122,8 +123,8 @@ func (h *replicaHandle) checkEpoch(e *metapb.Epoch) *kvpb.ErrorDetail {
 	return d
 }
 
-// otherVoterStores lists the stores of the other voters. A replica without a configuration
-// lists all stores that may host one.
+// otherVoterStores lists the stores of the other voters. If the replica has no Raft configuration yet, the result has
+// all other stores in the placement driver's record of the shard.
 func (h *replicaHandle) otherVoterStores() []ident.StoreID {
 	var stores []ident.StoreID
 	own, conf := h.raft.Identity().Peer.Store(), h.raft.Configuration()

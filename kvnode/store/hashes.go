@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// checkHashes refuses a command with a key outside the shard (T5). The epoch check covers only the key by which a
-// request was routed. A command with a single key is therefore checked only in the child of a split, to which a
-// router may have rerouted it.
+// checkHashes refuses a command with a key outside the shard (T5). The epoch check already covers the key by which a
+// request was routed, but no other keys. A command with a single key is therefore checked only in the child of a
+// split, because a router may have rerouted the command from the parent.
 func (h *replicaHandle) checkHashes(c *command.Command) *kvpb.ErrorDetail {
 	if c.Kind.IsWrite() && h.row.Parent != 0 {
 		return h.checkHash(c.Key)
@@ -51,8 +51,8 @@ func (h *replicaHandle) checkHash(key []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkStepHashes refuses a step of a transaction for a hash outside the shard (X11). The wrong shard has no record
-// of the transaction, and would abort it even if it has committed.
+// checkStepHashes refuses a step of a transaction if the step names a hash outside the shard (X11). The wrong shard
+// has no record of the transaction, and would therefore abort even a committed transaction.
 func (h *replicaHandle) checkStepHashes(c *command.Command) *kvpb.ErrorDetail {
 	owned := h.hashes()
 	for _, hash := range c.Hashes() {

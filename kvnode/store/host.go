@@ -15,8 +15,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// The packages upkeep, feed, waits, cuts and watchdog cannot import this one. Each declares what it needs of the
-// store, and the files host_*.go provide that. This file has what several of them share.
+// The packages upkeep, feed, waits, cuts and watchdog cannot import package store. Each declares interfaces for what
+// it needs from the store, and the files host_*.go implement them. This file has the code that several of those files
+// share.
 
 // services holds the state of the store's feature packages, such as feed and waits, that all workers share.
 type services struct {
@@ -53,7 +54,8 @@ func (w *worker) joinServices() {
 	})
 }
 
-// eachReplica yields one part of each replica that runs on the worker at the time of the iteration.
+// eachReplica calls the given function for each replica that runs on the worker at the time of the iteration, and
+// yields the results.
 func eachReplica[T any](w *worker, part func(*replicaHandle) T) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		for _, h := range w.byShard {
@@ -103,7 +105,7 @@ func (rh *replicaHost) CheckLeader() *kvpb.ErrorDetail {
 	if !rh.runs() {
 		return w.store.noReplica(h.shard)
 	}
-	if h.end.Load() != nil { // the shard has split, and its children have its history
+	if h.end.Load() != nil { // The shard has split, and the children have taken over the history of changes.
 		return h.ended()
 	}
 	if d := h.raft.CheckLeading(); d != nil {
@@ -140,7 +142,8 @@ func (q requestHost) Respond(response *kvpb.Response) { q.request.respond(respon
 
 func (q requestHost) Refuse(why *kvpb.ErrorDetail) { q.request.refuse(why) }
 
-// WaitUntil uses at most half of the time to the deadline, so that the response arrives before it.
+// WaitUntil lets the wait use at most half of the time that is left until the deadline, so that the response arrives
+// in time.
 func (q requestHost) WaitUntil(waitMs uint32) uint64 {
 	now, deadline := q.request.store.config.Raft.Elapsed(), q.request.deadline
 	if deadline == 0 {
@@ -149,8 +152,8 @@ func (q requestHost) WaitUntil(waitMs uint32) uint64 {
 	return now + min(uint64(waitMs), (deadline-min(deadline, now))/2)
 }
 
-// leaveInFlight stops counting a request against MaxInFlightBytes, and returns its bytes. A request that may wait
-// for many seconds has a bound of its own, and must not keep other requests out.
+// leaveInFlight stops counting a request against MaxInFlightBytes, and returns the request's size. It is for requests
+// that may wait for many seconds. They have a separate limit, and must not keep other requests out.
 func (r *Request) leaveInFlight() (bytes int64) {
 	bytes, r.bytes = r.bytes, 0
 	r.store.inFlight.Add(-bytes)

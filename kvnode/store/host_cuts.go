@@ -21,8 +21,8 @@ func (r *Request) isOfCut() bool {
 	return false
 }
 
-// handleCutRequest handles a request that takes or reads a backup's snapshot. h is nil if the shard has no replica
-// here.
+// handleCutRequest handles a request that takes or reads a backup's snapshot. The handle is nil if this store has no
+// replica of the shard.
 func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	if ask := r.Call.GetPinPage(); ask != nil {
 		w.readPin(r, ask.Cut, ask.Index)
@@ -43,7 +43,7 @@ func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 type cutStep struct {
 	requestHost
 	worker  *worker
-	replica *replicaHandle // nil if the shard has none here
+	replica *replicaHandle // nil if this store has no replica of the shard
 	nowMs   uint64
 }
 
@@ -54,8 +54,8 @@ func (s cutStep) Admit() *kvpb.ErrorDetail {
 	return s.replica.raft.CheckLeading()
 }
 
-// RespondIfLeader starts a ReadIndex round, after which worker.confirm sends the response. It does not use the read
-// lease, which would have to be checked again.
+// RespondIfLeader starts a ReadIndex round, after which worker.confirm sends the response. The read lease is not
+// used, because a lease would need a second check before the response is sent.
 func (s cutStep) RespondIfLeader(response *kvpb.Response) {
 	r := s.request
 	r.found = response
@@ -114,7 +114,8 @@ func (e pinTaken) abandon() {
 	}
 }
 
-// dropPin runs on the applier, because releasing a snapshot may wait for the engine.
+// dropPin is the task that releases a backup's snapshot. It runs on the applier, because releasing may wait for the
+// engine.
 type dropPin struct{ snapshot engine.Snapshot }
 
 func (t dropPin) execute(*applier) bool {

@@ -25,7 +25,7 @@ func (q requestHost) PassToReader() {
 	q.request.store.workerOf(q.request.shard()).retainView(q.request)
 }
 
-// readFeedPage runs on a reader.
+// readFeedPage reads a page of changes for a watch. It runs on a reader goroutine.
 func (r *Request) readFeedPage() {
 	maxBytes := r.page.MaxBytes()
 	if !r.reserveReply(maxBytes) { // fall back to a short page, which need not queue behind large replies

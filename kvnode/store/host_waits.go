@@ -5,7 +5,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Origin is a Request.Context that knows whether its submitter still wants a response.
+// Origin is an optional interface of Request.Context. Gone reports that the request's sender no longer wants a
+// response.
 type Origin interface{ Gone() bool }
 
 func (q requestHost) Gone() bool {
@@ -25,7 +26,8 @@ func (rh *replicaHost) ReadVersion(key []byte, done func(*kvpb.Response)) {
 	})
 }
 
-// reportWrites tells the worker of the keys in a batch that has just been committed, if a Wait may concern them.
+// reportWrites tells the worker which keys the batch that was just committed has written. It does so only if Wait
+// requests are pending at the replica.
 func (a *applier) reportWrites(h *replicaHandle) {
 	if !h.waits.Any() {
 		return

@@ -5,7 +5,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// newWatchdog registers the steps of all loops that use the disk, so these loops must exist already.
+// newWatchdog creates the disk watchdog, and registers the disk operations of the store's loops with it. The loops
+// must exist already.
 func newWatchdog(s *Store) *watchdog.Watchdog {
 	d := watchdog.New(watchdog.Config{Dirs: s.config.WatchedDirs, RetryRequests: s.config.RetryRequests, Metrics: s.config.Metrics})
 	for _, w := range s.workers {
@@ -28,8 +29,8 @@ func newWatchdog(s *Store) *watchdog.Watchdog {
 }
 
 // kindOfResponseSync says how the watchdog judges the syncs that precede responses. Under SyncNever they count as
-// background work, so that slow syncs move no leaders. Only leaders sync under that policy, so the disk of every
-// follower would look better.
+// background work, so that slow syncs cause no leadership transfers. Under that policy only leaders run such syncs,
+// so the disk of every follower would look faster than its leader's.
 func (s *Store) kindOfResponseSync() watchdog.Kind {
 	if s.Durability.rules.Load().sync == SyncNever {
 		return watchdog.BackgroundWrite

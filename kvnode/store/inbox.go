@@ -46,7 +46,7 @@ type lanes struct {
 // messages, which Raft resends, and refuses requests.
 type inbox struct {
 	signal signal
-	// turnBytes bounds the large messages of one turn.
+	// turnBytes bounds the total size of the large Raft messages that the worker takes in one turn.
 	turnBytes int
 
 	mu           sync.Mutex
@@ -64,7 +64,7 @@ func (b *inbox) post(events ...event) {
 	b.signal.notify()
 }
 
-// tick sets a flag instead of counting ticks, so a busy worker deliberately loses some. Time in which the worker
+// tick sets a flag instead of counting, so a busy worker loses some ticks. That is intended: time in which the worker
 // could not process messages must not count towards the timeouts of its peers (R17).
 func (b *inbox) tick() {
 	b.mu.Lock()
@@ -119,8 +119,8 @@ func (b *inbox) submitReserved(r *Request) bool {
 	return open
 }
 
-// drain swaps the waiting input with l, reusing its memory. Large messages beyond turnBytes
-// stay queued.
+// drain moves the waiting input into the argument, and reuses the argument's old slices for later input. Large
+// messages beyond the limit turnBytes stay queued.
 func (b *inbox) drain(l *lanes) {
 	*l = lanes{events: spare.Reset(l.events), messages: spare.Reset(l.messages), requests: spare.Reset(l.requests)}
 	b.mu.Lock()
@@ -136,9 +136,9 @@ func (b *inbox) drain(l *lanes) {
 	}
 }
 
-// deferLarge leaves large catch-up messages beyond turnBytes for later turns. A shard's
-// messages stay in order, or Raft would treat one as lost. Heartbeats are never deferred, or
-// the follower would start an election.
+// deferLarge leaves large catch-up messages beyond the limit turnBytes for later turns. A shard's messages stay in
+// order, because Raft would treat an overtaken message as lost. Heartbeats are never deferred, because the follower
+// would start an election.
 func (b *inbox) deferLarge(l *lanes) {
 	var taken, left int
 	little := b.turnBytes / 16
@@ -163,7 +163,7 @@ func (b *inbox) deferLarge(l *lanes) {
 	b.messageBytes = left
 }
 
-// extractFinished removes and returns the created and snapshotInstalled events.
+// extractFinished removes the events of the types created and snapshotInstalled from the inbox, and returns them.
 func (b *inbox) extractFinished() (all []event) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

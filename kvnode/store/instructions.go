@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// AcceptsTerm reports whether term is the highest placement driver term of this boot, and
-// remembers it. A deposed driver could otherwise discard newer replicas (R40).
+// AcceptsTerm reports whether a placement driver's term is at least as high as any that the store has seen in this
+// boot. If so, the store remembers the term. Without this check, a deposed driver could discard replicas that its
+// successor has created (R40).
 func (s *Store) AcceptsTerm(term uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -25,8 +26,9 @@ func (s *Store) AcceptsTerm(term uint64) bool {
 	return true
 }
 
-// Execute carries out an instruction of the placement driver. It ignores completed and outdated instructions. It
-// also ignores those for a replica whose last change is still being written, and the driver repeats them (S2).
+// Execute carries out an instruction of the placement driver. It ignores completed and outdated instructions. It also
+// ignores an instruction for a replica whose last change is still being written; the driver repeats that instruction
+// later (S2).
 func (s *Store) Execute(instr *pdpb.Order) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

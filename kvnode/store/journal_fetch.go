@@ -12,39 +12,42 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// workerJournal brings sealed replicas up to the base of their next generation, with entries from the
-// journals of other stores (R61). After a power failure a member lacks only the last moments of its
-// shard, whereas a snapshot takes time and disk space for all the data.
+// workerJournal brings sealed replicas up to the base of their next generation, with entries from the journals of
+// other stores (R61). After a power failure a member lacks only the last few entries. Fetching them is much cheaper
+// than a snapshot, which takes time and disk space for all the data.
 //
 //	addRequest      the request for a snapshot says which entries would do instead
-//	journalReader   the other store answers with the next of them
+//	journalReader   the other store answers with the next batch of these entries
 //	receive         the worker checks that they continue the sealed state, and makes the replica busy
 //	excerptApply    the applier applies and syncs them; the worker asks for more, or starts the replica
 //
 // Invariants:
 //
-//   - The replica stays sealed, and its state stays a prefix of the history that leads to the base. So a
-//     crash or a further recovery may follow any batch, and nothing is ever undone.
-//   - Entries are applied only while the replica is busy and receives no snapshot. It then takes no further
-//     seal, so the state that it reports for one is final until that recovery has chosen its base (R19).
-//   - No failure here loses data: the replica then takes a snapshot.
+//   - The replica stays sealed, and its state stays a prefix of the history that leads to the base. So a crash or a
+//     further recovery may follow any batch, and nothing is ever undone.
+//   - Entries are applied only while the replica is busy (see lifecycle.busy) and receives no snapshot. A busy
+//     replica accepts no further seal. So the state that a replica reports for a seal is final until that recovery
+//     has chosen its base (R19).
+//   - No failure here loses data, because the replica falls back to a snapshot.
 type workerJournal struct {
 	feature
 	queuedBytes int // bytes of fetched entries that are queued for the applier
 }
 
 // wantsEntries reports whether log entries could bring the replica to the position at which its next generation
-// starts. They cannot if its disk has lost synced data, because its state may then match no prefix of the log.
+// starts. Entries cannot help if the disk has lost synced data, because the replica's state may then match no prefix
+// of the log.
 func (x *snapshotRequest) wantsEntries() bool {
 	d := x.sealed
 	return !x.entriesFailed && d.damage.GetSuspect() == "" &&
 		0 < d.state.Applied.Index && d.state.Applied.Index < x.promised.Formation.BaseIndex
 }
 
-// endsParent reports whether the replica is the parent of a split, and fetches the entries up to that split.
+// endsParent reports whether this request fetches the last entries of a split's parent shard, up to the split.
 func (x *snapshotRequest) endsParent() bool { return x.promised.Id != x.sealed.row.Shard.Id }
 
-// addRequest asks for entries in place of a snapshot. An earlier release ignores that, and sends the snapshot.
+// addRequest extends a request for a snapshot, so that it asks for log entries instead. A store of an earlier release
+// ignores the extension and sends the snapshot.
 func (x *snapshotRequest) addRequest(m *transport.Envelope) {
 	at, f := x.sealed.state.Applied, x.promised.Formation
 	m.Message.Index, m.Message.LogTerm = at.Index, at.Term
@@ -57,7 +60,7 @@ func (x *snapshotRequest) addRequest(m *transport.Envelope) {
 func (s *Store) fetchEnd(parent *lifecycle, child *metapb.Shard) {
 	switch h, d := parent.running, parent.sealed; {
 	case parent.busy():
-	// a shard that has split cannot let this replica rejoin
+	// The replica is waiting to rejoin with a new ID, which is impossible once the shard has split.
 	case h != nil && h.end.Load() == nil && h.status.Load().rejoinReason != "":
 		s.seal(parent, h.row, h.row.Generation, h.row.GetSeal().GetAttempt())
 	case d != nil && d.conf.End == nil && parent.request == nil:
@@ -81,8 +84,8 @@ func (wj *workerJournal) tick() {
 	}
 }
 
-// receive handles a request for entries, or the response to one. It may drop either, because the request is
-// repeated.
+// receive handles a request for journal entries, or a response with such entries. Dropping either message is safe,
+// because the requester asks again.
 func (wj *workerJournal) receive(m *transport.Envelope) {
 	s := wj.store
 	if m.Want {
@@ -116,7 +119,8 @@ type excerptApply struct {
 	excerpt fsm.Excerpt
 	bytes   int
 
-	// next is the replica's state after the entries that were applied. refusal says why the others were not.
+	// next is the replica's state after the entries that were applied. The field refusal says why the remaining
+	// entries were not applied.
 	next    sealedReplica
 	refusal error
 }
@@ -154,7 +158,7 @@ func (t *excerptApply) apply(a *applier) error {
 	if err != nil {
 		return err
 	}
-	// The machine gets no replica ID, so that no membership change can remove it.
+	// The state machine gets replica ID zero, so that no membership change among the entries can remove this replica.
 	m := fsm.NewMachine(d.shard(), 0, view, state, conf)
 	defer m.Close()
 	entries := t.excerpt.Entries
@@ -168,7 +172,9 @@ func (t *excerptApply) apply(a *applier) error {
 		if t.refusal != nil {
 			return nil
 		}
-		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(&entries[i+1]) { // a boundary entry needs its own commit (L5)
+		// Collect more entries before committing, unless this entry or the next needs a commit of its own (see
+		// fsm.IsBoundary, L5).
+		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(&entries[i+1]) {
 			continue
 		}
 		if err := t.commit(a, m); err != nil {

@@ -70,7 +70,9 @@ func (r *journalReader) answer(m transport.Envelope) {
 	after := raftlog.Position{Index: m.Message.Index, Term: m.Message.LogTerm}
 	goal := raftlog.Position{Index: q.GoalIndex, Term: q.GoalTerm}
 	x, err := fsm.ReadExcerpt(s.config.Engine, m.Shard, after, goal, excerptBatches*s.config.TurnBytes)
-	if err != nil && !q.OrSnapshot { // later requests would repeat the warning
+	// Warn only during the requester's first attempts, before it sets OrSnapshot. Later attempts would repeat the
+	// warning.
+	if err != nil && !q.OrSnapshot {
 		s.log.Warn("cannot read the journal; a replica may need a snapshot", "shard", m.Shard, "replica", m.From, "cause", err)
 	}
 	if len(x.Entries) == 0 {

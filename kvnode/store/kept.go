@@ -25,11 +25,11 @@ type KeptCopies struct {
 	store *Store
 
 	mu      sync.Mutex
-	records []*localpb.Kept // each is immutable
+	records []*localpb.Kept // each record is immutable
 }
 
-// resume loads the records. It forgets those whose spaces are gone, because Discard was interrupted or
-// a release that knows no kept copies has run here.
+// resume loads the records of the kept copies, and deletes each record whose space is gone. That happens if Discard
+// was interrupted, or if an older release that does not know kept copies has run here.
 func (k *KeptCopies) resume() error {
 	records, err := k.store.config.Local.Kept()
 	if err != nil {
@@ -108,7 +108,7 @@ func (k *KeptCopies) keep(b engine.Batch, c localspace.Copy, reason string) erro
 // keptName names a kept copy. The name is unique on its store, because the numbers of spaces are never reused.
 func keptName(r *localpb.Kept) string { return fmt.Sprintf("shard-%d.%d", r.State.GetShard(), r.Space) }
 
-// holds reports whether a space is kept.
+// holds reports whether a space belongs to one of the kept copies.
 func (k *KeptCopies) holds(space engine.Space) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -144,7 +144,7 @@ func (k *KeptCopies) Read(name string, read func([]engine.View) error) error {
 	return read([]engine.View{view})
 }
 
-// Discard deletes a kept copy for good, if it still exists. Only an administrator's command leads here.
+// Discard permanently deletes a kept copy, if the copy still exists. It is called only on an administrator's command.
 func (k *KeptCopies) Discard(name string) error {
 	k.mu.Lock()
 	r := k.find(name)

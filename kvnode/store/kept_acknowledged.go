@@ -12,9 +12,9 @@ import (
 
 // workerAcknowledgements records how far the leaders of a worker's replicas have synced (R64).
 //
-// A follower that has missed a recovery can be ahead of its base for two reasons. Its leader may have lost
-// power before it synced and acknowledged those entries, or the leader's disk may have gone back to an older
-// state. The positions are the same in both cases, and only this record tells them apart.
+// A follower that has missed a recovery can have entries beyond the base of the new generation, for two reasons. The
+// leader may have lost power before it synced and acknowledged those entries, or the leader's disk may have gone back
+// to an older state. The log positions are the same in both cases, and only this record tells the cases apart.
 type workerAcknowledgements struct {
 	feature
 	unrecorded map[ident.ShardID]*localpb.Acknowledged
@@ -33,7 +33,8 @@ func (wa *workerAcknowledgements) note(h *replicaHandle) {
 	wa.unrecorded[h.shard] = &localpb.Acknowledged{Generation: h.raft.Identity().Generation, Index: index}
 }
 
-// tick writes the new indexes in one batch. The next sync of the state makes them durable.
+// tick writes the synced indexes that leaders have announced since the last write, in one batch. The next sync of the
+// engine makes the batch durable.
 func (wa *workerAcknowledgements) tick() {
 	if len(wa.unrecorded) == 0 || wa.worker.ticks%acknowledgedEveryTicks != 0 {
 		return

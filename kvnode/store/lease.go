@@ -42,7 +42,7 @@ func finishReads(batch []*Request) {
 			continue
 		}
 		if r.found == reservationPending {
-			r.read.View.Retain() // the caller releases it
+			r.read.View.Retain() // Keep the view for the retry, because the caller releases its own reference.
 			r.awaitReservation()
 			continue
 		}

@@ -34,7 +34,8 @@ func (s *Store) ClusterLevel() level.Level { return s.clusterLevel.load() }
 // leads to that level.
 func (s *Store) NoteClusterLevel(l level.Level) { s.clusterLevel.raise(l) }
 
-// checkLevel refuses a command above the shard's level before it reaches the log (L4).
+// checkLevel refuses a command that needs a higher feature level than the shard has. Such a command thus never
+// reaches the log (L4).
 func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	if needed := c.Level(); needed > h.level.load() {
 		return aboveLevel(h, needed)
@@ -51,9 +52,9 @@ func expiresFields(c command.Command) bool {
 	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.ExpiresFields(c.Value)
 }
 
-// ifLeading returns d on the leader, and NOT_LEADER on other replicas. A follower may not have applied the
-// shard's newest feature level. If it refused for that reason, the router would fall back to a method that is
-// not atomic.
+// ifLeading returns the given error on the leader, and NOT_LEADER on other replicas. A follower may not have applied
+// the shard's newest feature level. If a follower refused a request for that reason, the router would fall back to a
+// method that is not atomic.
 func (h *replicaHandle) ifLeading(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	return cmp.Or(h.raft.CheckLeading(), d)
 }

@@ -13,14 +13,14 @@ type phase string
 
 const (
 	phaseAbsent    phase = "absent"
-	phaseReserving phase = "reserving" // its ID is being written to the catalogue
-	phaseReserved  phase = "reserved"  // it has an ID that Raft has never used, and no data
-	phaseBuilding  phase = "building"  // like reserved, while a split copies the parent's data (S6)
-	phaseForming   phase = "forming"   // its log and its space are being created
-	phaseRunning   phase = "running"   // a worker drives it
-	phaseSealing   phase = "sealing"   // its seal, or more of its state, is being written (R19, R61)
-	phaseSealed    phase = "sealed"    // it is stopped, and may wait for a snapshot (R20)
-	phaseDropping  phase = "dropping"  // its catalogue row and its space are being removed
+	phaseReserving phase = "reserving" // the replica's ID is being written to the catalogue
+	phaseReserved  phase = "reserved"  // the replica has no data, and an ID that Raft has never used
+	phaseBuilding  phase = "building"  // like phaseReserved, while a split copies the parent's data (S6)
+	phaseForming   phase = "forming"   // the replica's log and space are being created
+	phaseRunning   phase = "running"   // a worker drives the replica
+	phaseSealing   phase = "sealing"   // the seal or fetched entries are being written (R19, R61)
+	phaseSealed    phase = "sealed"    // the replica is stopped, and may wait for a snapshot (R20)
+	phaseDropping  phase = "dropping"  // the replica's catalogue row and space are being removed
 )
 
 // transitions lists the phases that may follow each phase (S2).
@@ -31,9 +31,10 @@ var transitions = map[phase][]phase{
 	phaseReserved:  {phaseForming, phaseSealing, phaseDropping},
 	phaseForming:   {phaseRunning, phaseAbsent, phaseReserved, phaseBuilding, phaseSealed}, // a failure restores the previous phase
 	phaseRunning:   {phaseSealing, phaseDropping},
-	phaseSealing:   {phaseSealed, phaseDropping}, // an earlier Discard reaches the worker first
-	phaseSealed:    {phaseReserving, phaseForming, phaseSealing, phaseDropping},
-	phaseDropping:  {phaseAbsent},
+	// phaseDropping follows if an earlier Discard instruction reaches the worker before the seal does.
+	phaseSealing:  {phaseSealed, phaseDropping},
+	phaseSealed:   {phaseReserving, phaseForming, phaseSealing, phaseDropping},
+	phaseDropping: {phaseAbsent},
 }
 
 // lifecycle is the store's record of its replica of one shard (S1). Store.mu
@@ -47,16 +48,17 @@ type lifecycle struct {
 	// incoming is the snapshot being received. It may outlast the replica.
 	incoming *incomingSnapshot
 	shortage shortage
-	// These apply to the child of a split. hold times the child's wait for its parent to end. rescuing is set while
-	// the child's data is being copied from the parent as a fallback.
+	// These fields apply to the child of a split. The field hold measures how long the child has waited for its
+	// parent to end. The field rescuing is set while the child's data is being copied from the parent as a fallback.
 	hold     copyHold
 	rescuing bool
 }
 
-// reported is what the store reports of a replica; at most one field is set. A new phase is reported only once it is
-// durable (S3). While a change is being written, the replica keeps the value of its previous phase, if any.
+// reported is what the store tells the placement driver about a replica; at most one field is set. A new phase is
+// reported only once it is durable (S3). While a change is being written, the fields still describe the previous
+// phase, or are all nil.
 type reported struct {
-	reserved *localpb.Replica // also set for a split's child in phaseBuilding
+	reserved *localpb.Replica // reserved is set in phaseReserved, and for the child of a split in phaseBuilding.
 	running  *replicaHandle
 	sealed   *sealedReplica
 }
@@ -83,7 +85,8 @@ func (s *Store) become(l *lifecycle, next phase) {
 	s.prune(l)
 }
 
-// prune removes a record that holds nothing. The caller holds s.mu.
+// prune forgets a shard's lifecycle record if there is neither a replica nor an incoming snapshot. The caller holds
+// s.mu.
 func (s *Store) prune(l *lifecycle) {
 	if l.phase == phaseAbsent && l.incoming == nil {
 		delete(s.replicas, l.shard)
@@ -91,7 +94,7 @@ func (s *Store) prune(l *lifecycle) {
 	}
 }
 
-// setRequest starts or, with nil, ends the wait for a snapshot. The caller holds s.mu.
+// setRequest makes a sealed replica wait for a snapshot. A nil request ends the wait. The caller holds s.mu.
 func (s *Store) setRequest(l *lifecycle, x *snapshotRequest) {
 	if l.request != nil {
 		s.requestCount--

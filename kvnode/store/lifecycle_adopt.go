@@ -28,8 +28,8 @@ import (
 type snapshotRequest struct {
 	sealed   *sealedReplica
 	promised *metapb.Shard
-	ticks    int // since the first request; selects when and which member to ask
-	// entriesFailed says that only a snapshot will do.
+	ticks    int // ticks counts the ticks since the first request. It determines when to ask again, and which member.
+	// entriesFailed says that catching up with journal entries has failed, so the replica needs a snapshot.
 	entriesFailed bool
 }
 
@@ -37,7 +37,8 @@ func newSnapshotRequest(d *sealedReplica, promised *metapb.Shard) *snapshotReque
 	return &snapshotRequest{sealed: d, promised: proto.CloneOf(promised)}
 }
 
-// adopt starts a generation from a sealed replica's state, or requests what it lacks.
+// adopt starts a generation from a sealed replica's state. If that state is not at the generation's base, adopt
+// requests the missing entries or a snapshot.
 func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 	f, d := promised.Formation, l.sealed
 	if d.state.Applied != basePosition(f) || d.row.Space == 0 && f.BaseIndex > 0 {
@@ -47,7 +48,8 @@ func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 		return
 	}
 	state, conf := d.state.InGeneration(f.Generation), configuration(f)
-	// The fence and the removed IDs carry over, so old instructions stay void.
+	// The new generation inherits the fence and the list of removed replica IDs, so that outdated membership changes
+	// are still rejected.
 	conf.Fence, conf.Departed = d.conf.Fence, d.conf.Departed
 	if f.BaseIndex == 0 { // no replica had started any generation
 		state = emptyState(promised)
@@ -99,7 +101,7 @@ func (w *worker) requestSnapshots() {
 	}
 }
 
-// send queues the request for one member.
+// send queues a message that asks the given member for the missing entries or a snapshot.
 func (x *snapshotRequest) send(w *worker, to ident.PeerID) {
 	own := ident.PeerID(x.sealed.row.Peer)
 	m := transport.Envelope{
@@ -157,7 +159,8 @@ func (w *worker) serveSnapshotRequest(h *replicaHandle, m *transport.Envelope) {
 	})
 }
 
-// checkRequested returns the request that a snapshot answers, or why it is refused.
+// checkRequested returns the request that an incoming snapshot answers, or an error that says why the snapshot is
+// refused.
 func (s *Store) checkRequested(l *lifecycle, h *snapshot.Header) (*snapshotRequest, error) {
 	x := l.request
 	if x == nil || x.promised.Generation != h.Generation || x.sealed.row.Peer != uint64(h.To) || l.busy() {
@@ -170,7 +173,7 @@ func (s *Store) checkRequested(l *lifecycle, h *snapshot.Header) (*snapshotReque
 	return x, nil
 }
 
-// startGeneration starts the waiting replica from the staged snapshot and releases its old data (R63).
+// startGeneration starts the waiting replica from the staged snapshot, and releases the replica's old data (R63).
 func (r *incomingSnapshot) startGeneration() error {
 	s, x := r.store, r.request
 	f, err := r.loadCreation()

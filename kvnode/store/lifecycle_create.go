@@ -54,8 +54,10 @@ func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
 }
 
 // form starts a generation on this store. The first generation starts from an empty replica that has only an ID. A
-// later generation starts from a sealed replica at the base (R20). A replica that missed the end of its generation is
-// sealed first. So is the child of a split that must begin without a local copy of its parent's data (S17).
+// later generation starts from a sealed replica at the base (R20).
+//
+// Two kinds of replica are sealed first: a replica that missed the end of its generation, and the child of a split
+// that must begin without a local copy of its parent's data (S17).
 func (s *Store) form(l *lifecycle, promised *metapb.Shard) {
 	h, d := l.running, l.sealed
 	switch row := l.reserved; {
@@ -92,9 +94,9 @@ func emptyState(promised *metapb.Shard) fsm.State {
 	return state
 }
 
-// firstBase is the log position at which a new shard starts. No entry lists the first members, so a replica that
-// is added later must learn them from a snapshot. Starting after an entry 1 that never existed forces Raft to
-// send one.
+// firstBase is the log position at which a new shard starts. No entry lists the first members, so a replica that is
+// added later must learn them from a snapshot. The log starts after an entry 1 that never existed, which forces Raft
+// to send that snapshot.
 func firstBase(generation uint32) raftlog.Position {
 	return raftlog.Position{Index: 1, Term: ident.FirstTerm(generation)}
 }
@@ -120,8 +122,9 @@ type creation struct {
 	catalogue *localpb.Replica
 	conf      fsm.Configuration
 	state     fsm.State
-	// space holds the replica's data; if it is zero, a space is created. former is the space that it replaces, if
-	// any. If writeState is set, the state and conf fields are written into the new space.
+	// space names the space with the replica's data; zero means that a space must be created. The field former names
+	// the space that is being replaced, if any. If writeState is set, the fields state and conf are written into the
+	// replica's space.
 	space, former engine.Space
 	writeState    bool
 	// heldIndex is the index up to which other stores have the data. It is set if an empty space replaces the former
@@ -129,7 +132,7 @@ type creation struct {
 	heldIndex    uint64
 	incoming     *incomingSnapshot // the snapshot that supplied the space, if any
 	origin       *splitChild       // the split that supplied the space, if any
-	rejoinReason string            // see replicaHandle
+	rejoinReason string            // rejoinReason says why the replica must rejoin its group with a new ID. It is empty otherwise.
 	damage       *localpb.Damage
 	maxVote      uint64
 	late         bool // late says that this replica has missed the generation's first election.
@@ -146,7 +149,8 @@ func (f *creation) identity() shard.Identity {
 	}
 }
 
-// handle publishes the replica's empty log and then requests its space.
+// handle writes the new replica's empty log. Once the log is persisted, the applier is asked to create the replica's
+// space.
 func (f *creation) handle(w *worker) {
 	id := f.identity()
 	f.log = raftlog.New(id.Shard, id.Generation, id.Peer, f.state.Applied, f.conf.ConfState, ident.FirstTerm(id.Generation))
@@ -174,14 +178,14 @@ type imagePersisted struct{ *creation }
 
 func (e imagePersisted) handle(w *worker) { w.applier.jobs.post(job{task: e.creation}) }
 
-// execute makes the space of a new replica and enters it in the catalogue.
+// execute creates the space of a new replica, and records the replica in the store's catalogue.
 func (f *creation) execute(a *applier) bool {
 	a.store.mu.Lock()
 	stopping := a.store.stopping
 	a.store.mu.Unlock()
 	if stopping && f.space == 0 {
-		// Hundreds of queued creations would delay the stop by minutes. As after a crash, the
-		// placement driver repeats the instruction.
+		// Skip the creation, because hundreds of queued creations would delay the stop by minutes. The placement
+		// driver repeats the instruction after the restart, as it does after a crash.
 		return true
 	}
 	err := a.prepareSpace(f)
@@ -243,7 +247,7 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 	return a.store.config.Engine.Commit(b, true)
 }
 
-// created reports that the space exists and is in the catalogue, or why not.
+// created reports that a new replica's space exists and is in the catalogue, or else why the creation failed.
 type created struct {
 	*creation
 	failed error
@@ -263,10 +267,10 @@ func (e *created) handle(w *worker) {
 	replica, err := shard.NewReplica(id, e.log, e.state.Applied, e.conf, w.store.firstNumber(), false, w.raftConfig())
 	invariant.NoError(err, "start a new replica")
 	h.raft = replica
-	replica.Durable(e.state.Applied.Index) // commitCreation synced it
+	replica.Durable(e.state.Applied.Index) // commitCreation has synced the state
 	w.addReplica(h)
 	if e.origin != nil {
-		e.origin.begun.Store(true) // before the phase changes, or the split would drop the space
+		e.origin.begun.Store(true) // Set this flag before the phase changes. Otherwise the split would drop the child's space.
 	}
 	phaseReached{id.Shard, phaseRunning, reported{running: h}}.handle(w)
 	if e.incoming != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A replica that lost its log has a new ID (R6). It is in no configuration, so it neither
-// campaigns nor counts until the leader replaces the old ID with it, in one joint change (R7).
-// Join requests get no reply and are repeated (P-7).
+// A replica that lost its log has a new ID (R6). The new ID is in no Raft configuration, so the replica neither
+// campaigns nor counts towards a quorum. That ends when the leader replaces the old ID with the new ID, in one joint
+// change (R7). Join requests get no reply and are repeated (P-7).
 
 // requestJoin asks the other members' stores to add this replica's new ID to the group. It asks at every tick, until
 // the replica has applied a non-joint configuration in which it votes. Requests to one store share a frame.
@@ -32,7 +32,9 @@ func (w *worker) requestJoin(h *replicaHandle) {
 		h.rejoinReason = ""
 		fallthrough
 	case joined:
-		w.clearDamage(h) // also for a replica that was still empty when it lost its log
+		// A replica that was still empty when it lost its log has no rejoinReason, but its record of possible data
+		// loss must be cleared too.
+		w.clearDamage(h)
 		return
 	case h.rejoinReason == "" && conf.Index > 0:
 		return
@@ -76,7 +78,7 @@ func (w *worker) clearDamage(h *replicaHandle) {
 	})
 }
 
-// damageCleared reports that the damage record is deleted.
+// damageCleared reports that the record of a replica's possible data loss has been deleted.
 type damageCleared struct{}
 
 func (damageCleared) handle(*worker) {}

@@ -27,8 +27,8 @@ import (
 //
 // A sealed replica is dropped the same way, without the first step.
 
-// create makes an empty replica that is in no configuration. Its ID is in the catalogue before
-// it is reported. A replica of an earlier generation is dropped first.
+// create makes an empty replica that is in no Raft configuration. The replica's ID is written to the catalogue before
+// the store reports the replica. A replica of an earlier generation is dropped first.
 func (s *Store) create(l *lifecycle, promised *metapb.Shard) {
 	others := coverage.Others{Shard: proto.CloneOf(promised)}
 	switch h, d := l.running, l.sealed; {
@@ -52,7 +52,8 @@ func (s *Store) createEmpty(promised *metapb.Shard) {
 	})
 }
 
-// discard starts to drop a replica if its ID matches and the shard no longer lists this store.
+// discard starts to drop a replica, if the replica has the given ID and the shard's record no longer lists this
+// store.
 func (s *Store) discard(l *lifecycle, instr *pdpb.Order, peer ident.PeerID) {
 	id := l.shard
 	if slices.Contains(instr.Shard.Stores, uint64(s.config.Store)) {
@@ -60,7 +61,9 @@ func (s *Store) discard(l *lifecycle, instr *pdpb.Order, peer ident.PeerID) {
 		return
 	}
 	others := coverage.Others{Shard: proto.CloneOf(instr.Shard), Index: instr.GetDiscard().GetHeldIndex()}
-	if instr.GetDiscard().HeldIndex == nil { // an older driver sends no index, and implies that others hold the whole generation (R23)
+	// A placement driver of an older release sends no index. Its instruction implies that other replicas hold all
+	// writes of the generation (R23).
+	if instr.GetDiscard().HeldIndex == nil {
 		others.Index = math.MaxUint64
 	}
 	switch {
@@ -96,8 +99,8 @@ type discard struct {
 	others coverage.Others
 }
 
-// handle stops the replica and abandons its queued jobs. It does nothing during a snapshot
-// install or while the log is stuck; the instruction is repeated.
+// handle stops the replica and abandons its queued jobs. Nothing happens while a snapshot is being installed, or
+// while the log cannot be written. In these cases the placement driver repeats the instruction later.
 func (e discard) handle(w *worker) {
 	h := w.replicas[e.id]
 	if h == nil || h.raft.Identity().Peer != e.peer || h.raft.Switching() || w.logs.stuck {
@@ -106,7 +109,7 @@ func (e discard) handle(w *worker) {
 	w.store.log.Info("replica discarded", "shard", e.id, "replica", e.peer, "applied", h.appliedIndex.Load())
 	w.store.update(e.id, func(l *lifecycle) { w.store.become(l, phaseDropping) })
 	h.raft.Retire(w.store.noReplica(e.id))
-	w.touch(h) // to release a staged snapshot
+	w.touch(h) // Collect the replica's output once more, which releases any staged snapshot.
 	h.raft.Spilling().Clear()
 	delete(w.replicas, e.id)
 	w.byShard = without(w.byShard, h)

@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// ErrCopiedLog says that a start has found entries which only copied files hold.
+// ErrCopiedLog says that the store did not start, because its Raft log files are copies of the originals and hold
+// entries that the database lacks.
 var ErrCopiedLog = errors.New("the Raft log is a copy")
 
 // checkCopiedLogs stops a start that would discard entries which only copied log files hold (R31a). Once a replica
@@ -42,8 +43,8 @@ func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Repl
 	return nil
 }
 
-// quarantineLogs keeps a copy of the old segments unless the new ones will hold all their logs
-// (R39c).
+// quarantineLogs keeps a copy of the previous boot's segments, unless all Raft logs in them are carried over into the
+// new segments (R39c).
 func (s *Store) quarantineLogs(former segment.Manifest, recovery *segment.Recovery, renamed []*localpb.Replica) error {
 	later, err := s.config.Segments.HasLaterFiles()
 	if err != nil {

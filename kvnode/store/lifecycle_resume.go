@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A replica with an intact log keeps its ID. One that lost its log must not, because it may
-// have acknowledged entries that it no longer has (R30, P-1).
+// After a restart, a replica with an intact log keeps its ID. A replica that lost its log must take a new ID, because
+// it may have acknowledged entries that it no longer has (R30, P-1).
 
 // resume loads the catalogue, the applied state and the logs of the previous boot. It copies
 // all logs into new segments before it removes the old ones (R29a).
@@ -89,7 +89,7 @@ func inCatalogue(rows []*localpb.Replica, space engine.Space) bool {
 	return false
 }
 
-// resumeRow loads one replica. It reports whether the row changed.
+// resumeRow loads the replica that one catalogue row describes. It reports whether it has given the replica a new ID.
 func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	switch row.State {
@@ -130,8 +130,8 @@ func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords)
 	return s.config.Suspect != nil
 }
 
-// resumeSealed loads a sealed replica. The replica keeps its unused ID, unless the disk may have lost synced data,
-// and with it the record that the ID was used.
+// resumeSealed loads a sealed replica, which normally keeps its unused ID. If the disk may have lost synced data, the
+// replica gets a new ID, because the record that the old ID was used may be lost too.
 func (s *Store) resumeSealed(row *localpb.Replica, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
@@ -178,7 +178,7 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	if lost != nil && removed {
 		replica.Retire(s.noReplica(id.Shard))
 	}
-	view.Retain() // the state machine and h each hold a reference
+	view.Retain() // the state machine and the handle each hold a reference
 	h := &replicaHandle{
 		shard: id.Shard, row: row.Shard, view: view, raft: replica,
 		machine: fsm.NewMachine(id.Shard, id.Peer, view, state, conf),
@@ -196,7 +196,8 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	return h, nil
 }
 
-// restoreLog returns a replica's log, or why its ID must not be used again (R30).
+// restoreLog returns a replica's log. An error says why the log is unusable, in which case the replica's ID must not
+// be used again (R30).
 func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state fsm.State, conf fsm.Configuration) (*raftlog.Log, error) {
 	if s.config.Suspect != nil {
 		return nil, fmt.Errorf("the state on the disk is older than what was synced: %w", s.config.Suspect)
@@ -232,7 +233,8 @@ func (s *Store) newReplicaID() ident.PeerID {
 	return ident.NewPeerID(s.config.Store, s.config.Boot, s.lastSequence)
 }
 
-// recordResumed syncs new IDs, unrecorded votes and damage before any message is sent.
+// recordResumed durably records the new replica IDs, the votes that were not yet recorded, and which replicas may
+// have lost data. It runs at startup, before any message is sent.
 func (s *Store) recordResumed(rows []*localpb.Replica, k replicaRecords) error {
 	if len(rows)+len(k.votes)+len(k.damages) == 0 {
 		return nil

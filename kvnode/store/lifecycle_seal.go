@@ -17,21 +17,22 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// When a shard loses a majority of its replica IDs, its generation ends. Each replica
-// is stopped permanently before it reports its state (R19). Otherwise one of its
-// responses could let a leader acknowledge writes that no report includes.
+// When a shard loses a majority of its replica IDs, its generation ends. Each replica is stopped permanently before
+// it reports its state (R19). Otherwise a later Raft response of the replica could let a leader acknowledge writes
+// that no report includes.
 //
 //	sealRequest  the worker stops the replica and drops its unsent messages
-//	writeSeal    the applier finishes the queued runs and syncs the seal
+//	writeSeal    the applier applies the queued entries and syncs the seal
 //	sealWritten  the store reports the sealed state
 //
-// A sealed replica has a new ID that never acted. It stays stopped, across restarts, until its
-// shard is recovered or the attempt is canceled.
+// A sealed replica has a new ID that Raft has never used. The replica stays stopped, across restarts, until its shard
+// is recovered or the recovery attempt is canceled.
 
-// sealedReplica is immutable: a change replaces it.
+// sealedReplica is a replica that is stopped because its generation has ended. A value is immutable: each change
+// creates a new value.
 type sealedReplica struct {
 	row    *localpb.Replica
-	state  fsm.State // zero if it has no data
+	state  fsm.State // zero if the replica has no data
 	conf   fsm.Configuration
 	damage *localpb.Damage
 	// caughtUp says that the replica had to fetch entries before it could start the next generation. It has then
@@ -41,13 +42,13 @@ type sealedReplica struct {
 
 func (d *sealedReplica) shard() ident.ShardID { return ident.ShardID(d.row.Shard.Id) }
 
-// seal ends a generation, and those before it, on this store.
+// seal ends the given generation and all earlier generations of a shard on this store.
 func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, attempt uint64) {
 	seal := &localpb.Seal{Generation: generation, Attempt: attempt}
 	switch d, h := l.sealed, l.running; {
 	case h != nil:
 		if h.row.Generation > generation {
-			return // outdated
+			return // the instruction is outdated
 		}
 		s.become(l, phaseSealing)
 		s.workerOf(l.shard).inbox.post(&sealRequest{replica: h, row: &localpb.Replica{
@@ -55,7 +56,7 @@ func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, at
 		}})
 	case d != nil:
 		if attempt <= d.row.Seal.GetAttempt() || generation < d.row.Seal.GetGeneration() {
-			return // done or outdated
+			return // the instruction was already carried out, or is outdated
 		}
 		next := *d
 		next.row = proto.CloneOf(d.row)
@@ -93,10 +94,10 @@ type sealRequest struct {
 // handle stops the replica permanently.
 func (e *sealRequest) handle(w *worker) {
 	h := e.replica
-	if w.replicas[h.shard] != h { // it is being discarded
+	if w.replicas[h.shard] != h { // the replica is being discarded
 		return
 	}
-	w.submitCommitted(h) // a recovery keeps only what some replica has applied
+	w.submitCommitted(h) // Apply the committed entries first, because a recovery keeps only what some replica has applied.
 	e.damage = h.damage
 	e.row.Seal.MaxTerm = max(h.maxVote, h.raft.Term())
 	w.retire(h, refused(kvpb.Reason_REASON_NO_SHARD, h.shard, "shard %v is being recovered", h.shard))
@@ -110,7 +111,7 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	h.raft.Spilling().Clear()
 	w.byShard = without(w.byShard, h)
 	w.store.update(h.shard, func(l *lifecycle) {
-		if l.running == h { // otherwise a new handle has replaced h already
+		if l.running == h { // otherwise a new handle has already replaced this handle
 			l.running = nil
 		}
 	})
@@ -133,11 +134,11 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	}
 	h.raft.Retire(why)
 	w.txns.closeReplica(h, why)
-	w.touch(h) // to release a staged snapshot
+	w.touch(h) // Collect the replica's output once more, which releases any staged snapshot.
 }
 
-// writeSeal is the applier's task that persists a seal, after the replica's queued entries have been applied. Its
-// sync also makes their effects durable, so a crash cannot undo the state that the store then reports.
+// writeSeal is the applier's task that persists a seal, after the replica's queued entries have been applied. Syncing
+// the seal also makes the applied entries durable, so a crash cannot undo the state that the store reports next.
 type writeSeal sealRequest
 
 func (e *writeSeal) execute(a *applier) bool {
@@ -189,8 +190,8 @@ func (s *Store) unseal(l *lifecycle, attempt uint64) {
 	}
 	row := proto.CloneOf(d.row)
 	if generation := row.Seal.Generation; generation > 1 && d.state.Generation < generation {
-		// The replica never started the generation whose seal is lifted. It may now start it, but earlier generations
-		// stay sealed.
+		// The replica never started the generation whose seal is lifted. The replica may now start that generation,
+		// but earlier generations stay sealed.
 		row.Seal.Generation--
 		next := *d
 		next.row = row
@@ -225,7 +226,8 @@ func (s *Store) loadSealed(row *localpb.Replica, damage *localpb.Damage) (*seale
 	}
 	defer view.Release()
 	d.state, d.conf, err = fsm.Load(view)
-	if errors.Is(err, engine.ErrDamaged) { // as for a running replica: see resumedState
+	// Treat an unreadable state as possible data loss, as resumedState does for a running replica.
+	if errors.Is(err, engine.ErrDamaged) {
 		d.state = fsm.State{Generation: row.Seal.GetGeneration()}
 		d.damage = &localpb.Damage{PowerLost: damage.GetPowerLost(), Suspect: "its applied state is unreadable: " + err.Error()}
 		return d, nil

@@ -16,13 +16,13 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A clean stop saves the unapplied tail of every log (R9), so that replica IDs survive a
-// planned reboot, which erases segments in memory, and a move to another disk (R31a). Valid
-// segments are preferred: they also hold older entries for followers.
+// A clean stop saves the unapplied tail of every log in the database (R9). Replica IDs thus survive a planned reboot,
+// which erases segments in memory. They also survive a move to another disk (R31a). The next boot prefers valid
+// segments to the saved tails, because segments also hold older entries for followers.
 //
-// One synced batch writes all tails. The next boot deletes them in the batch that records its
-// own segments, before it sends any message, so a tail is never used twice. A start that fails
-// earlier has acknowledged nothing and leaves the tails in place.
+// One synced batch writes all tails. The next boot deletes them in the batch that records its own segments, before it
+// sends any message, so a tail is never used twice. A start that fails before that batch has acknowledged nothing,
+// and leaves the tails in place.
 
 // saveTails saves the unapplied end of each replica's log in the database. It runs after the loops have ended. If it
 // fails, the logs remain only in the segment files.
@@ -77,9 +77,9 @@ func (s *Store) handleFinished() {
 	}
 }
 
-// saveTail writes one replica's tail and returns its size. It skips a rejoining replica, whose
-// ID no quorum depends on yet, and one with an unfinished snapshot install, whose log does not
-// fit its state.
+// saveTail writes the unapplied end of one replica's log, and returns the size written. It skips a rejoining replica,
+// because no quorum depends on the new ID yet. It also skips a replica that is installing a snapshot, because the log
+// does not match the state until the install ends.
 func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
 	if h.rejoinReason != "" || h.raft.Switching() {
 		return 0
@@ -124,7 +124,7 @@ func (s *Store) syncDisk() error {
 	return s.config.Engine.Sync()
 }
 
-// logFromTail rebuilds a replica's log from its saved tail.
+// logFromTail rebuilds a replica's log from the unapplied entries that the last clean stop has saved.
 func logFromTail(row *localpb.Replica, tail *localpb.Tail, state fsm.State) (raftlog.Persisted, error) {
 	at := raftlog.Position{Index: tail.AppliedIndex, Term: tail.AppliedTerm}
 	switch {
@@ -146,7 +146,8 @@ func logFromTail(row *localpb.Replica, tail *localpb.Tail, state fsm.State) (raf
 	return kept, nil
 }
 
-// addTails uses the saved tails of the replicas whose segments are gone.
+// addTails restores the logs of the replicas whose segments are gone, from the unapplied entries that the last clean
+// stop has saved.
 func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) error {
 	tails, err := s.config.Local.Tails()
 	if err != nil {

@@ -8,15 +8,15 @@ import (
 
 // For applier.go.
 const (
-	// maxQueuedBatches bounds the applier's queue. A few batches keep it busy; the rest waits in
-	// the worker's applyQueue, where urgent jobs can go first.
+	// maxQueuedBatches bounds the applier's queue. A few batches are enough to keep the applier busy. The rest waits
+	// in the worker's applyQueue, where urgent jobs can go first.
 	maxQueuedBatches = 4
 )
 
 // For applier_pause.go.
 const (
-	// A job pauses each time that it has read pauseBatches*TurnBytes bytes of collection nodes. That reading takes
-	// about 5 ms, so the extra commit of a pause costs comparatively little.
+	// The applier pauses a long op each time that the op has read pauseBatches*TurnBytes bytes of collection nodes.
+	// That reading takes about 5 ms, so the extra commit of a pause costs comparatively little.
 	pauseBatches = 2
 	// maxPaused bounds the jobs that are paused at once, and so the memory of unfinished ops. At this limit, a slow
 	// job runs without pausing.
@@ -25,22 +25,27 @@ const (
 
 // For applyqueue.go.
 const (
-	maxDeferredEntries = 64      // per replica
-	maxDeferredBytes   = 1 << 20 // per worker
+	maxDeferredEntries = 64 // maxDeferredEntries bounds the committed entries that one follower may put off applying.
+	// maxDeferredBytes bounds the size of the committed entries that all followers of one worker may put off
+	// applying.
+	maxDeferredBytes = 1 << 20
 	// maxDeferredTicks bounds how long an entry waits in a follower's log before it is applied. That limits the age
-	// of stale reads, and the writes that only the leader has applied. If the commit index arrives that late, the
-	// entries are applied at once.
+	// of stale reads, and the writes that only the leader has applied. An entry that has already waited this long
+	// when its commit becomes known is applied at once.
 	maxDeferredTicks = shard.MaxAgeTicks
 	// A follower defers applying its entries beyond the next tick only while they are below these limits. A larger
 	// batch gains little by waiting, and would then delay the entries of the store's leaders.
 	smallRunEntries, smallRunBytes = 16, 8 << 10
 
-	maxUrgentBytes = 256 << 10 // the largest run of a leader that may overtake the runs of followers
+	// maxUrgentBytes is the largest batch of a leader's committed entries that may be applied ahead of the waiting
+	// entries of followers.
+	maxUrgentBytes = 256 << 10
 )
 
 // For clocks.go.
 const (
-	// minClocks is the number of clocks that it takes to tell which one is wrong. With fewer, the last result stays.
+	// minClocks is the number of stores' clocks that must be compared to tell which clock is wrong. With fewer
+	// clocks, the result of the previous comparison stays in force.
 	minClocks = 3
 )
 
@@ -52,22 +57,23 @@ const (
 
 // For collection_nodes.go.
 const (
-	// shortReadNodes is the most nodes that a read may take while it shares a batch with gets. It allows a few paths
-	// from root to leaf in a large collection. A read that needs more starts over as a long one, which is served
-	// like a page of a scan, after the gets of its batch.
+	// shortReadNodes is the most collection nodes that a read may load while it shares a batch with gets. It allows a
+	// few paths from root to leaf in a large collection. A read that needs more nodes starts over, and is served
+	// after the gets of its batch, like a page of a scan.
 	shortReadNodes = 32
 )
 
 // For cost.go.
 const (
-	// leastReportedWork is the least work, in bytes, that a response reports. Routers charge nothing for less, and
-	// leaving it out keeps small responses short.
+	// leastReportedWork is the least work, in bytes, that a response reports. Routers charge nothing for smaller
+	// amounts, and omitting the figure keeps small responses short.
 	leastReportedWork = 64 << 10
 )
 
 // For host_feed.go.
 const (
-	// shortPageBytes is the size of a page of changes when the reply budget has no room for a full one.
+	// shortPageBytes is the size of a page of changes when the store's memory for replies has no room for a full
+	// page.
 	shortPageBytes = 64 << 10
 )
 
@@ -87,8 +93,8 @@ const (
 
 // For journal_fetch.go and journal_send.go.
 const (
-	// journalOnlyTicks is how long a replica asks the members in turn for entries, before it accepts a
-	// snapshot from one that lacks them.
+	// journalOnlyTicks is how long a sealed replica asks the members in turn for journal entries only. After that
+	// time, a member that lacks the entries may send a snapshot instead.
 	journalOnlyTicks = 8 * requestEveryTicks
 	// excerptBatches bounds the entries of one response, as a multiple of TurnBytes. maxQueuedExcerptBytes bounds the
 	// fetched entries that wait for an applier.
@@ -108,13 +114,14 @@ const (
 
 // For logs.go.
 const (
-	// minRoomBytes is the room below which a worker refuses new entries: twice one turn's input.
+	// minRoomBytes is the free space in the log files below which a worker refuses new entries. It is twice the input
+	// of one turn.
 	minRoomBytes = 4 << 20
 )
 
 // For overload.go.
 const (
-	// maxQueuedWrites bounds the writes that wait for an entry of one shard.
+	// maxQueuedWrites bounds the writes of one shard that wait to be put into a Raft entry.
 	maxQueuedWrites = 16 << 10
 	// maxReservedBytes bounds the requests that are admitted despite a full queue because they end a transaction
 	// (see useReserve). It is enough for thousands of them.
@@ -134,8 +141,8 @@ const (
 
 // For problems.go.
 const (
-	// backpressureTicks is how long the log or the engine may hold writes back before
-	// that is a problem and no longer a burst of load: 10 s at the default tick.
+	// backpressureTicks is how long the log or the engine may hold writes back before the store reports a problem. A
+	// shorter delay counts as a burst of load. The value is 10 s at the default tick.
 	backpressureTicks = 200
 )
 
@@ -144,8 +151,8 @@ const (
 	// quiesceAfter is for how many ticks a leader is idle before its group quiesces.
 	quiesceAfter   = 20
 	heartbeatEvery = 2
-	// statusTicks is the interval at which a replica publishes its progress, for reports that are
-	// a second apart. A new leader or configuration is published at the next tick.
+	// statusTicks is the interval at which a replica publishes its progress. The store's reports, which read the
+	// progress, are a second apart. A new leader or configuration is published at the next tick.
 	statusTicks = 4
 	// acknowledgedEveryTicks is the interval at which followers record how far their leaders have synced (R64). Under
 	// load a leader announces that with every fifth heartbeat, so a shorter interval gains little.
@@ -164,16 +171,16 @@ const (
 
 // For replies.go.
 const (
-	// freeReplyBytes is the size up to which a reply needs no reservation. The limit on a router's calls bounds the
-	// memory of such replies.
+	// freeReplyBytes is the size up to which a reply need not reserve memory. The limit on a router's calls bounds
+	// the memory of such replies.
 	freeReplyBytes = 1 << 10
 	// smallReplyBytes is the most that one request may reserve in the pool for small replies.
 	smallReplyBytes = 256 << 10
-	// maxReservationWaitMs bounds how long a request waits for a reservation. It lets a burst of some dozens of the
-	// largest replies pass. It also paces clients that repeat a refused request at once, whose refusals would
-	// otherwise take the CPU.
+	// maxReservationWaitMs bounds how long a request waits to reserve memory for its reply. The wait is long enough
+	// for a burst of some dozens of the largest replies to be sent. Waiting also slows down clients that repeat a
+	// refused request at once; refusing them in a tight loop would use up the CPU.
 	maxReservationWaitMs = 2000
-	// reservationRetryMs is the pause before a router repeats a request that got no reservation.
+	// reservationRetryMs is the pause before a router repeats a request that could not reserve memory for its reply.
 	reservationRetryMs = 50
 )
 
@@ -194,15 +201,15 @@ const (
 	// maxOthers bounds the additional shards in one scan request, each of which needs an iterator. Routers stay below
 	// this limit.
 	maxOthers = 512
-	// shardOverhead is the memory of one shard in a merged page.
+	// shardOverhead is the memory that each shard adds to a scan page which merges several shards.
 	shardOverhead = 80
 )
 
 // For sessions.go.
 const (
-	// maxAhead bounds how far a write's first_sent may be ahead of the leader's time, in ms. When a full session
-	// table evicts a write, it stops applying unknown writes that were first sent no later than that one. A time
-	// far in the future would thus block new writes for long.
+	// maxAhead bounds how far a write's first_sent field may be ahead of the leader's time, in ms. When a full
+	// session table evicts a write, the shard stops applying unknown writes that were first sent no later than the
+	// evicted write. A time far in the future would thus block new writes for long.
 	maxAhead = 1000
 )
 
@@ -214,8 +221,8 @@ const (
 
 // For split_follow.go.
 const (
-	// maxReplayBytes bounds the writes that one batch replays into the children. Its last record may exceed the
-	// bound.
+	// maxReplayBytes bounds the parent's writes that one batch replays into the children of a split. The last record
+	// of a batch may exceed the bound.
 	maxReplayBytes = 1 << 20
 )
 
@@ -231,8 +238,9 @@ const (
 	// unsyncedSlots is the size of an applier's hash table of unsynced keys, 128 KiB. With 500 unsynced keys,
 	// collisions make 3 % of the reads of other keys wait for a sync too.
 	unsyncedSlots = 16 << 10
-	// maxBackgroundWaitMs bounds how long a TxnFinish waits for a sync that has another cause. It is above
-	// defaultSyncEvery, and far below the age at which a transaction counts as abandoned (X9).
+	// maxBackgroundWaitMs bounds how long the response to a TxnFinish waits for a sync that happens anyway, before it
+	// triggers a sync itself. The value is above defaultSyncEvery, and far below the age at which a transaction
+	// counts as abandoned (X9).
 	maxBackgroundWaitMs = 250
 	// maxGather bounds how long a sync is put off so that it also covers the writes that are already proposed. It is
 	// about two syncs of a fast disk.
@@ -241,10 +249,10 @@ const (
 
 // For worker.go.
 const (
-	// maxPasses bounds the passes of one turn. A turn needs several because Raft sends messages to
-	// itself. A pass collects entries and the replies that acknowledge them (Outbox.Replies). Once
-	// the entries are persisted, releaseReplies steps those into the replica, which may commit and
-	// so has output for the next pass. A third pass is rare.
+	// maxPasses bounds how often a worker collects Raft's output in one turn. A turn needs several passes, because
+	// Raft sends messages to itself. A pass collects entries and the replies that acknowledge them (Outbox.Replies).
+	// Once the entries are persisted, releaseReplies passes those replies to the replica. The replica may then commit
+	// the entries, which is output for the next pass. A third pass is rare.
 	maxPasses = 4
 	// checkTicks is the interval at which a worker checks its files.
 	checkTicks = 100
@@ -258,24 +266,24 @@ const (
 	// shortageRetryMs is the time after which a snapshot that did not fit the disk is tried again, in case it is
 	// smaller than estimated.
 	shortageRetryMs = 600_000
-	// A snapshot may exceed its estimate by one part in snapshotErrorParts.
+	// A snapshot may be larger than its estimated size by the fraction 1/snapshotErrorParts.
 	snapshotErrorParts = 4
 )
 
 // For room.go.
 const (
-	// roomReviewTicks is how long a follower with scarce space may lag before it is offered a snapshot.
+	// roomReviewTicks is how long a follower that is short of disk space may lag before it is offered a snapshot.
 	roomReviewTicks = 100
-	// maxScarceSnapshotBytes is the largest shard whose snapshot is offered to a follower with scarce space. It is
-	// about what fits into the reserve of a large disk.
+	// maxScarceSnapshotBytes is the size of the largest shard whose snapshot is offered to a follower that is short
+	// of disk space. It is about what fits into the space that a store keeps free on a large disk.
 	maxScarceSnapshotBytes = 512 << 20
 )
 
 // For spill.go and spiller.go.
 const (
-	// spillBlocksPerRead is how many blocks of spilled entries, of TurnBytes each, a follower gets per round trip.
-	// The append is then as large as a full entry. That sustains the default transfer rate for round trips of up to
-	// 15 ms.
+	// spillBlocksPerRead is how many blocks of spilled entries a follower gets per round trip. A block has TurnBytes
+	// bytes, so the append message is as large as an entry of the maximum size. That sustains the default transfer
+	// rate for round trips of up to 15 ms.
 	spillBlocksPerRead = 4
 	// spillReviewTicks is the interval at which a worker looks at the spills of all its replicas.
 	spillReviewTicks = 20
@@ -300,12 +308,12 @@ const (
 
 // For eviction.go and eviction_recency.go.
 const (
-	// cacheLeaseMs is how long a store keeps the state of a cache after the last Evict request for it. Routers send
-	// one every few seconds.
+	// cacheLeaseMs is how long a store keeps the eviction state of a cache after the cache's last Evict request.
+	// Routers send such a request every few seconds.
 	cacheLeaseMs = 60_000
 	// evictionTicks is the interval at which a worker drops the state that has outlived cacheLeaseMs.
 	evictionTicks = 200
-	// maxTrackedNamespaces bounds the caches of a store, and the namespaces for which a leader counts removals.
-	// It is above the number of namespaces that a cluster can have.
+	// maxTrackedNamespaces bounds the cache namespaces that a store tracks, and the namespaces for which a leader
+	// counts evicted and expired keys. It is above the number of namespaces that a cluster can have.
 	maxTrackedNamespaces = 4096
 )

@@ -22,16 +22,18 @@ type logs struct {
 	slackBytes int
 	// overLimit is set while the logs exceed their memory and cannot be compacted.
 	overLimit bool
-	// disk is set for a log on disk, whose writes count only once they are synced. syncing says that a sync is in
-	// progress. afterSync holds the events that wait for the next sync.
+	// disk is set for a log on disk, whose writes count only once they are synced. The field syncing says that a sync
+	// is in progress. The field afterSync holds the events that wait for the next sync.
 	disk      bool
 	syncing   bool
 	afterSync []event
-	// tombstones are the final frames of discarded replicas, written when there is room.
+	// tombstones are the frames that remove the logs of discarded replicas. They wait here until the segment files
+	// have room.
 	tombstones []raftlog.Frame
-	// lowRoomTicks counts how long the room has been below minRoomBytes.
+	// lowRoomTicks counts the ticks for which the free space in the segment files has been below minRoomBytes.
 	lowRoomTicks int
-	// rewriting is set while files are missing, and rewritingTicks counts how long.
+	// rewriting is set while segment files are missing and the logs are being written again. The field rewritingTicks
+	// counts how long that has lasted.
 	rewriting      bool
 	rewritingTicks int
 	errors         logErrors
@@ -57,8 +59,8 @@ func (l *logs) admit(bytes int) bool {
 	return true
 }
 
-// admitReserved is admit for a request that ends a transaction. Such a request may use half of minRoomBytes, so
-// that a full log cannot keep locks from being released (X8).
+// admitReserved is like the method admit, for a request that ends a transaction. Such a request may use half of
+// minRoomBytes, so that a full log cannot keep locks from being released (X8).
 func (l *logs) admitReserved(bytes int) bool {
 	if l.writer.Room()-l.admitted-int64(bytes) < minRoomBytes/2 {
 		return false
@@ -87,8 +89,8 @@ func (w *worker) maintainLogs() {
 	}
 }
 
-// images returns the whole log of each replica. It compacts first: the previous boot may have
-// had fewer workers or a larger budget.
+// images returns the whole log of each replica. It compacts the logs first, because the previous boot may have had
+// fewer workers or more memory for logs.
 func (w *worker) images() []raftlog.Frame {
 	w.compactLargest(w.logBytes(), w.logBudget(), (*shard.Replica).Compact)
 	images := make([]raftlog.Frame, len(w.byShard))
@@ -109,9 +111,9 @@ func (w *worker) logBytes() int {
 	return total
 }
 
-// compact frees memory once the logs exceed their budget. Entries that follow a snapshot in
-// transit and cannot be spilled may use ReservedLogBytes more. Beyond that they are compacted too, and
-// the follower needs another snapshot (R26).
+// compact frees memory once the logs exceed the worker's share of RetainBytes. A follower that is receiving a
+// snapshot will need the entries after that snapshot. If these entries cannot be spilled, they may use
+// ReservedLogBytes more. Beyond that they are compacted too, and the follower needs another snapshot (R26).
 func (w *worker) compact() {
 	if w.logs.slackBytes > 0 {
 		return
@@ -137,13 +139,13 @@ func (w *worker) compact() {
 }
 
 // compactMatched drops entries that no follower waits for. It leaves small logs alone. Compacting them would free
-// little, and their entries may spare a snapshot for a member that has lost its log.
+// little, and a member that has lost its log may catch up from their entries without a snapshot.
 func (w *worker) compactMatched(r *shard.Replica, keep int) {
 	r.CompactMatched(max(keep, w.logBudget()/4/len(w.byShard)))
 }
 
-// compactReplicated drops the entries that no member needs, down to a sixteenth of the budget.
-// The rest of the budget is used only while a member lags.
+// compactReplicated drops the entries that no member needs, until the logs use a sixteenth of the worker's memory for
+// logs. The rest of that memory is used only while a member lags.
 func (w *worker) compactReplicated() {
 	for _, h := range w.byShard {
 		base := h.raft.LogBase()
@@ -159,7 +161,8 @@ func (w *worker) hasReservedLog() bool {
 	return slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.ReservesLog() })
 }
 
-// compactLargest compacts the largest logs down to limit, if it can. It returns the new total.
+// compactLargest compacts logs, the largest first, until their total size is within the limit or all logs have been
+// tried. It returns the new total.
 func (w *worker) compactLargest(total, limit int, compact func(*shard.Replica, int)) int {
 	if total <= limit {
 		return total
@@ -173,7 +176,7 @@ func (w *worker) compactLargest(total, limit int, compact func(*shard.Replica, i
 		before := h.raft.LogBytes()
 		// Compact at least an eighth, so that compactions stay rare.
 		compact(h.raft, max(0, before-max(before/8, total-limit)))
-		if w.logs.writer != nil { // nil during resume
+		if w.logs.writer != nil { // the writer is nil while the store starts
 			w.logs.writer.Compacted(h.raft.Identity().Peer, h.raft.LogBase())
 		}
 		total -= before - h.raft.LogBytes()
@@ -191,8 +194,8 @@ func (s *Store) syncIfCompactable(replicas []*replicaHandle) {
 	}
 }
 
-// dropLog frees the log of a replica ID that never acts again. If the files are full, the
-// tombstone is written with the next frames.
+// dropLog frees the log of a replica ID that will never be used again, by writing a tombstone frame. If the segment
+// files are full, the tombstone is written with the next frames.
 func (w *worker) dropLog(r *shard.Replica) {
 	frame := tombstone(r.Identity())
 	if err := w.logs.write([]raftlog.Frame{frame}); err != nil {
@@ -205,8 +208,8 @@ func tombstone(id shard.Identity) raftlog.Frame {
 	return raftlog.Frame{Kind: raftlog.Forget, Shard: id.Shard, Generation: id.Generation, Peer: id.Peer}
 }
 
-// freeOldest writes the logs of a few replicas again that still have entries in the oldest segment file, so that
-// the file can be removed.
+// freeOldest works towards removing the oldest segment file. It takes a few replicas that still have entries in that
+// file, and writes their logs to the current file.
 func (w *worker) freeOldest() {
 	moved := 0
 	for _, holder := range w.logs.writer.Holders() {
@@ -249,7 +252,7 @@ func (w *worker) replicaByID(peer ident.PeerID) *replicaHandle {
 	return nil
 }
 
-// syncState makes the applied state durable, so that the workers may compact (R28).
+// syncState makes the applied state durable, so that the workers may compact their Raft logs (R28).
 func (s *Store) syncState() {
 	s.stateSync.Begin()
 	defer s.stateSync.End()
@@ -264,7 +267,8 @@ func (s *Store) syncState() {
 		return
 	}
 	markSynced(s.appliers, covered)
-	if runs != s.syncedRuns && s.Durability.syncsAlways() { // otherwise a store without leaders would report no sync latency
+	// Measure this sync too. Otherwise a store without leaders would report no sync latency.
+	if runs != s.syncedRuns && s.Durability.syncsAlways() {
 		s.syncs.observe(time.Since(began))
 	}
 	s.syncedRuns = runs

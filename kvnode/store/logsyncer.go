@@ -7,12 +7,13 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// A log in memory is persisted when its frames are written, a log on disk when they are synced
-// (R31). A worker never waits for the disk: its log syncer syncs, and then the worker handles
-// the events that depend on it. One sync covers all earlier turns.
+// A log in memory counts as persisted when its frames are written, and a log on disk when they are synced (R31). A
+// worker never waits for the disk. Its log syncer runs the sync, and the worker then handles the events that waited
+// for the sync. One sync covers all earlier turns.
 //
-// Queued messages leave before the sync begins, so that a leader and its followers sync at the same time.
-// A sync holds its Go processor, and on a store with one core the senders would run only after it.
+// Queued messages leave before the sync begins, so that a leader and its followers sync at the same time. The syncer
+// waits for that explicitly, because a sync holds its Go processor. On a store with one core, the sending goroutines
+// would otherwise run only after the sync.
 
 // logSyncer syncs a worker's log.
 type logSyncer struct {
@@ -57,7 +58,7 @@ func (e *logSync) handle(w *worker) {
 	}
 }
 
-// whenPersisted handles e once all frames written so far are persisted.
+// whenPersisted handles the event once all log frames written so far are persisted.
 func (w *worker) whenPersisted(e event) {
 	if !w.logs.disk {
 		e.handle(w)
@@ -66,7 +67,7 @@ func (w *worker) whenPersisted(e event) {
 	w.logs.afterSync = append(w.logs.afterSync, e)
 }
 
-// startLogSync starts a sync if an event waits for one and none is in progress.
+// startLogSync starts a sync of the log if an event is waiting for it, unless a sync is already in progress.
 func (w *worker) startLogSync() {
 	if len(w.logs.afterSync) == 0 || w.logs.syncing {
 		return
@@ -90,7 +91,7 @@ func (e replies) handle(w *worker) {
 	}
 }
 
-// releaseReplies returns this pass's replies to their replicas once the log is persisted.
+// releaseReplies hands the collected Raft responses back to their replicas once the log is persisted.
 func (w *worker) releaseReplies() {
 	switch {
 	case len(w.out.Replies) == 0:

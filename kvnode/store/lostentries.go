@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// showsLostEntries acts on a message which shows that a disk has lost acknowledged entries, here or
-// on another store (R39d). Raft must not see such a message.
+// showsLostEntries reports whether a message shows that a disk has lost acknowledged entries, here or on another
+// store (R39d). If necessary, it suspends the replica or stops the store. Raft must not see such a message.
 func (w *worker) showsLostEntries(h *replicaHandle, m *transport.Envelope) bool {
 	contradicts, forked := h.raft.CheckCommitted(m.Generation, &m.Message)
 	if forked != nil {
@@ -25,8 +25,8 @@ func (w *worker) showsLostEntries(h *replicaHandle, m *transport.Envelope) bool 
 	return lost != nil
 }
 
-// stopForLostEntries stops a store whose log has lost acknowledged entries without a trace in its
-// files. Its other logs may have too, so the next start gives all replicas new IDs (R39d).
+// stopForLostEntries stops the store because a Raft log has lost acknowledged entries, although the log files show no
+// damage. The store's other logs may have lost entries too, so the next start gives all replicas new IDs (R39d).
 func (s *Store) stopForLostEntries(lost error) {
 	if s.Failed() {
 		return

@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics counts what the loops do.
+// metrics counts the work of the store's goroutines, such as workers, appliers and readers.
 type metrics struct {
 	strayMessages   prometheus.Counter
 	droppedMessages prometheus.Counter
@@ -32,7 +32,7 @@ type metrics struct {
 	collections collectionMetrics
 }
 
-// repairMetrics count the replicas whose copies were damaged or differed.
+// repairMetrics count the replicas whose data was damaged or differed from the other replicas.
 type repairMetrics struct{ suspended, rebuilt prometheus.Counter }
 
 func newRepairMetrics(r prometheus.Registerer) repairMetrics {

@@ -56,7 +56,7 @@ func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.
 	if !h.raft.SyncLag().Exceeds(uint64(s.config.MaxSyncLag.Milliseconds()), nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
 		return nil
 	}
-	w.touch(h) // the leader may have quiesced before the limit on the lag took effect
+	w.touch(h) // Wake the leader, which may have quiesced before the limit on the lag took effect.
 	s.metrics.syncLagRefusals.Inc()
 	return busy(h.shard, 20, "most replicas of shard %v have not synced its writes for %v; it accepts writes again when their disks have caught up",
 		h.shard, s.config.MaxSyncLag)

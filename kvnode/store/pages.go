@@ -76,7 +76,7 @@ type pageBuilder struct {
 	ask     *kvpb.ScanPageRequest
 	page    *kvpb.ScanPageResponse
 	limit   int
-	room    int // in bytes
+	room    int // the bytes that the page can still take
 	rows    int
 }
 
@@ -88,8 +88,8 @@ func (b *pageBuilder) full() bool {
 	return len(b.page.Records) == b.limit || b.room <= 0 || b.rows == maxPageRows
 }
 
-// reserveRow reserves memory for a row in the store's reply budget. If that fails the page ends early, so a scan waits
-// only for a large first record.
+// reserveRow reserves memory for a row in the store's reply budget. If that fails, the page ends early. A scan
+// therefore waits for memory only if the first record of a page does not fit.
 func (b *pageBuilder) reserveRow(key, value []byte) bool {
 	if b.ask.KeysOnly {
 		value = nil
@@ -97,7 +97,7 @@ func (b *pageBuilder) reserveRow(key, value []byte) bool {
 	return b.request.reserveReply(recordOverhead + len(key) + len(value))
 }
 
-// add copies the record of a row into the page, unless it has expired.
+// add copies the record of a row into the page, unless the record has expired.
 func (b *pageBuilder) add(key, value []byte, at readTime) error {
 	ask, page := b.ask, b.page
 	b.rows++

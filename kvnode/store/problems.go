@@ -48,8 +48,8 @@ func (w *worker) checkLogs() {
 		l.lowRoomTicks++
 	}
 	if l.lowRoomTicks >= backpressureTicks {
-		// Rotate now. The current file may have grown to the limit while no next file could be created. Only a
-		// rotation lets it be freed, but the writes that usually trigger a rotation are being refused.
+		// Rotate now. The current file may have grown to the limit while no next file could be created. The full file
+		// can be freed only after a rotation, but the writes that usually trigger a rotation are being refused.
 		l.writer.RotateIfDue()
 		l.errors.set(admitEntries, fmt.Errorf("%w: its files have reached their size limit", segment.ErrFull))
 	}
@@ -90,7 +90,7 @@ func (s *Store) logStuck() bool {
 	return slices.ContainsFunc(s.workers, func(w *worker) bool { return w.logs.errors[writeFrames].Load() != nil })
 }
 
-// Problems lists what the store knows to be wrong with itself, one of each kind.
+// Problems lists what the store knows to be wrong with itself. The list has at most one problem of each kind.
 func (s *Store) Problems() []*pdpb.StoreProblem {
 	all := s.logProblems()
 	all = append(all, s.tableProblems()...)
@@ -193,7 +193,8 @@ func logProblem(dir string, err error) *pdpb.StoreProblem {
 	}
 }
 
-// Fail stops the store as a failed write would, for a cause found outside of it.
+// Fail stops the store in the same way as a failed disk write does. It is for faults that are detected outside the
+// store.
 func (s *Store) Fail(err error) { s.fault("go on", err) }
 
 // Failed reports whether the store has stopped because of a fault.

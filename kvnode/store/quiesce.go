@@ -12,15 +12,19 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// A quiesced group sends no Raft heartbeats (R32). Instead each pair of stores exchanges one
-// heartbeat for all its groups. A replica wakes on a request or a message, when it leads and
-// records expire, when its leader's store times out or restarts, and when a store returns that
-// was down when the group quiesced. It then gets ticks again.
+// A quiesced group sends no Raft heartbeats (R32). Instead each pair of stores exchanges one heartbeat for all its
+// groups. A replica wakes, and gets ticks again, when:
+//
+//   - a request or a message arrives;
+//   - the replica is the leader, and records expire;
+//   - the leader's store times out or restarts;
+//   - a store returns that was down when the group quiesced.
 
 // quiescence holds whether a replica is quiesced and what wakes it.
 type quiescence struct {
 	quiesced bool
-	// notified is set from the leader's quiesce notice to this follower's next tick.
+	// notified is set when a follower receives its leader's message that the group quiesces. The follower's next tick
+	// clears it.
 	notified bool
 	// ticking is set while the replica is in liveness.ticking.
 	ticking bool
@@ -35,7 +39,7 @@ type peerStore struct {
 	life   transport.Life
 	silent int // ticks since its last heartbeat
 	clock  clockSamples
-	disk   peerpb.DiskState // the warning of its watchdog, from its last heartbeat
+	disk   peerpb.DiskState // disk is the state of the peer's disk, as reported in the peer's last heartbeat.
 	// checksTerms is set if the peer's release can confirm the Raft terms of many shards at once (scan_terms.go).
 	checksTerms bool
 	room        peerpb.DiskRoom
@@ -45,9 +49,9 @@ type peerStore struct {
 type liveness struct {
 	// ticking lists the awake replicas, and some that have just quiesced.
 	ticking []*replicaHandle
-	// due is a lower bound of the first tick at which an expiry wakes a replica.
+	// due is the earliest tick at which a quiesced replica may have to wake to remove expired records.
 	due   uint64
-	peers []*peerStore // in the order of their first heartbeats
+	peers []*peerStore // peers lists the other stores, in the order of their first heartbeats.
 	// stale is set when worker.peerStores may be incomplete.
 	stale bool
 }
@@ -84,13 +88,13 @@ func (w *worker) quiesce(h *replicaHandle, leader ident.StoreID, dead []ident.St
 	if len(dead) == 0 { // all members have the whole log
 		h.raft.Spilling().Clear()
 	}
-	h.unapplied = nil // it is empty; free its memory
+	h.unapplied = nil // the slice is empty; free its memory
 	h.quiescence.due = w.expiryTick(h)
 	w.liveness.due = min(w.liveness.due, h.quiescence.due)
 	h.publishStatus()
 }
 
-// wakeIf wakes the quiesced replicas that match.
+// wakeIf wakes the quiesced replicas for which the callback returns true.
 func (w *worker) wakeIf(reason func(*quiescence) bool) {
 	for _, h := range w.byShard {
 		if h.quiescence.quiesced && reason(&h.quiescence) {
@@ -185,7 +189,7 @@ func (w *worker) wakeLeader(h *replicaHandle) {
 	o.envelopes = append(o.envelopes, transport.Envelope{Shard: id.Shard, Generation: id.Generation, From: id.Peer, To: leader, Message: m})
 }
 
-// quiesceLeader quiesces a group that this store leads, if it is idle.
+// quiesceLeader quiesces a group that this store leads, if the group is idle. It reports whether it did.
 func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	after := w.store.config.QuiesceAfter
 	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || h.upkeep.NeedsTicks() || h.hasOpenTxns() || w.eligibility.keepsLeadersAwake() {
@@ -210,7 +214,8 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	return true
 }
 
-// quiesceFollower quiesces a follower if it matches its leader, whose store must be live.
+// quiesceFollower handles a leader's message that the group quiesces. The follower quiesces only if its state matches
+// the leader's, and the leader's store is live.
 func (w *worker) quiesceFollower(h *replicaHandle, m *transport.Envelope) {
 	h.quiescence.notified = true
 	rest := shard.QuiescedState{Term: m.Message.Term, Index: m.Message.Index, Dead: m.Dead}
@@ -239,7 +244,7 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 		w.liveness.peers = append(w.liveness.peers, n)
 	}
 	if life.Boot < n.life.Boot {
-		return // delayed, from an earlier boot
+		return // this is a delayed heartbeat from an earlier boot
 	}
 	if life != n.life {
 		w.wakeIf(func(s *quiescence) bool { return s.leader == store })
@@ -252,12 +257,13 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 	n.silent = 0
 	n.checksTerms = m.ChecksTerms
 	n.disk = m.Disk
-	if m.Clock != 0 { // older versions send none
+	if m.Clock != 0 { // older releases do not send their clock
 		n.clock.add(int64(m.Clock)-int64(w.store.config.Raft.Elapsed()), w.ticks)
 	}
 }
 
-// checkLiveness wakes replicas on timeouts and expiry, and sends heartbeats.
+// checkLiveness wakes the quiesced replicas whose leader's store has timed out, or whose records have expired. It
+// also sends the store's heartbeats.
 func (w *worker) checkLiveness() {
 	for _, n := range w.liveness.peers {
 		n.silent++
@@ -302,7 +308,7 @@ func (s *Store) sendHeartbeats() {
 	if s.logStuck() || s.watchdog.WorkerIsBlocked() {
 		return
 	}
-	from := ident.NewPeerID(s.config.Store, s.config.Boot, 1) // only store and boot matter
+	from := ident.NewPeerID(s.config.Store, s.config.Boot, 1) // Only the store and the boot in this replica ID matter.
 	for _, store := range s.PeerStores() {
 		to := ident.NewPeerID(store, 1, 1)
 		s.config.Network.Send(store, []transport.Envelope{{

@@ -14,29 +14,29 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// LocalReads serves reads on the goroutines of a router in the store's process (R82). It is safe for
-// concurrent use.
+// LocalReads serves reads on the goroutines of a router in the store's process (R82). It is safe for concurrent use.
 //
-// A leader with a lease needs no message for a read, so most of the cost is in the hand-offs to the
-// worker, to a reader and back. A local read has none. It takes three steps, and the process may pause
-// for any time between them:
+// A leader with a lease needs no message for a read, so most of the cost is in the hand-offs to the worker, to a
+// reader and back. A local read avoids these hand-offs. It takes three steps, and the process may pause for any time
+// between them:
 //
-//  1. Begin takes the place of the worker. It finds the shard's leaderRecord, checks that the lease was granted,
-//     and only then looks at the epoch, the suspension, the shard's time and the locks. Before the
-//     grant, the leader may not have applied what its predecessors acknowledged.
-//  2. Run takes the place of a reader, and calls the same code.
-//  3. Finish checks that the lease holds (R17), that the term has not changed (R12b), and that the
-//     result depends on no write that must be synced first (R14).
+//  1. Begin does the worker's part. It finds the shard's leaderRecord and checks that the lease was granted. Only
+//     then does it check the epoch, whether the replica is suspended, the shard's time and the locks. The order
+//     matters: before the lease is granted, the leader may not have applied what earlier leaders acknowledged.
+//  2. Run does the reader's part, with the same code.
+//  3. Finish checks that the lease holds (R17), that the term has not changed (R12b), and that the result depends on
+//     no write that must be synced first (R14).
 //
-// A local read never waits and never fails. Where a submitted request would do either, it declines
-// without any effect, and the router submits the request. It reads only what the engine has in memory,
-// and takes no lock that a worker needs (R83).
+// A local read never waits and never fails. It declines instead, without any effect, and the router then passes the
+// request to Store.Submit. A local read uses only what the engine has in memory, and takes no lock that a worker
+// needs (R83).
 type LocalReads struct {
 	store *Store
 	// wanted is set by the first local read. Until then the workers publish no leaderRecord.
 	wanted  atomic.Bool
 	leaders leaderRecords
-	// slots bound the reads in progress, with their memory, and show them to the watchdog.
+	// slots bounds the number of local reads in progress, and thus their memory. Each read occupies one slot, which
+	// the disk watchdog monitors.
 	slots  []LocalRead
 	served prometheus.Counter
 }
@@ -49,7 +49,7 @@ type LocalRead struct {
 	step    watchdog.Step
 	leader  *leaderRecord
 	request Request
-	// These save the allocations of a get.
+	// These fields are reused for each get, to avoid allocations.
 	engineKey [1][]byte
 	found     func(int, []byte, bool)
 }
@@ -69,8 +69,8 @@ func newLocalReads(s *Store) *LocalReads {
 	return p
 }
 
-// Read serves a Get, a Fetch or a FetchNodes, or declines it with nil. It neither changes nor retains
-// the call, and the caller owns the response.
+// Read serves a Get, a Fetch or a FetchNodes. It returns nil if the request must go through Store.Submit instead.
+// Read neither changes nor retains the request, and the caller owns the response.
 func (p *LocalReads) Read(call *kvpb.Request) *kvpb.Response {
 	l := p.Begin(call)
 	if l == nil {
@@ -80,7 +80,8 @@ func (p *LocalReads) Read(call *kvpb.Request) *kvpb.Response {
 	return l.Finish()
 }
 
-// Begin is the first step of Read. Unless it declines with nil, Finish must follow.
+// Begin is the first step of Read. It returns nil if the read cannot be served locally. Otherwise the caller must
+// call Finish on the result.
 func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 	if !p.wanted.Load() {
 		p.wanted.Store(true)
@@ -93,7 +94,9 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 	if l == nil {
 		return nil
 	}
-	if !leader.tryRetain() { // retain only while holding the slot, so that close waits until the view is released
+	// Retain the view only while holding the slot. LocalReads.close waits for all slots, and thus also until the view
+	// is released.
+	if !leader.tryRetain() {
 		l.inUse.Unlock()
 		return nil
 	}
@@ -118,7 +121,8 @@ func (p *LocalReads) takeSlot() *LocalRead {
 	return nil
 }
 
-// admit accepts only reads that worker.admit accepts, apart from the bounds on queues.
+// admit reports whether the read may be served locally. It is at least as strict as worker.admit, except that it
+// ignores the limits on queues.
 func (l *LocalRead) admit() bool {
 	r, h, s := &l.request, l.leader.replica, l.reads.store
 	switch {
@@ -131,13 +135,14 @@ func (l *LocalRead) admit() bool {
 	case r.prepare() != nil, r.isPage():
 		return false
 	case (r.txnRead != nil || r.readsCollection()) && h.level.load() < level.Collections:
-		return false // to refuse it, checkRead would use Raft state that only the worker may read
+		return false // Decline here. To refuse this read, checkRead would use Raft state that only the worker may access.
 	}
 	return h.checkRead(r) == nil
 }
 
-// confirm notes the shard's time and version, and then checks the locks, in the same order as worker.confirm. It
-// declines if any key of the shard is locked, because a search of the locks would need their mutex.
+// confirm notes the shard's time and version, and then checks the transaction locks, in the same order as
+// worker.confirm. It returns false if any key of the shard is locked, because searching the lock table would need
+// that table's mutex.
 func (l *LocalRead) confirm() bool {
 	r := &l.request
 	r.read.Term, r.read.View = l.leader.term, &l.leader.view
@@ -148,8 +153,8 @@ func (l *LocalRead) confirm() bool {
 	return !l.leader.locks.Locked()
 }
 
-// Run reads the engine. After an error the read declines. The router then submits the request, and a reader
-// reports any damage.
+// Run reads from the engine. After an error, Finish returns nil. The router then submits the request in the normal
+// way, and a reader goroutine reports any damaged data.
 func (l *LocalRead) Run() {
 	var err error
 	switch r := &l.request; {
@@ -168,7 +173,8 @@ func (l *LocalRead) Run() {
 	}
 }
 
-// Finish returns the response, or declines with nil. The read must not be used afterwards.
+// Finish returns the response, or nil if the request must go through Store.Submit instead. The LocalRead must not be
+// used afterwards.
 func (l *LocalRead) Finish() *kvpb.Response {
 	defer l.release()
 	r, s := &l.request, l.reads.store

@@ -22,7 +22,8 @@ type leaderRecord struct {
 	view    cachedView
 	locks   *fsm.Txns
 
-	// holders counts the worker and the reads in progress. The last one releases the view (R33).
+	// holders is a reference count: one for the worker, and one for each read in progress. The view is released when
+	// the count reaches zero (R33).
 	holders atomic.Int64
 	// used says that a read was served since the last tick.
 	used atomic.Bool
@@ -55,7 +56,7 @@ func (v *cachedView) GetMany(keys [][]byte, found func(int, []byte, bool)) error
 // Iterate implements engine.View.
 func (*cachedView) Iterate(_, _ []byte) (engine.Iterator, error) { return nil, engine.ErrNotCached }
 
-// leaderRecords has a record for each leader that is being read. A read that goes through the worker creates the
+// leaderRecords has a record for each leader that is serving reads. A read that goes through the worker creates the
 // record. Local reads keep the leader's lease renewed, and the record is removed when the lease has ended. So an idle
 // shard costs nothing.
 type leaderRecords struct {

@@ -14,11 +14,12 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// readers serve confirmed reads from the views that were retained for them.
+// readers is the pool of goroutines that serve confirmed reads. Each read arrives with a view of the engine that the
+// worker has retained for it.
 type readers struct {
 	jobs mailbox[*Request]
 	disk *iowait.Detector
-	// steps has an element for each reader.
+	// steps lets the disk watchdog see the progress of each reader goroutine.
 	steps []watchdog.Step
 }
 
@@ -30,8 +31,9 @@ func (p *readers) run(ctx context.Context, step *watchdog.Step) {
 	}
 }
 
-// nextBatch moves the oldest reads into the given buffer, and signals another reader if some remain. A batch has at
-// most one page read, at its end, because a page may take as long as thousands of gets.
+// nextBatch moves the oldest reads into the given buffer, and wakes another reader if reads remain. A batch has at
+// most one slow read, such as a page of a scan. That read comes last, because it may take as long as thousands of
+// gets.
 func (p *readers) nextBatch(empty []*Request) []*Request {
 	clear(empty)
 	taken, page := empty[:0], (*Request)(nil)
@@ -181,8 +183,8 @@ func (r *Request) addShardState(response *kvpb.GetResponse) {
 	response.NowMs, response.Level = r.at.leader, uint32(r.replica.level.load())
 }
 
-// fill copies a record into the response to a get. Only routers get the head record of a collection (C23). fill
-// returns false if the reply budget has no memory for the value.
+// fill copies a record into the response to a get. Only routers get the head record of a collection (C23). The result
+// is false if the reply budget has no memory for the value.
 func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) bool {
 	r.describe(record, response)
 	if record.Type == collection.String {
@@ -226,7 +228,7 @@ func readFault(r *Request, err error) *kvpb.ErrorDetail {
 	}
 }
 
-// readSpace is the space that a read has used. The replica may have another one by now.
+// readSpace returns the space that a read has used. The replica may have switched to another space by now.
 func (r *Request) readSpace() engine.Space {
 	switch {
 	case r.pin != nil:

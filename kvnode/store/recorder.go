@@ -12,13 +12,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// recorder writes records to the local space, one batch per turn, and answers with events.
+// recorder is the loop that writes the store's own records, such as votes, to the engine. It commits one batch per
+// turn, and then notifies the workers with events.
 type recorder struct {
 	store   *Store
 	records mailbox[record]
 	step    watchdog.Step
 
-	// Owned by the loop.
+	// The recorder's goroutine owns the fields below.
 	manifest segment.Manifest
 	spare    []record
 }
@@ -26,7 +27,7 @@ type recorder struct {
 // record is one write and the event that follows it, if any.
 type record struct {
 	write func(*recorder, engine.Batch)
-	// sync makes the write durable before done is posted.
+	// sync makes the write durable before the event in the field done is posted.
 	sync bool
 	// isVote makes the write durable only if the policy is SyncAlways. The recorder checks the policy when it
 	// writes, because the policy may change after the record is posted.
@@ -107,8 +108,8 @@ func (e voteRecorded) handle(w *worker) {
 	}
 }
 
-// recordSpan writes this worker's current files to the manifest (R29a). It syncs only for a
-// log on disk: files in memory do not survive a reboot anyway.
+// recordSpan writes the range of this worker's segment files to the manifest (R29a). The write is synced only for a
+// log on disk, because files in memory do not survive a reboot anyway.
 func (w *worker) recordSpan(span segment.Span) {
 	w.store.recorder.records.post(record{
 		worker: w,
@@ -121,7 +122,8 @@ func (w *worker) recordSpan(span segment.Span) {
 	})
 }
 
-// spanWritten reports that the log writes are persisted on which a new range of segment files depends.
+// spanWritten reports that the worker's log writes so far are persisted. The new range of segment files may now be
+// recorded in the manifest.
 type spanWritten struct{ span segment.Span }
 
 func (e spanWritten) handle(w *worker) { w.recordSpan(e.span) }

@@ -89,8 +89,9 @@ func (b *replyBudget) tryGrow(r *replyReservation, bytes int) bool {
 	return !r.local && b.tryGrowLarge(r, min(bytes, b.maxLarge), b.maxLarge)
 }
 
-// tryGrowLarge enlarges a reservation in the large pool to the given size. It fails if the pool's usage would then
-// exceed the limit, or if the reservation is new to the pool while other requests wait.
+// tryGrowLarge enlarges a reservation in the pool for large replies to the given size. It fails if the pool's usage
+// would then exceed the given limit. It also fails if other requests are waiting and the reservation has no memory in
+// this pool yet.
 func (b *replyBudget) tryGrowLarge(r *replyReservation, bytes, limit int) bool {
 	if bytes <= r.large {
 		return true
@@ -106,8 +107,8 @@ func (b *replyBudget) tryGrowLarge(r *replyReservation, bytes, limit int) bool {
 	return true
 }
 
-// resize sets a reservation to the given size, even if that overdraws the budget. Memory that it frees goes to
-// waiting requests.
+// resize sets a reservation to the given size, even if that exceeds the store's memory for replies. Any memory that
+// becomes free goes to waiting requests.
 func (b *replyBudget) resize(r *replyReservation, bytes int) {
 	small, large := bytes, 0
 	if r.large > 0 || bytes > smallReplyBytes {
@@ -161,8 +162,8 @@ func (b *replyBudget) enqueue(r *Request) bool {
 	return true
 }
 
-// queuedBytes returns how much the request counts towards maxQueuedBytes. The minimum covers the pages of watches,
-// which do not count as unanswered requests.
+// queuedBytes returns how much the request counts towards maxQueuedBytes. The minimum is for a watch's page request,
+// whose field bytes is zero because it does not count as an unanswered request.
 func (r *Request) queuedBytes() int64 { return max(r.bytes, requestOverhead) }
 
 // grant gives the requests at the front of the queue their reservations and resumes them, as far as the large pool
@@ -183,7 +184,8 @@ func (b *replyBudget) grant() {
 	}
 }
 
-// resume hands a request that has got its reservation back to the readers, or to its worker if it is a write.
+// resume continues a request that has been granted memory for its reply. A read goes back to the readers, and a write
+// to its worker.
 func (r *Request) resume() {
 	if r.isRead() {
 		r.store.readers.jobs.post(r)
@@ -242,7 +244,7 @@ func (b *replyBudget) remove(matches func(*Request) bool) (removed []*Request) {
 	return removed
 }
 
-// refuse answers a request with BUSY, and advises a retry after retryMs.
+// refuse answers a request with BUSY, and advises a retry after the given number of milliseconds.
 func (b *replyBudget) refuse(r *Request, retryMs uint32) {
 	c := &r.store.config
 	b.refusals.Inc()

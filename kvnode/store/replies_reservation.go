@@ -13,7 +13,7 @@ import (
 // replyReservation is a request's share of the replyBudget. It belongs to the goroutine that currently owns the
 // request.
 type replyReservation struct {
-	// small and large are the bytes reserved in the pools for small and for large replies. At most one of them is not
+	// small and large are the bytes reserved in the pools for small and for large replies. At least one of the two is
 	// zero.
 	small, large int
 	// used is the size of the reply that has been built so far.
@@ -25,22 +25,22 @@ type replyReservation struct {
 	untilMs uint64
 	// measured says that a write has reserved all the memory that it needs, and may be proposed.
 	measured bool
-	// local marks a read on a router's goroutine (see LocalReads). It may reserve only a little, and only from the
-	// small pool, which needs no lock.
+	// local marks a read on a router's goroutine (see LocalReads). Such a read may reserve only a little memory, and
+	// only from the pool for small replies, which needs no lock.
 	local bool
 }
 
 var (
-	// errReplyBudgetFull ends an attempt of a read that must wait for a larger reservation.
+	// errReplyBudgetFull aborts a read that must wait for more memory for its reply. The read starts over later.
 	errReplyBudgetFull = errors.New("there is no room for the reply")
-	// reservationPending is the placeholder response of a read that must wait for a larger reservation.
+	// reservationPending is the placeholder response of a read that must wait for more memory for its reply.
 	reservationPending = &kvpb.Response{}
 )
 
 // reserveReply reserves memory for bytes that are about to be added to the reply. If it returns false, the request
 // must wait for a reservation, or end its page early.
 func (r *Request) reserveReply(bytes int) bool {
-	// Reserving an eighth more than needed means that a growing page seldom takes the budget's lock.
+	// Reserve an extra eighth, so that a growing page seldom takes the mutex of the replyBudget.
 	total, ahead := r.reservation.used+bytes, r.reservation.used/8
 	if !r.hasReserved(total) && !r.store.replies.tryGrow(&r.reservation, total+ahead) {
 		r.reservation.target = reservationGrowth*r.reservation.used + bytes
@@ -50,13 +50,14 @@ func (r *Request) reserveReply(bytes int) bool {
 	return true
 }
 
-// hasReserved reports whether a reply of so many bytes fits the request's reservation, or needs none.
+// hasReserved reports whether a reply of the given size fits the request's reserved memory, or is too small to need a
+// reservation.
 func (r *Request) hasReserved(bytes int) bool {
 	return bytes <= max(freeReplyBytes, r.reservation.small, r.reservation.large)
 }
 
-// awaitReservation drops the partial reply and queues the request. It starts over once the target of its reservation
-// is granted.
+// awaitReservation drops the partial reply and queues the request. The request starts over once it has been granted
+// the number of bytes in r.reservation.target.
 func (r *Request) awaitReservation() {
 	r.found, r.reservation.used = nil, 0
 	r.store.replies.wait(r)
@@ -78,19 +79,22 @@ func (r *Request) releaseReservation() {
 	r.store.replies.resize(&r.reservation, 0)
 }
 
-// Sent frees the reservation of a request that has AwaitsSent set. The caller must not use the response afterwards.
+// Sent frees the memory that was reserved for the response, for a request that has AwaitsSent set. The caller must
+// not use the response afterwards.
 func (r *Request) Sent() { r.releaseReservation() }
 
 // opMeter reserves memory for an op on a collection while the op runs. It implements collection.Meter.
 type opMeter struct {
 	request *Request
 	key, op []byte
-	// limit, if it is not zero, makes the meter end the op at so many bytes instead of reserving memory.
+	// If the field limit is not zero, the meter reserves no memory. Instead it aborts an op that needs more than this
+	// many bytes.
 	limit int
 
 	// peak is the most memory that the op has asked for. It is zero while the op is too small to need a reservation.
 	peak int
-	// id is the hash of key and op under which opSizes remembers the op. It is set together with peak.
+	// id is a hash of the fields key and op. It identifies the op in the opSizes cache, and is set when the field
+	// peak is first set.
 	id uint32
 }
 
@@ -122,9 +126,10 @@ func (m *opMeter) Allow(bytes int) error {
 	return errReplyBudgetFull
 }
 
-// estimateOpSize returns the reservation to wait for after an op has failed to reserve the given size. A large op
-// asks at once for enough to hold the largest possible reply and the collection nodes that it is built from. If
-// reservations grew in smaller steps, many large ops would run together, and all would have to start over.
+// estimateOpSize returns how much memory an op should wait for, after it has failed to reserve the given size. A
+// large op asks at once for enough to hold the largest possible reply, plus the collection nodes from which the reply
+// is built. If reservations grew in smaller steps, many large ops would run together, and all would have to start
+// over.
 func estimateOpSize(bytes int) int {
 	if bytes <= smallReplyBytes {
 		return reservationGrowth * bytes
@@ -143,16 +148,16 @@ func (m *opMeter) reserve(bytes, ahead int) bool {
 	return r.hasReserved(total) || r.store.replies.tryGrow(&r.reservation, total+ahead)
 }
 
-// finish records the peak of an op that has completed, so that the same op can reserve it at once next time.
+// finish records the peak memory of a completed op, so that the same op can reserve that much at once next time.
 func (m *opMeter) finish() {
 	if s := m.request.store; m.peak > 0 {
 		s.replies.sizes.set(m.id, m.peak, s.config.Raft.Elapsed())
 	}
 }
 
-// opSizes is a small cache of the memory that large ops have recently needed. Hundreds of clients may wait for one
-// collection, and each would otherwise read a part of it only to learn the same size. A wrong size costs only time. It
-// is safe for concurrent use.
+// opSizes is a small cache of the memory that large ops have recently needed. Hundreds of clients may wait to read
+// one collection. Without the cache, each request would read a part of the collection only to learn the same size. A
+// wrong size costs only time. The cache is safe for concurrent use.
 type opSizes struct {
 	mu    sync.Mutex
 	slots [1024]opSize

@@ -22,8 +22,9 @@ import (
 // Always reserving the most would allow only a few writes in flight, and always measuring would add a read to
 // each write.
 
-// parkForReservation reserves memory for an admitted write. It reports true if the write must wait or be measured
-// first. The write has then left the worker, and returns as a writeReserved event.
+// parkForReservation reserves memory for an admitted write. It reports true if the write must first wait for memory,
+// or have its need estimated by a reader. In that case the write has left the worker, and returns later as a
+// writeReserved event.
 func (w *worker) parkForReservation(h *replicaHandle, r *Request) bool {
 	if r.isRead() || r.reservation.measured || !h.raft.Leads() {
 		return false
@@ -43,8 +44,8 @@ func (w *worker) parkForReservation(h *replicaHandle, r *Request) bool {
 	return true
 }
 
-// outputOf returns upper bounds of the memory that a command needs beyond its own bytes. known follows from the
-// command alone, and unknown is the worst case of what depends on stored values.
+// outputOf returns upper bounds of the memory that a command needs beyond its own bytes. The first result follows
+// from the command alone. The second is the worst case of the part that depends on stored values.
 func outputOf(c *command.Command) (known, unknown int) {
 	popped := 0
 	for op := range operations(c) {
@@ -82,12 +83,13 @@ func valueCopies(op *command.Command) (n int) {
 		n++
 	}
 	if op.Kind.RewritesString() {
-		n += 2 // the new value, and again in the engine's batch
+		n += 2 // one copy is the new value, and another is in the engine's batch
 	}
 	return n
 }
 
-// beginMeasuring passes a write to the readers with the shard's current view, so that measureWrite runs for it.
+// beginMeasuring passes a write, with the shard's current view, to the readers. A reader then calls measureWrite to
+// estimate the memory that the write needs.
 func (w *worker) beginMeasuring(h *replicaHandle, r *Request) {
 	c := &r.proposal.Command
 	r.long = len(c.Writes) > firstMultiGet
@@ -101,8 +103,9 @@ func (w *worker) beginMeasuring(h *replicaHandle, r *Request) {
 	w.confirmed = append(w.confirmed, r)
 }
 
-// measureWrite estimates the memory of a write from the stored values, reserves it, and then resumes or queues the
-// write. It runs on a reader. It ignores read errors, because the applier decides the outcome of the write.
+// measureWrite estimates from the stored values how much memory a write needs. If that memory can be reserved the
+// write resumes, and otherwise the write waits. measureWrite runs on a reader. It ignores read errors, because the
+// applier decides the outcome of the write.
 func (r *Request) measureWrite() {
 	c := &r.proposal.Command
 	bytes, _ := outputOf(c)
@@ -158,8 +161,8 @@ func (r *Request) measureOp(c *command.Command) (replyBytes, work int) {
 	return len(result.Reply), result.Work
 }
 
-// writeReserved is the event that returns a write to its worker once it has its reservation. The worker admits the
-// write again, because the leadership or the locks may have changed meanwhile.
+// writeReserved is the event that returns a write to its worker once memory has been reserved for the write. The
+// worker admits the write again, because the leadership or the locks may have changed meanwhile.
 type writeReserved struct{ request *Request }
 
 func (e writeReserved) handle(w *worker) {

@@ -20,8 +20,7 @@ func (s *Store) Changed(ctx context.Context) bool { return s.change.wait(ctx) }
 
 func (s *Store) changed() { s.change.notify() }
 
-// Report describes all replicas of the store, in the order of shard ids; none
-// once the store is stopping.
+// Report describes all replicas of the store, in the order of shard IDs. It returns nil once the store is stopping.
 func (s *Store) Report() []*pdpb.ReplicaReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -126,7 +125,7 @@ func (l *lifecycle) reportSnapshots(r *pdpb.ReplicaReport) {
 	}
 }
 
-// peers lists a configuration as the placement driver knows it.
+// peers converts a Raft configuration to the placement driver's list of members and their roles.
 func peers(c *fsm.Configuration) []*metapb.Peer {
 	var list []*metapb.Peer
 	for _, id := range c.Members() {
@@ -146,7 +145,8 @@ func peers(c *fsm.Configuration) []*metapb.Peer {
 func (s *Store) Rejoining() []string {
 	var texts []string
 	for _, r := range s.Report() {
-		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING && r.End.GetParent() != r.Shard { // a shard that has split admits no members
+		// Skip a replica whose shard has split, because such a shard admits no new members.
+		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING && r.End.GetParent() != r.Shard {
 			texts = append(texts, fmt.Sprintf("shard %d, replica %v: %s", r.Shard, ident.PeerID(r.Peer), r.Reason))
 		}
 	}

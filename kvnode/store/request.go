@@ -23,41 +23,42 @@ type Request struct {
 	Respond func(*Request, *kvpb.Response)
 	// Context holds any state of the submitter. If it implements Origin, a Wait ends when the submitter is gone.
 	Context any
-	// AwaitsSent keeps the response in the store's budget of replies until the submitter calls Sent.
+	// AwaitsSent makes the response count against the store's memory for replies until the submitter calls Sent.
 	AwaitsSent bool
 
-	replica  *replicaHandle
-	bytes    int64
-	work     int64  // work is the total work of the collection ops that a reader has run for this request.
-	deadline uint64 // in ms of the store's Elapsed; 0: none
+	replica *replicaHandle
+	bytes   int64
+	work    int64 // work is the total work of the collection ops that a reader has run for this request.
+	// deadline is in milliseconds of the store's monotonic clock, Config.Raft.Elapsed. Zero means no deadline.
+	deadline uint64
 	store    *Store
-	proposal *fsm.Proposal // a pointer, so that reads do not pay for its size
+	proposal *fsm.Proposal // proposal is set for a write. It is a pointer, which keeps the Request of a read small.
 	read     shard.Read
-	// found is the result of a read, held until its lease is checked.
+	// found holds the result of a read until the leader's lease has been checked.
 	found   *kvpb.Response
-	at      readTime // of a read
+	at      readTime // the times by which a read decides which records have expired
 	page    *feed.Page
 	merged  *mergedPage
 	txnRead *txnRead
 	// reaps is the command that removes the expired hash fields which a read has met (see noteExpiry).
 	reaps *command.Command
-	wait  *lockWait // nil until it has met a lock
+	wait  *lockWait // nil until the request has run into a transaction's lock
 	pin   *cuts.Pin // the backup's snapshot that is read instead of read.View
-	// reserved is set if its bytes count against the store's reserve.
+	// reserved is set if the request was admitted despite a full queue, and so counts against maxReservedBytes.
 	reserved bool
-	// expected is set while the write is counted in responseSyncer.coming, so that the next sync waits for it. The
-	// steps of transactions are always counted, and do not use this flag.
+	// expected is set while the write is counted in responseSyncer.coming, which makes the next sync wait for the
+	// write. The steps of transactions are always counted, and do not use this flag.
 	expected bool
 	// long is set once a read has turned out to need many nodes of a collection. The read is then scheduled like a
 	// page (see isPage).
 	long bool
-	// sawExpired is set once a read has met an expired record. Its result then depends on the shard's
-	// time, which any entry may have advanced.
+	// sawExpired is set once a read has met an expired record. The read's result then depends on the shard's time,
+	// which any entry may have advanced.
 	sawExpired bool
 	// reservation is the request's share of the store's memory for replies.
 	reservation replyReservation
-	// reader is the watchdog step of the goroutine that serves the read. A long read advances it, so that it is not
-	// taken for a hung disk.
+	// reader shows the progress of the goroutine that serves the read to the disk watchdog. A long read reports
+	// progress here, so that the watchdog does not conclude that the disk hangs.
 	reader *watchdog.Step
 }
 
@@ -103,7 +104,7 @@ func (r *Request) send(response *kvpb.Response) {
 	r.Respond(r, response)
 }
 
-// releaseView releases what the worker has retained for a reader.
+// releaseView releases the engine views, or the snapshot, that the worker has retained for this request.
 func (r *Request) releaseView() {
 	if r.merged != nil {
 		r.merged.releaseViews()
@@ -113,7 +114,7 @@ func (r *Request) releaseView() {
 		r.pin.Snapshot().Release()
 		return
 	}
-	if r.read.View != nil { // a write has one only while it is measured
+	if r.read.View != nil { // a write has a view only while a reader estimates its memory
 		r.read.View.Release()
 	}
 }
@@ -177,7 +178,8 @@ func (r *Request) checkKey(key []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// expectSync lets the next sync wait for a write that is about to be proposed.
+// expectSync tells the response syncer that this write is about to be proposed, so that the next sync can wait
+// briefly and cover the write too.
 func (r *Request) expectSync() {
 	if r.store.Durability.syncsAlways() && !r.isStep() {
 		r.expected = true
@@ -185,11 +187,11 @@ func (r *Request) expectSync() {
 	}
 }
 
-// writeDone answers a write; it is the Done of a request's proposal.
+// writeDone answers a write. It is the Done callback of the write's proposal.
 func writeDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	if r.expected {
-		r.expected = false // it is proposed again if it has met a lock
+		r.expected = false // Clear the flag, because a write that has run into a lock is proposed again.
 		defer r.store.responseSyncer.arrive()
 	}
 	if p.Failure != nil {

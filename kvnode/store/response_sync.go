@@ -14,29 +14,29 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// responseSyncer holds responses until the state that they depend on is durable. With SyncAlways these
-// are all responses that acknowledge or show an unsynced write (R14). With the other policies they
-// are the responses to the steps of transactions (X22).
+// responseSyncer holds responses until the state that they depend on is durable. With SyncAlways these are all
+// responses that acknowledge or show an unsynced write (R14). With the other policies they are the responses to the
+// steps of transactions (X22).
 //
-// One sync covers all responses that were queued before it began, of all workers, because the engine
-// logs a batch before anything can read it. Appliers and other requests do not wait for the sync.
+// One sync covers the responses of all workers that were queued before the sync began, because the engine logs a
+// batch before anything can read the batch. Appliers and other requests do not wait for the sync.
 //
-// Shards lose their unsynced writes in a power failure independently of each other. So each step of a
-// transaction must be durable before the router takes the next: the parts before the decision, the
-// decision before a part is finished, and the finished parts before the decision is forgotten. A step
-// that changes nothing waits too. It reports what an earlier entry did, whose own response may still
-// be waiting here.
+// In a power failure, shards lose their unsynced writes independently of each other. So each step of a transaction
+// must be durable before the router takes the next step. The prepared parts must be durable before the decision, the
+// decision before a part is finished, and the finished parts before the decision is forgotten. A step that changes
+// nothing waits too, because it reports the effect of an earlier entry that may not be synced yet.
 //
-// The steps for which no client waits cause no sync. The response to a background TxnFinish waits for one
-// that has another cause, such as a read of its keys, the next write or the state syncer. TxnForget needs none.
+// The steps for which no client waits cause no sync. The response to a background TxnFinish waits for a sync that has
+// another cause, such as a read of its keys, the next write or the state syncer. TxnForget needs no sync.
 //
-// A sync is put off briefly while further writes that will need one are in a log. That saves syncs, and the
-// clients' next requests then share messages and entries: with 64 and 256 callers, a put takes 0.88 and 0.93
-// of the CPU on an AMD EPYC, and 0.96 and 0.99 on a slower Intel Xeon (medians of seven and of nine pairs). A lone
-// write never waits.
+// A sync is put off briefly while a log holds further writes that will also need a sync. That saves syncs, and the
+// clients' next requests then share messages and entries. With 64 and 256 callers, this reduces the CPU of a put to
+// 0.88 and 0.93 on an AMD EPYC, and to 0.96 and 0.99 on a slower Intel Xeon (medians of seven and of nine pairs of
+// runs). A lone write never waits.
 type responseSyncer struct {
 	store *Store
-	held  mailbox[heldResponse] // bounded by the store's unanswered requests
+	// held queues the responses that need a sync. The store's limit on unanswered requests bounds it.
+	held mailbox[heldResponse]
 	// coming counts the admitted writes that will need a sync, and are neither applied nor failed.
 	coming     atomic.Int64
 	noneComing signal
@@ -45,11 +45,11 @@ type responseSyncer struct {
 	syncing    inFlightTimer
 	disk       *iowait.Detector
 
-	// awaitsTick is set while some responses wait for a sync without causing one. Each tick then wakes the loop to
-	// check them.
+	// awaitsTick is set while some responses wait for a sync that they do not trigger themselves. Each tick then
+	// wakes the response syncer to check these responses.
 	awaitsTick atomic.Bool
 
-	// Owned by the loop.
+	// The response syncer's goroutine owns the fields below.
 	waiting, spare []heldResponse
 }
 
@@ -58,8 +58,8 @@ type heldResponse struct {
 	request  *Request
 	response *kvpb.Response
 	needs    syncPoint
-	// dueMs is the time, by the store's Elapsed, from which the response causes a sync of its own. It is zero if a
-	// client waits.
+	// dueMs is the time, on the store's monotonic clock, at which the response stops waiting for other syncs and
+	// triggers its own. It is zero, which means at once, if a client waits for the response.
 	dueMs uint64
 }
 
@@ -73,7 +73,8 @@ func (s *Store) SetTxnSync(on bool) { s.responseSyncer.txnSyncOff.Store(!on) }
 // expect announces a write that is about to be proposed.
 func (t *responseSyncer) expect() { t.coming.Add(1) }
 
-// arrive undoes expect. It must be called once the write's response is sent or queued.
+// arrive ends the wait for a write that was announced with the method expect. It must be called once the write's
+// response is sent or queued.
 func (t *responseSyncer) arrive() {
 	if t.coming.Add(-1) == 0 {
 		t.noneComing.notify()
@@ -92,8 +93,8 @@ func (t *responseSyncer) respondToStep(r *Request, response *kvpb.Response) {
 // sendWhenSynced sends a response at once, unless it may depend on a write that is not synced.
 func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
 	needs := r.syncPoint()
-	// TxnForget needs no sync. If a power failure brings the decision back, its shard lists it as abandoned, and a
-	// router forgets it again (X9).
+	// TxnForget needs no sync. If a power failure brings the deleted decision back, the shard lists the transaction
+	// as abandoned, and a router sends TxnForget again (X9).
 	if needs.reached() || response.GetTxnForget() != nil {
 		r.send(response)
 		return
@@ -105,7 +106,8 @@ func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
 	t.held.post(h)
 }
 
-// tick lets the loop notice the syncs of the state syncer, and the responses that have become due.
+// tick wakes the response syncer if responses are waiting. A periodic sync may have covered them, or their time to
+// wait may be over.
 func (t *responseSyncer) tick() {
 	if t.awaitsTick.Load() {
 		t.held.signal.notify()
@@ -125,8 +127,9 @@ func (t *responseSyncer) run(ctx context.Context) {
 	}
 }
 
-// gatherLimit is how long a sync waits for coming writes. Under SyncAlways it is at most two average syncs: with
-// a steady load some writes are always coming, and a fixed limit would multiply their latency on a fast disk.
+// gatherLimit is how long a sync may wait for writes that are proposed but not yet applied. Under SyncAlways the
+// limit is at most the duration of two average syncs. With a steady load there are always such writes, and a fixed
+// limit would multiply the latency on a fast disk.
 func (t *responseSyncer) gatherLimit() time.Duration {
 	if !t.store.Durability.syncsAlways() {
 		return maxGather
@@ -134,7 +137,7 @@ func (t *responseSyncer) gatherLimit() time.Duration {
 	return min(maxGather, 2*time.Duration(t.store.syncs.micros.Load())*time.Microsecond)
 }
 
-// gather waits until no further write is coming, or for the limit.
+// gather waits until all announced writes have been applied or have failed, or until the given timer fires.
 func (t *responseSyncer) gather(limit <-chan time.Time) {
 	for t.coming.Load() > 0 {
 		select {
@@ -151,11 +154,11 @@ func (t *responseSyncer) runOnce() { t.respondBy(t.store.config.Raft.Elapsed()) 
 // flush syncs and sends all waiting responses. It is called after the loop has ended.
 func (t *responseSyncer) flush() { t.respondBy(math.MaxUint64) }
 
-// respondBy syncs if any response is due at nowMs, and sends all responses that are then durable.
+// respondBy syncs if any response is due at the given time, and sends all responses that are then durable.
 func (t *responseSyncer) respondBy(nowMs uint64) {
 	t.spare = t.held.drain(t.spare)
 	t.waiting = sendSynced(append(t.waiting, t.spare...))
-	clear(t.spare) // an idle store must not retain their values
+	clear(t.spare) // an idle store must not keep the responses in memory
 	if slices.ContainsFunc(t.waiting, func(h heldResponse) bool { return h.dueMs <= nowMs }) {
 		t.syncAndSend(t.waiting)
 		t.waiting = spare.Reset(t.waiting)
@@ -173,8 +176,8 @@ func (t *responseSyncer) syncAndSend(held []heldResponse) {
 	}
 }
 
-// sendSynced sends the responses that the previous sync has covered, although they were queued
-// after it began. It returns the others.
+// sendSynced sends the responses whose writes are already durable, and returns the other responses. The previous sync
+// may have covered a response that was queued after that sync began.
 func sendSynced(held []heldResponse) []heldResponse {
 	waiting := held[:0]
 	for _, h := range held {
@@ -232,5 +235,5 @@ func (t *responseSyncer) abandon(held []heldResponse) {
 	}
 }
 
-// close answers what still waits after the loop has ended.
+// close refuses the requests whose responses are still held after the response syncer's loop has ended.
 func (t *responseSyncer) close() { t.abandon(slices.Concat(t.waiting, t.held.drain(nil))) }

@@ -22,15 +22,16 @@ import (
 //   - A write to a collection also writes its head, so the slot of a key covers its nodes.
 type unsyncedWrites struct {
 	slots [unsyncedSlots]atomic.Uint64
-	// latest is the last batch that has a write. It may still be open.
+	// latest is the number of the last batch that has a write. That batch may not be committed yet.
 	latest atomic.Uint64
-	// committed is the last batch that the engine has, and synced the last that is durable.
+	// committed is the number of the last batch that was committed to the engine. The field synced is the number of
+	// the last durable batch.
 	committed, synced atomic.Uint64
 
 	tracked trackedBatch // owned by the applier
 }
 
-// track returns a batch that notes its writes and passes them to the applier's open batch.
+// track wraps the applier's open batch, so that each write to the batch is also noted as unsynced.
 func (u *unsyncedWrites) track(open engine.Batch) engine.Batch {
 	u.tracked = trackedBatch{Batch: open, writes: u, number: u.committed.Load() + 1}
 	u.latest.Store(u.tracked.number)
@@ -45,7 +46,7 @@ func (u *unsyncedWrites) slot(space engine.Space, key []byte) *atomic.Uint64 {
 	return &u.slots[crc32.Update(uint32(space), castagnoli, key)%unsyncedSlots]
 }
 
-// trackedBatch sets the slots of its writes.
+// trackedBatch is a batch that notes each of its writes in the hash table of unsyncedWrites.
 type trackedBatch struct {
 	engine.Batch
 	writes *unsyncedWrites
@@ -121,7 +122,8 @@ func syncPointOfAll(appliers []*applier) (p syncPoint) {
 	return p
 }
 
-// committedBatches returns, for each applier, the last batch that a sync which begins now covers.
+// committedBatches returns the number of each applier's last committed batch. A sync that begins now covers these
+// batches.
 func committedBatches(appliers []*applier) []uint64 {
 	covered := make([]uint64, len(appliers))
 	for i, a := range appliers {
@@ -130,8 +132,8 @@ func committedBatches(appliers []*applier) []uint64 {
 	return covered
 }
 
-// markSynced records that a sync has covered the batches from committedBatches. It never lowers a number,
-// because concurrent syncs end in any order.
+// markSynced records that a sync has covered the batch numbers which committedBatches returned. It never lowers a
+// recorded number, because concurrent syncs end in any order.
 func markSynced(appliers []*applier, covered []uint64) {
 	for i, a := range appliers {
 		for synced := a.unsynced.synced.Load(); synced < covered[i]; synced = a.unsynced.synced.Load() {

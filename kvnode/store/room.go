@@ -18,26 +18,26 @@ const (
 	roomScarce = peerpb.DiskRoom_DISK_ROOM_SCARCE
 )
 
-// workerRoom keeps the replicas from filling their disks. Stores tell each other in their
-// heartbeats how much room they have. A shard is out of space if it has no majority without the
-// voters that are low on disk.
+// workerRoom keeps the replicas from filling their disks. Stores tell each other in their heartbeats how much room
+// they have. A shard is out of space if it has no majority without the voters that are low on disk.
 //
 //   - The leader of such a shard refuses new data, with an error that routers do not retry.
-//   - Any other shard accepts writes, and leaves a follower behind whose space is scarce.
-//   - That follower cannot reach later deletions through the log, because the data before them
-//     does not fit. It gets them in a snapshot that is smaller than its own copy.
+//   - Any other shard accepts writes. A follower whose disk space is scarce drops the new entries and falls behind.
+//   - That follower cannot get later deletions through the log, because the entries before the deletions do not fit
+//     on its disk. It catches up with a snapshot instead, once the snapshot is smaller than its own copy.
 //
-// These rules only refuse requests, drop messages and compact logs, so a stale view is safe.
+// These rules only refuse requests, drop messages and compact logs, so outdated knowledge of a disk is safe.
 type workerRoom struct {
 	feature
 }
 
 // replicaRoom is the state of workerRoom for one replica.
 type replicaRoom struct {
-	// keepsUp says that the follower receives new entries, and not a backlog. An append with an uncommitted entry
-	// sets it, and a dropped append clears it.
+	// keepsUp says that the follower receives new entries, and not a backlog. The flag is set by an append that has
+	// an uncommitted entry, and cleared when an append is dropped.
 	keepsUp bool
-	// skipTo is the index that the leader had applied at the last review, if a voter's space was scarce.
+	// skipTo is the index up to which the next call of workerRoom.review drops log entries. It is the leader's
+	// applied index at the last call, if a voter was short of disk space at that time.
 	skipTo uint64
 }
 
@@ -110,15 +110,16 @@ func (wr *workerRoom) checkWrite(h *replicaHandle, r *Request) *kvpb.ErrorDetail
 	case !request.OnlyDeletesOrExpires(r.Call):
 		return refused(kvpb.Reason_REASON_QUOTA_EXCEEDED, h.shard,
 			"the disk of store %v is almost full, so shard %v accepts no new data: delete data, make room on the disk, or add stores", s.fullest, h.shard)
-	case s.least >= roomScarce: // a new TTL writes the value again
+	case s.least >= roomScarce: // changing a TTL rewrites the value, which needs disk space
 		return busy(h.shard, 100, "the disk of store %v is almost full: a TTL can be set when compactions have made room; deletions work now", s.fullest)
 	}
 	return nil
 }
 
-// admitAppend reports whether a follower accepts the entries of m. A follower with scarce disk space accepts entries
-// only if the whole shard is out of space, because the leader then refuses new data and the new entries are
-// deletions. The older entries that a lagging follower lacks may add data, so this exception does not cover them.
+// admitAppend reports whether a follower accepts the entries of an append message. A follower with scarce disk space
+// accepts entries only if the whole shard is out of space, because the leader then refuses new data and the new
+// entries are deletions. The older entries that a lagging follower lacks may add data, so this exception does not
+// cover them.
 func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 	current := m.Commit < m.Index+uint64(len(m.Entries))
 	switch {
@@ -129,7 +130,7 @@ func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 		h.room.keepsUp = false
 	case !h.room.keepsUp:
 		h.room.keepsUp = current && m.Index <= h.appliedIndex.Load()
-		return current // Raft rejects it if entries before it are missing
+		return current // Raft rejects the append if earlier entries are missing
 	}
 	return h.room.keepsUp
 }

@@ -15,16 +15,17 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// A snapshot is staged beside the copy that it replaces. If the disk cannot hold both, the copy goes
-// first (R74). A crash may follow any of the steps:
+// A snapshot is staged beside the copy that it replaces. If the disk cannot hold both, the old copy is given up first
+// (R74). A crash may follow any of the steps:
 //
 //	noteFailure  a snapshot runs out of space, and the replica reports its shortage
 //	seal         the placement driver has the other copies verified, and then stops the replica;
-//	             it unseals the replica again if the shortage or the proof is gone
-//	makeRoom     one synced batch replaces it by an empty replica with a new ID, which rejoins (R7)
+//	             the driver lifts the seal if the shortage ends or the verification no longer holds
+//	makeRoom     one synced batch replaces the replica by an empty one, which rejoins with a new ID (R7)
 
-// shortage says that a snapshot would fit only in place of a replica's copy. Sizes are estimates, so
-// it counts only once a snapshot has really failed. Times are those of the store's Elapsed.
+// shortage says that a snapshot would fit on the disk only if the replica's old data were deleted first. Sizes are
+// estimates, so a shortage is reported only once a snapshot has really failed. The times are on the store's monotonic
+// clock.
 type shortage struct {
 	space               engine.Space
 	bytes               uint64
@@ -71,7 +72,8 @@ func (r *incomingSnapshot) checkShortage() (err error) {
 	return err
 }
 
-// missingBytes estimates what the disk lacks to hold both copies. It is zero if dropping the old one would not help.
+// missingBytes estimates how many bytes the disk lacks to hold both the replica's old data and the snapshot. It
+// returns zero if dropping the old data would not help.
 func (r *incomingSnapshot) missingBytes() uint64 {
 	c := &r.store.config
 	if c.FreeBytes == nil || r.shortage.space == 0 {
@@ -87,11 +89,11 @@ func (r *incomingSnapshot) missingBytes() uint64 {
 	}
 	view, err := c.Engine.View(r.shortage.space)
 	if err != nil {
-		return 0 // it has just been replaced
+		return 0 // the old copy has just been replaced
 	}
 	defer view.Release()
 	if state, _, err := fsm.Load(view); err == nil && state.Applied.Index == 0 {
-		return 0 // it is empty already
+		return 0 // the old copy is empty already
 	}
 	if free+view.Size().Bytes < r.header.Bytes+reserve.Floor() {
 		return 0
@@ -99,7 +101,8 @@ func (r *incomingSnapshot) missingBytes() uint64 {
 	return ample - free
 }
 
-// noteFailure confirms the shortage if the snapshot has run out of space.
+// noteFailure records the estimated lack of disk space for the store's next report, if the snapshot has really failed
+// on a full disk.
 func (r *incomingSnapshot) noteFailure(err error) {
 	if !errors.Is(err, diskspace.ErrFull) || r.shortage.bytes == 0 {
 		return
@@ -110,8 +113,9 @@ func (r *incomingSnapshot) noteFailure(err error) {
 	r.store.changed()
 }
 
-// makeRoom replaces a sealed replica by an empty one. Whether its data is deleted or kept is decided as for any
-// other copy (R63). An instruction from before a recovery must not undo that recovery's seal (R19).
+// makeRoom replaces a sealed replica by an empty replica, to free disk space for a snapshot. KeptCopies decides as
+// usual whether the old data is deleted or kept (R63). An instruction from before a recovery is ignored, because it
+// must not undo that recovery's seal (R19).
 func (s *Store) makeRoom(l *lifecycle, promised *metapb.Shard, instr *pdpb.MakeRoom) {
 	d := l.sealed
 	if d == nil || d.row.Peer != instr.Peer || d.row.Space == 0 {

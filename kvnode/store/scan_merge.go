@@ -31,15 +31,16 @@ func (r *Request) serveMergedPage() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
 }
 
-// read merges the shards, each at the time of its iterator. It leaves out a shard at its first error,
-// with the records that it has added: a page of that shard alone will handle the error. It returns nil
-// if the reply budget has no memory for a first record.
+// read merges the records of the shards into one page. Each shard is read as of the moment at which its iterator is
+// opened. If a shard has an error, the shard and all its records are left out. The router then asks that shard alone,
+// and that request handles the error. The result is nil if the reply budget has no memory for a first record.
 //
-// All iterators are open at once, and each holds a block, which may have a large value. So the
-// remaining shards are left out too when the engine's cache is full of such blocks.
+// All iterators are open at once, and each holds a block, which may have a large value. So the remaining shards are
+// left out too when the engine's cache is full of such blocks.
 //
-// A shard may have been confirmed long before the others. Its iterator also shows the writes since then, and
-// such a write may have followed a transaction or an expiry. So locks and the shard's time are read again here.
+// A shard's leadership may have been confirmed long before its iterator is opened. The iterator also shows the writes
+// since the confirmation, and such a write may have followed a transaction or an expiry. So the locks and the shard's
+// time are read again here.
 func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageResponse {
 	ask := b.ask
 	h := &shardHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.shards))}
@@ -92,19 +93,20 @@ func withoutLeftOut(records []*kvpb.Record, owners []*pageShard) []*kvpb.Record 
 	return kept
 }
 
-// shardHeap orders the shards that have records left by their next key.
+// shardHeap is a heap of the shards that have records left. It is ordered by each shard's next key.
 type shardHeap struct {
 	reverse bool
 	cursors []partCursor
 }
 
 type partCursor struct {
-	key []byte // the iterator's
+	key []byte // the iterator's current key
 	it  engine.Iterator
 	one *pageShard
 }
 
-// open adds a shard, unless it has no key within the bounds. It does not restore the order.
+// open adds a cursor for a shard, unless the shard has no key within the bounds. The caller must restore the heap
+// order afterwards.
 func (h *shardHeap) open(one *pageShard, lower, upper []byte) error {
 	it, err := one.view.Iterate(lower, upper)
 	if err != nil {
@@ -119,7 +121,7 @@ func (h *shardHeap) open(one *pageShard, lower, upper []byte) error {
 	return nil
 }
 
-// advance moves the first cursor to its next key, or removes it.
+// advance moves the first cursor to its next key. A cursor that has no next key is removed.
 func (h *shardHeap) advance() error {
 	c := &h.cursors[0]
 	if !stepOn(c.it, h.reverse) {

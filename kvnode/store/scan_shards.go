@@ -13,14 +13,16 @@ import (
 
 // mergedPage is a page of a scan over many shards of this store (docs/internals/storage.md).
 //
-// The worker of the target shares it with the workers of the other shards. Each admits and confirms
-// its own shards, and retains their views. The last one to finish passes the page to a reader.
+// The worker of the request's target shard shares the page with the workers of the other shards. Each worker admits
+// its own shards, confirms their leadership and retains their views. The last worker to finish passes the page to a
+// reader.
 //
-// Only the common case is served here. A shard is left out if its read would be refused, or would
-// wait for a lock or an expiry. The router then asks it singly, so each of these rules has one
-// implementation.
+// Only the common case is served here. A shard is left out if its read would be refused, or would wait for a lock or
+// an expiry. The router then sends a separate request to that shard. Refusing and waiting are thus implemented only
+// once, for single shards.
 type mergedPage struct {
-	// Until the counter workers reaches zero, each element of shards is owned by that shard's worker.
+	// Each element of the field shards is owned by that shard's worker, until the counter in the field workers
+	// reaches zero.
 	shards  []pageShard
 	workers atomic.Int32
 }
@@ -34,13 +36,15 @@ type pageShard struct {
 	worker     *worker // never changes, so all workers may read it
 
 	replica *replicaHandle
-	view    engine.View // nil until it is confirmed, and if it is left out
-	locks   *fsm.Txns   // those of view
-	at      readTime
-	term    uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.
+	// view is nil until the shard's read is confirmed. It is also nil if the shard is left out of the page.
+	view  engine.View
+	locks *fsm.Txns // the transaction locks on the data in the view
+	at    readTime
+	term  uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.
 }
 
-// workerScans admits and confirms one worker's shards of merged pages.
+// workerScans does one worker's share of the scan pages that span several shards. It admits the worker's shards and
+// confirms their leadership.
 type workerScans struct{ feature }
 
 // beginMergedPage starts a merged page, if the admitted request lists further shards and can be served together with
@@ -75,7 +79,8 @@ func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	return true
 }
 
-// validOthers reports whether the list has some shards, each once and with an epoch.
+// validOthers checks the list of additional shards in a scan request. The list must have 1 to maxOthers shards in
+// ascending order, each with an epoch, and must not include the target shard.
 func validOthers(others *kvpb.Targets, target ident.ShardID) bool {
 	n := len(others.GetShards())
 	if n == 0 || n > maxOthers || len(others.Generations) != n || len(others.Versions) != n {
@@ -89,7 +94,7 @@ func validOthers(others *kvpb.Targets, target ident.ShardID) bool {
 	return true
 }
 
-// pageShared is a merged page with shards for this worker.
+// pageShared is the event that hands a worker a scan page which includes some of that worker's shards.
 type pageShared struct{ request *Request }
 
 func (e pageShared) handle(w *worker) { w.scans.admitShards(e.request) }
@@ -135,8 +140,9 @@ func (ws *workerScans) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
 	return stale != nil && h.locks.Loaded() && ws.worker.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
 }
 
-// confirmShards runs when the page's round of term checks has ended. It retains the view of each shard whose read
-// point is confirmed by a majority and applied.
+// confirmShards runs when the other stores have been asked to confirm the Raft terms of the page's shards (see
+// termChecks). It retains the view of each shard whose term a majority has confirmed, and whose read index is
+// applied.
 func (ws *workerScans) confirmShards(r *Request) {
 	ask := r.Call.GetScanPage()
 	for one := range r.merged.shardsOf(ws.worker) {
@@ -148,9 +154,9 @@ func (ws *workerScans) confirmShards(r *Request) {
 	r.workerDone()
 }
 
-// retainView does for one shard of the page what worker.confirm does for a read. It leaves the shard out if that
-// has split (S13) or has a lock in the range (X6). The caller must read the shard's time before this checks the
-// locks.
+// retainView does for one shard of the page what worker.confirm does for a read. The shard is left out if it has
+// split (S13) or has a lock in the scanned range (X6). The caller must read the shard's time before this method
+// checks the locks.
 func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	h := p.replica
 	p.locks, p.at = h.locks, at
@@ -173,7 +179,7 @@ func (r *Request) workerDone() {
 	}
 }
 
-// leaveOut gives up the view of a shard, if it has one.
+// leaveOut excludes a shard from the page, by releasing the shard's view.
 func (p *pageShard) leaveOut() {
 	if p.view != nil {
 		p.view.Release()

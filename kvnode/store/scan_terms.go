@@ -11,31 +11,33 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// termChecks confirm the shards of merged pages with one message for each peer store (R12a). A
-// ReadIndex round would cost four messages for each shard, and keep all groups awake.
+// termChecks confirms the leadership of all shards in a merged scan page with one message for each peer store (R12a).
+// A ReadIndex round would cost four messages for each shard, and keep all groups awake.
 //
-// A round has these steps:
+// A round of checks has these steps:
 //
-//  1. The worker takes all queued pages, and notes a shard.ReadPoint for each of their shards.
-//  2. It asks each store whether its voters are still in the terms of these read points.
-//  3. A read point holds once a majority has confirmed it, and its index is applied.
-//  4. When all read points are decided, or the round times out, the pages go on. They leave out the
-//     shards whose read points do not hold, and a router asks these singly. So nothing is retried here.
+//  1. The worker takes all queued pages. For each of their shards it notes a shard.ReadPoint, which has the leader's
+//     term and the index to read at.
+//  2. The worker asks each store whether that store's voters are still in these terms.
+//  3. A read point holds once a majority has confirmed its term, and its index is applied.
+//  4. When all read points are decided, or the round times out, the pages go on. They leave out the shards whose read
+//     points do not hold, and a router sends separate requests to these shards. So nothing is retried here.
 //
-// One round is in flight at a time. A page that arrives meanwhile never joins it, because the read points
-// and answers may be older than the page.
+// One round is in flight at a time. A page that arrives meanwhile never joins that round, because the round's read
+// points and answers may be older than the page.
 //
-// Owned by the worker.
+// The worker owns this state.
 type termChecks struct {
 	feature
 	queued   []*Request
 	inFlight []*Request
 	round    uint64           // the number of the newest round
 	open     []*replicaHandle // the replicas whose read points are undecided
-	endTick  uint64           // at which the round times out
+	endTick  uint64           // the tick at which the round times out
 }
 
-// confirmation is a replica's read point in the newest round that has needed it.
+// confirmation is the state of a replica's leadership check, from the newest round of termChecks that included the
+// replica.
 type confirmation struct {
 	shard.ReadPoint
 	round   uint64
@@ -45,7 +47,8 @@ type confirmation struct {
 	at      readTime // when the read point became confirmed and applied
 }
 
-// advance ends the round if it is decided, and starts the next. It runs once in a turn.
+// advance ends the current round of term checks if its outcome is known, and starts the next round. It runs once in a
+// turn.
 func (tc *termChecks) advance() {
 	for {
 		if len(tc.inFlight) > 0 && !tc.endRound() {
@@ -76,13 +79,14 @@ func (tc *termChecks) startRound() {
 	tc.worker.flushMessages()
 }
 
-// termQuestion is what a round asks of one store.
+// termQuestion lists the Raft terms that one other store is asked to confirm.
 type termQuestion struct {
 	store ident.StoreID
 	check *peerpb.TermCheck
 }
 
-// addReplica adds a replica to the round, and its other voters to the questions.
+// addReplica adds a replica to the current round of term checks. It extends the questions to the stores of the
+// shard's other voters, and returns all questions.
 func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []termQuestion {
 	round := tc.round
 	made, ok := h.raft.ReadPoint()
@@ -111,13 +115,14 @@ func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []t
 	return questions
 }
 
-// answers reports whether a store is likely to answer: it is live, and its heartbeats say that it knows term
-// checks.
+// answers reports whether a store is likely to answer a term check. The store must be live, and its heartbeats must
+// say that its release supports term checks.
 func (tc *termChecks) answers(store ident.StoreID) bool {
 	return tc.worker.isLive(store) && tc.worker.liveness.of(store).checksTerms
 }
 
-// send queues a question or an answer. The shard selects the worker that gets an answer.
+// send queues the question or the answer of a term check. For an answer, the shard ID determines which worker of the
+// receiving store gets the message.
 func (tc *termChecks) send(store ident.StoreID, id ident.ShardID, check *peerpb.TermCheck) {
 	from, to := ident.NewPeerID(tc.store.config.Store, tc.store.config.Boot, 1), ident.NewPeerID(store, 1, 1)
 	o := tc.worker.outgoing(store)
@@ -142,7 +147,7 @@ func (tc *termChecks) receive(m *transport.Envelope) {
 	tc.countAnswers(m.From.Store(), m.TermCheck.Denied, 0)
 }
 
-// answer answers for the shards that belong to this worker.
+// answer confirms or denies the Raft terms in another store's question, for the shards that belong to this worker.
 func (tc *termChecks) answer(m *transport.Envelope) {
 	question := m.TermCheck
 	answer := &peerpb.TermCheck{Round: question.Round}
@@ -159,7 +164,7 @@ func (tc *termChecks) answer(m *transport.Envelope) {
 	}
 }
 
-// countAnswers counts a store's answer once for each shard, however often it arrives.
+// countAnswers counts a store's answer once for each shard, even if the answer arrives several times.
 func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirmations int) {
 	for _, id := range shards {
 		h := tc.worker.replicas[ident.ShardID(id)]
@@ -173,7 +178,8 @@ func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirma
 	}
 }
 
-// endRound passes on the pages of the round, unless it must wait longer.
+// endRound ends the current round of term checks and lets its scan pages go on. It returns false if some checks are
+// undecided and the round has not timed out.
 func (tc *termChecks) endRound() (ended bool) {
 	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideReadPoint)
 	if len(tc.open) > 0 && tc.worker.ticks < tc.endTick {
@@ -187,8 +193,8 @@ func (tc *termChecks) endRound() (ended bool) {
 	return true
 }
 
-// decideReadPoint reports whether the outcome of the replica's read point is final: either it is confirmed and
-// applied, or it no longer can be.
+// decideReadPoint reports whether the replica's term check has a final outcome. Either a majority has confirmed the
+// term and the read index is applied, or the check can no longer succeed.
 func (h *replicaHandle) decideReadPoint() (decided bool) {
 	c := &h.confirmation
 	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.ReadPoint)
@@ -198,7 +204,8 @@ func (h *replicaHandle) decideReadPoint() (decided bool) {
 	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.ReadPoint)
 }
 
-// close passes on the pages of a store that stops. Store.release refuses them.
+// close passes the waiting scan pages on to the readers' queue when the store stops. Store.release refuses them
+// there.
 func (tc *termChecks) close() {
 	for _, r := range slices.Concat(tc.inFlight, tc.queued) {
 		r.workerDone()

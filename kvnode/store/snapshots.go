@@ -19,12 +19,12 @@ import (
 
 // A snapshot is installed in steps, and a crash may follow any of them (R27):
 //
-//	Receive            a handler stages the chunks; a crash discards them
-//	Finish             the handler turns them into a space; a start would drop it
-//	snapshotStaged     the worker offers it to Raft, which may refuse it
-//	installSnapshot    the applier syncs it into the catalogue and drops the old
-//	                   space; a start would find the log behind the state
-//	snapshotInstalled  the worker publishes the reset of the log, and acknowledges
+//	Receive            the stream's handler stages the chunks; a crash discards them
+//	Finish             the handler turns the chunks into a space; a restart would drop that space
+//	snapshotStaged     the worker offers the snapshot to Raft, which may refuse it
+//	installSnapshot    the applier durably records the new space in the catalogue and drops the old
+//	                   space; a restart would find the log behind the state
+//	snapshotInstalled  the worker writes the reset of the log, and acknowledges the snapshot
 
 // Carrier sends snapshots to other stores.
 type Carrier interface {
@@ -66,7 +66,8 @@ func (w *worker) startSnapshot(h *replicaHandle, header snapshot.Header) {
 	}
 }
 
-// beginSending registers a job, unless a snapshot for that follower is in transit.
+// beginSending registers an outgoing snapshot. It returns false if a snapshot for the same follower is already in
+// transit.
 func (s *Store) beginSending(h *replicaHandle, j *snapshot.Job) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +121,8 @@ func (e *snapshotSent) backOff(now uint64) {
 	h.snapshotPauses[to] = pause
 }
 
-// incomingSnapshot belongs to its handler until Finish, then to the worker and the applier.
+// incomingSnapshot is a snapshot that is being received. The goroutine that receives the chunks owns it until Finish,
+// and afterwards the worker and the applier do.
 type incomingSnapshot struct {
 	store   *Store
 	replica *replicaHandle   // nil for a sealed replica
@@ -130,9 +132,9 @@ type incomingSnapshot struct {
 	bytes   atomic.Uint64
 	// beganScarce says that the store's disk space was scarce at the first chunk.
 	beganScarce bool
-	shortage    shortage // as estimated at that time
+	shortage    shortage // shortage is the lack of disk space that was estimated when the snapshot began.
 
-	space engine.Space // set once it is fully staged
+	space engine.Space // set once the snapshot is fully staged
 	done  func(installed bool)
 }
 
@@ -218,7 +220,7 @@ func (e snapshotObsolete) handle(w *worker) {
 	}
 }
 
-// releaseSlot makes room for the next snapshot.
+// releaseSlot stops counting this snapshot as incoming, so that the store can receive another.
 func (r *incomingSnapshot) releaseSlot() {
 	r.store.update(r.header.Shard, func(l *lifecycle) {
 		if l.incoming == r {
@@ -273,7 +275,8 @@ func (e snapshotStaged) handle(w *worker) {
 	w.touch(h)
 }
 
-// offer reports whether the replica takes the snapshot.
+// offer hands the snapshot to Raft, or to the replica's repair if the repair has requested it. The result says
+// whether the snapshot was accepted.
 func (e snapshotStaged) offer(w *worker) bool {
 	if e.header.Wanted {
 		return w.repairs.accept(e.replica, e.incomingSnapshot)
@@ -318,7 +321,7 @@ func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.
 	view.Retain() // The view has two holders: the state machine and the replica's handle.
 	h.machine = fsm.NewMachine(h.shard, r.header.To, view, state, conf)
 	former.Close()
-	// Reads that retained the former state finish on it.
+	// Reads that have retained the view of the old data finish on that view.
 	return &snapshotInstalled{
 		replica: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(), locks: h.machine.Txns(),
 	}, nil

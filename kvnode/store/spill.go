@@ -14,7 +14,7 @@ type replicaSpill struct {
 	spiller *spiller
 	replica *replicaHandle
 	log     *spill.Log // owned by the spiller
-	// failed says that entries were lost since the worker's last review.
+	// failed says that spilled entries were lost since the last call of reviewSpills.
 	failed atomic.Bool
 	// trimmed is the index of the last Trim. The worker owns it.
 	trimmed uint64
@@ -22,7 +22,7 @@ type replicaSpill struct {
 
 var errSpillBacklog = errors.New("the data disk takes them more slowly than they leave memory")
 
-// attachSpill gives a new replica its spill, if the store has a directory for that.
+// attachSpill lets a new replica spill its entries to disk, if Config.SpillDir is set.
 func (w *worker) attachSpill(h *replicaHandle) {
 	if w.store.config.SpillDir == "" {
 		return

@@ -13,20 +13,21 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// spiller does all I/O on spilled entries (R43), so that no worker waits for the data disk. Its
-// errors never stop the store: a follower then gets a snapshot.
+// spiller does all I/O on spilled entries (R43), so that no worker waits for the data disk. An I/O error here never
+// stops the store. A follower that needed the lost entries gets a snapshot instead.
 type spiller struct {
 	store *Store
 	dir   *spill.Dir
 	jobs  mailbox[func()]
 	step  watchdog.Step
-	// queuedBytes counts the entries that wait to be written. They use the log's reserve of memory.
+	// queuedBytes is the size of the entries that wait to be written. Config.ReservedLogBytes bounds it.
 	queuedBytes atomic.Int64
-	// awaitsTick asks the store's ticker to raise allowanceBytes.
+	// awaitsTick is set when the spiller has used up the field allowanceBytes. The store's next tick then refills it.
 	awaitsTick atomic.Bool
 
-	// Owned by the loop.
-	reads []*spillRead // oldest first, one for each lagging follower
+	// The spiller's goroutine owns the fields below.
+	// reads has the pending requests for spilled entries, oldest first. Each lagging follower has one request.
+	reads []*spillRead
 	// allowanceBytes is how much the spiller may still read before the next tick. Reads are limited to the rate of
 	// snapshots, because a follower applies entries more slowly than a disk reads them.
 	allowanceBytes int64
@@ -98,7 +99,8 @@ func (r *spillRead) handle(w *worker) {
 	}
 }
 
-// tick raises the allowance by one tick's share of the rate, if it is used up. The store's ticker calls it.
+// tick lets the spiller read one more tick's worth of CopyBytesPerSecond, if the spiller has used up its allowance.
+// The store's ticker calls it.
 func (p *spiller) tick() {
 	if !p.awaitsTick.Swap(false) {
 		return

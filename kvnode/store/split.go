@@ -45,18 +45,19 @@ import (
 //   - A child's space is dropped only after the catalogue durably says that the child is not
 //     building, or after the track's. A start never finds a building child with half a copy.
 type split struct {
-	parent *metapb.Shard // the record with which it was prepared
+	parent *metapb.Shard // parent is the parent shard's record from the time when the split was prepared.
 
-	// Owned by the applier.
-	// track collects the parent's writes during the copy. It is nil before the Mark entry, and after a failure.
+	// The applier owns this group of fields. The field track collects the parent's writes during the copy. It is nil
+	// before the Mark entry, and after a failure.
 	track                   *fsm.Track
 	trackSpace, parentSpace engine.Space
 	children                [fsm.Children]splitChild
-	reviewQueued            atomic.Bool // set by whichever loop posts the review
+	// reviewQueued is set while a reviewSplit task is queued. Any loop that queues the task sets it.
+	reviewQueued atomic.Bool
 
 	// Written by the applier under Store.mu.
 	stage   pdpb.SplitStage
-	reason  string // of a failure
+	reason  string // why the split has failed
 	record  *localpb.Split
 	copying *copyJob
 
@@ -66,9 +67,10 @@ type split struct {
 
 // splitChild is a child that a split builds.
 type splitChild struct {
-	// space is zero before the copy is complete, and again once the space is handed to the child or dropped.
+	// space holds the child's copy of the data. It is zero before the copy is complete, and again once the space is
+	// handed to the child or dropped.
 	space engine.Space
-	// begun is set by the child's worker: the catalogue has given the space to the child.
+	// begun is set by the child's worker once the catalogue records that the space belongs to the child.
 	begun atomic.Bool
 }
 
@@ -80,7 +82,7 @@ func (x *split) id() ident.ShardID { return ident.ShardID(x.parent.Id) }
 
 func (x *split) childID(i int) ident.ShardID { return ident.ShardID(x.parent.Split.Children[i].Shard) }
 
-// is reports whether a parent's record describes this attempt.
+// is reports whether the given shard record describes this same attempt to split the shard.
 func (x *split) is(parent *metapb.Shard) bool {
 	return parent.GetSplit().HasChild(uint64(x.childID(0)))
 }
@@ -89,7 +91,7 @@ func cutOf(parent *metapb.Shard) fsm.Cut {
 	return fsm.Cut(parent.Split.Children[0].GetRange().GetLast())
 }
 
-// parseSplit decodes the value of a Mark or an EndShard: the parent's record.
+// parseSplit decodes the value of a Mark or EndShard command, which is the record of the parent shard.
 func parseSplit(value []byte) (*metapb.Shard, error) {
 	parent := &metapb.Shard{}
 	if err := proto.Unmarshal(value, parent); err != nil {
@@ -108,7 +110,7 @@ func (a *applier) addSplit(x *split) {
 	a.splitCount.Add(1)
 }
 
-// setStage changes what a split reports.
+// setStage sets the stage that a split reports, and runs the callback under the same lock.
 func (s *Store) setStage(x *split, stage pdpb.SplitStage, change func()) {
 	s.mu.Lock()
 	x.stage = stage
@@ -120,7 +122,7 @@ func (s *Store) setStage(x *split, stage pdpb.SplitStage, change func()) {
 // workerSplits takes the steps of splits that need Raft. The applier takes all others.
 type workerSplits struct{ feature }
 
-// review has the applier review its splits. It runs at each tick.
+// review queues a reviewSplit task for each split of this worker's applier. It runs at each tick.
 func (ws *workerSplits) review() {
 	if ws.worker.applier.splitCount.Load() == 0 {
 		return
@@ -140,8 +142,8 @@ func (a *applier) queueReview(x *split) {
 	}
 }
 
-// reviewSplit does what is due in a split. Every step can be derived from the catalogue and the
-// spaces, so a restart and a failed creation need no code of their own.
+// reviewSplit is the applier's task that takes the next step of a split. It derives that step from the catalogue and
+// the spaces. So no special code is needed to continue after a restart, or after the creation of a child has failed.
 type reviewSplit struct{ *split }
 
 func (t reviewSplit) execute(a *applier) bool {
@@ -192,13 +194,13 @@ func (a *applier) review(x *split) error {
 	}
 	err = a.follow(x, uint64(a.batchBytes))
 	if x.track.Backlog() > 0 {
-		a.queueReview(x) // behind the batches that wait
+		a.queueReview(x) // continue after the batches that are already queued
 	}
 	return err
 }
 
-// releaseChildren gives up the spaces of the children that are no longer building, and reports
-// whether any still may be.
+// releaseChildren gives up the split's ownership of the spaces of children that have left phaseBuilding. It reports
+// whether any child may still be in that phase.
 func (a *applier) releaseChildren(x *split) (building bool, err error) {
 	for i := range x.children {
 		c, waits := &x.children[i], false
@@ -217,7 +219,8 @@ func (a *applier) releaseChildren(x *split) (building bool, err error) {
 	return building, nil
 }
 
-// dropOwned drops a space, if there is one, and forgets it.
+// dropOwned drops the space that the argument points to, and sets the variable to zero. It does nothing if the
+// variable is zero already.
 func (a *applier) dropOwned(space *engine.Space) error {
 	dropped := *space
 	if dropped == 0 {
@@ -227,7 +230,8 @@ func (a *applier) dropOwned(space *engine.Space) error {
 	return a.store.config.Engine.DropSpace(dropped)
 }
 
-// failSplit gives up the copy. The children keep their IDs until the placement driver decides.
+// failSplit abandons this store's copy of the data for a split. The children keep their replica IDs until the
+// placement driver decides how to go on.
 func (a *applier) failSplit(x *split, reason string) error {
 	a.store.log.Warn("lost the copy for a split", "shard", x.id(), "cause", reason)
 	a.store.metrics.splits.failed.Inc()
@@ -238,8 +242,8 @@ func (a *applier) failSplit(x *split, reason string) error {
 	return nil
 }
 
-// stopTracking stops collecting the parent's writes and drops those collected. It also drops each child's copy,
-// unless the child is about to start on it.
+// stopTracking stops collecting the parent's writes, and drops the writes collected so far. It also drops each
+// child's copy of the data, unless the child is about to start from that copy.
 func (a *applier) stopTracking(x *split) error {
 	if x.copying != nil {
 		x.copying.cancelled.Store(true)
@@ -253,7 +257,7 @@ func (a *applier) stopTracking(x *split) error {
 		c, forming := &x.children[i], false
 		a.store.update(x.childID(i), func(l *lifecycle) { forming = l.phase == phaseForming })
 		if forming || c.begun.Load() {
-			continue // releaseChildren learns the outcome
+			continue // releaseChildren deals with this space once the creation has ended
 		}
 		if err := a.dropOwned(&c.space); err != nil {
 			return err
@@ -262,7 +266,7 @@ func (a *applier) stopTracking(x *split) error {
 	return nil
 }
 
-// finishSplit removes a split that has no building child left.
+// finishSplit removes a split once none of its children is in phaseBuilding.
 func (a *applier) finishSplit(x *split) error {
 	if err := a.stopTracking(x); err != nil {
 		return err
@@ -273,14 +277,14 @@ func (a *applier) finishSplit(x *split) error {
 	delete(a.store.splits, x.id())
 	a.store.mu.Unlock()
 	a.store.changed()
-	// If a power failure brings the record back, the next start finishes the split again.
+	// No sync is needed. If a power failure brings the split's record back, the next start finishes the split again.
 	return a.commit(false, func(b engine.Batch) error {
 		localspace.DropSplit(b, x.id())
 		return nil
 	})
 }
 
-// commit fills and commits a new batch, apart from the batch in which the applier applies entries.
+// commit fills and commits a new batch, which is separate from the batch in which the applier applies entries.
 func (a *applier) commit(sync bool, fill func(engine.Batch) error) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()

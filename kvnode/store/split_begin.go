@@ -37,7 +37,7 @@ func (a *applier) beginChildren(x *split, parent *fsm.Machine) error {
 
 func (a *applier) beginChild(c *splitChild, record *metapb.Shard, parent *fsm.Machine) error {
 	s, id := a.store, ident.ShardID(record.Id)
-	// Only a building child is certain not to have written to its space.
+	// Only a child in phaseBuilding is certain not to have written to its space.
 	building := func(l *lifecycle) bool { return l.phase == phaseBuilding && c.space != 0 && !s.stopping }
 	due := false
 	s.update(id, func(l *lifecycle) { due = building(l) })
@@ -72,7 +72,8 @@ func votersOf(record *metapb.Shard) (voters []ident.PeerID) {
 	return voters
 }
 
-// childBegun starts the election of a child that has begun on its copy.
+// childBegun starts an early election in the child of a split, once the child runs on its local copy of the parent's
+// data.
 func (ws *workerSplits) childBegun(h *replicaHandle) {
 	ws.store.metrics.splits.begun.Inc()
 	ws.store.log.Info("began the child of a split", "shard", h.shard, "parent", h.row.Parent, "replica", h.raft.Identity().Peer)
@@ -82,16 +83,17 @@ func (ws *workerSplits) childBegun(h *replicaHandle) {
 	}
 }
 
-// copyHold measures how long the parent replica of a building child has made no progress. Store.mu guards it.
+// copyHold belongs to the child of a split that waits for its parent to end. It measures how long the parent's
+// replica has made no progress. Store.mu guards it.
 type copyHold struct {
 	applied uint64
 	sinceMs uint64
 	begun   bool
 }
 
-// holdsCopy reports whether a child that a split is building should ignore the instruction to start without its copy
-// of the parent's data (S17). Waiting pays because the parent is most likely about to apply EndShard, whereas a
-// snapshot would take minutes. The caller holds s.mu.
+// holdsCopy reports whether the child of a split should keep waiting for its local copy of the parent's data,
+// although it was instructed to start without that copy (S17). Waiting pays because the parent is most likely about
+// to apply EndShard, whereas a snapshot would take minutes. The caller holds s.mu.
 func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 	id := ident.ShardID(promised.Parent)
 	x, parent := s.splits[id], s.lifecycleOf(id)

@@ -10,25 +10,26 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// copier copies parents into the spaces of their children (S8), one at a time and at a bounded rate.
+// copier copies the data of splitting shards into the spaces of their children (S8). It copies one shard at a time,
+// at a bounded rate.
 type copier struct {
 	store *Store
 	jobs  mailbox[*copyJob]
-	queue []*copyJob // owned by the loop
+	queue []*copyJob // owned by the copier's goroutine
 }
 
-// copyJob is one copy. It passes from an applier to the copier and back.
+// copyJob copies the data of one shard into its children. It passes from an applier to the copier and back.
 type copyJob struct {
 	applier *applier
 	copy    fsm.Copy
-	// size and expiries describe the parent. They serve to estimate the progress.
+	// size and expiries are the parent's size and its number of expiry entries. They serve to estimate the progress.
 	size     engine.Size
 	expiries uint64
-	// done runs on the applier. The spaces that it does not take are dropped.
+	// done is called on the applier when the copy has ended. Any space that it leaves in the field spaces is dropped.
 	done func() error
 
 	cancelled   atomic.Bool
-	recordsRead atomic.Uint64 // keys, and entries of the index of expiries
+	recordsRead atomic.Uint64 // recordsRead counts the keys and the entries of the expiry index that have been read.
 	bytesRead   atomic.Uint64
 
 	// The result.
@@ -38,7 +39,8 @@ type copyJob struct {
 
 var errCopyCancelled = errors.New("the copy was cancelled")
 
-// export prepares to copy the wanted children from a space, as it is now.
+// export prepares a job that copies the present contents of a space into the children of a split. The argument wanted
+// selects the children.
 func (a *applier) export(space engine.Space, cut fsm.Cut, wanted [fsm.Children]bool) (*copyJob, error) {
 	e := a.store.config.Engine
 	view, err := e.View(space)
@@ -110,7 +112,7 @@ func (j *copyJob) step(limit int) (bytes int, done bool) {
 // finish turns the job's imports into spaces. After a crash, the next start drops these spaces. An error, such as a
 // full disk, fails only the copy and does not stop the store.
 func (c *copier) finish(j *copyJob) {
-	j.copy.Export.Close() // it holds memtables and tables of the parent
+	j.copy.Export.Close() // the export keeps memtables and table files of the parent alive
 	for i, importer := range j.copy.To {
 		if importer != nil && j.err == nil {
 			j.spaces[i], j.err = importer.Finish()
@@ -142,15 +144,15 @@ func (c *copier) close() {
 	c.queue = nil
 }
 
-// copiedBytes estimates the progress from the share of records that were read, because the parent's size is
-// known only as compressed on the disk. The bytes read bound the estimate, since a collection counts as one key
-// however many nodes it has.
+// copiedBytes estimates the progress from the share of records that were read, because only the compressed size of
+// the parent is known. The estimate is capped at the bytes actually read. Without the cap it could be too high, since
+// a collection counts as one key however many nodes it has.
 func (j *copyJob) copiedBytes() uint64 {
 	part := float64(j.recordsRead.Load()) / float64(max(1, j.size.Keys+j.expiries))
 	return min(uint64(min(1, part)*float64(j.size.Bytes)), j.bytesRead.Load())
 }
 
-// copyEnded returns a job to its applier.
+// copyEnded is the task that hands a finished or failed copyJob back to its applier.
 type copyEnded struct{ *copyJob }
 
 func (t copyEnded) execute(a *applier) bool {

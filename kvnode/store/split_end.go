@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// propose has a leader propose the Mark or the EndShard of the split in its record.
+// propose makes a leader propose a Mark or EndShard command, for the split that the given shard record describes.
 func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *metapb.Shard, confIndex uint64) error {
 	if err := localspace.CheckSplit(record); err != nil {
 		return err
@@ -45,8 +45,8 @@ func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *met
 	return h.raft.ProposeSplit(kind, plan, value)
 }
 
-// endWhenDrained proposes EndShard once the shard has no prepared transaction. Until then the state machine
-// would reject the command (X11). If the drain fails, the placement driver repeats the instruction.
+// endWhenDrained proposes EndShard once the shard has no prepared transaction. Until then the state machine would
+// reject the command (X11). If the wait for the transactions fails, the placement driver repeats the instruction.
 func (ws *workerSplits) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []byte) {
 	if h.txns.ending {
 		return
@@ -64,7 +64,8 @@ func (ws *workerSplits) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []
 	})
 }
 
-// hasCopy reports whether the replica could begin the children at once.
+// hasCopy reports whether this store has finished copying the replica's data for the split, and so could start the
+// children at once.
 func (s *Store) hasCopy(h *replicaHandle, record *metapb.Shard) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +73,7 @@ func (s *Store) hasCopy(h *replicaHandle, record *metapb.Shard) bool {
 	return x != nil && x.is(record) && x.stage == pdpb.SplitStage_SPLIT_STAGE_COPIED && x.record.ParentSpace == uint32(h.view.Space())
 }
 
-// shardEnd is the decoded end of a shard that has split. It is immutable.
+// shardEnd describes where a shard has ended in a split, and which children succeed it. It is immutable.
 type shardEnd struct {
 	proof      *pdpb.EndProof
 	successors []*kvpb.Successor
@@ -94,15 +95,16 @@ func decodeEnd(end *fsm.End) *shardEnd {
 	return e
 }
 
-// publishEnd makes the replica refuse all requests if its shard has ended in a split. It must be called before the
-// batch that applied the end is answered, and before the children start (S13).
+// publishEnd makes the replica refuse all requests if its shard has ended in a split. It must be called before any
+// request in the batch with the EndShard entry is answered, and before the children start (S13).
 func (h *replicaHandle) publishEnd(end *fsm.End) {
 	if end != nil && h.end.Load() == nil {
 		h.end.Store(decodeEnd(end))
 	}
 }
 
-// ended is the refusal of a shard that has ended. It tells the router where to go (S12).
+// ended returns the refusal of a shard that has split. The refusal names the children, so that the router can retry
+// there (S12).
 func (h *replicaHandle) ended() *kvpb.ErrorDetail {
 	d := hasSplit(h.shard, h.end.Load().successors)
 	d.Epoch = h.epoch()
@@ -119,7 +121,8 @@ func hasSplit(id ident.ShardID, successors []*kvpb.Successor) *kvpb.ErrorDetail 
 // refusal names them. A router can thus follow a completed split without the placement driver (S22).
 func (s *Store) splitOrNoReplica(id ident.ShardID, routed *metapb.Epoch) *kvpb.ErrorDetail {
 	children := s.runningChildren(id)
-	// A request with the children's range version or a higher one is for a parent that has returned (S18).
+	// If the request's range version is not below the children's, a recovery has cancelled the split and the parent
+	// serves again. Do not redirect such a request to the children (S18).
 	if len(children) != fsm.Children || min(children[0].Epoch.Version, children[1].Epoch.Version) <= routed.GetVersion() {
 		return s.noReplica(id)
 	}
@@ -143,5 +146,6 @@ func (s *Store) runningChildren(parent ident.ShardID) (children []*kvpb.Successo
 	return children
 }
 
-// errEnded is why a shard that has ended sends no snapshots: the receiver needs the children.
+// errEnded refuses to send a snapshot of a shard that has split. The receiver needs snapshots of the children
+// instead.
 var errEnded = errors.New("the shard has split")

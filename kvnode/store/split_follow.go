@@ -25,7 +25,8 @@ func (a *applier) flush(m *fsm.Machine) error {
 	return m.Flush(batch)
 }
 
-// advanceSplits runs after each batch, before anything else changes its shards.
+// advanceSplits moves the splits forward after each applied batch. It must run before anything else changes the
+// shards of that batch.
 func (a *applier) advanceSplits(runs []job) bool {
 	for _, x := range a.splits {
 		if err := a.failSplitOnDamage(x, a.advance(x, runs)); err != nil {
@@ -37,7 +38,7 @@ func (a *applier) advanceSplits(runs []job) bool {
 }
 
 func (a *applier) advance(x *split, runs []job) error {
-	var last *job // a boundary entry ends its batch (L5)
+	var last *job // Only the parent's last job matters, because an entry such as Mark or EndShard ends its batch (L5).
 	for i := range runs {
 		if runs[i].replica.shard == x.id() {
 			last = &runs[i]
@@ -59,21 +60,23 @@ func (a *applier) advance(x *split, runs []job) error {
 	case m.Configuration().End != nil:
 		return a.beginChildren(x, m)
 	case backlog > uint64(a.batchBytes):
-		// Replay twice as much as this batch has added, so that the children catch up under any load (S10). A smaller
-		// backlog waits for the next tick, which saves a commit.
+		// Replay twice as much as this batch has added, so that the children catch up under any load (S10). A backlog
+		// of up to a.batchBytes waits for the next tick instead, which saves a commit.
 		return a.follow(x, max(2*(backlog-before), uint64(a.batchBytes)))
 	}
 	return nil
 }
 
-// mark exports the parent at the attempt's first Mark, and tracks its writes from there (S7).
+// mark handles the first Mark entry of a split attempt. It starts to copy the parent's data, and to collect the
+// parent's later writes (S7).
 func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	marked, err := parseSplit(value)
 	if err != nil || !x.is(marked) {
 		return err
 	}
 	if parent.Space() != x.parentSpace {
-		// The snapshot may have skipped the first Mark, and this one may be a repetition.
+		// A snapshot has replaced the parent's data. That snapshot may have skipped the first Mark entry, so this
+		// entry may be a repeated Mark.
 		return a.failSplit(x, "a snapshot replaced its replica")
 	}
 	j, err := a.export(parent.Space(), cutOf(x.parent), [fsm.Children]bool{true, true})
@@ -89,8 +92,8 @@ func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	return a.store.openTrack(x)
 }
 
-// recordCopy makes a complete copy durable (S8). The same sync covers the parent's writes that have been tracked so
-// far.
+// recordCopy durably records that the parent's data has been copied into the children (S8). The same sync covers the
+// parent's later writes that have been collected so far.
 func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	if !slices.Contains(a.splits, x) || x.track == nil {
 		return nil
@@ -120,8 +123,8 @@ func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	return nil
 }
 
-// follow replays the parent's tracked writes into the children (S10). limit is the approximate number of bytes to
-// replay.
+// follow replays into the children the writes that the parent has applied since the copy began (S10). The argument
+// limit is the approximate number of bytes to replay.
 func (a *applier) follow(x *split, limit uint64) error {
 	goal := x.track.Backlog() - min(limit, x.track.Backlog())
 	for x.track.Backlog() > goal {

@@ -25,8 +25,8 @@ func (s *Store) prepare(l *lifecycle, parent *metapb.Shard) {
 	}
 }
 
-// mayPrepare reports whether the parent runs in the right generation, and is in no other split. The caller holds
-// s.mu.
+// mayPrepare reports whether the parent's replica runs in the generation of the given record, and is in no other
+// split. The caller holds s.mu.
 func (s *Store) mayPrepare(l *lifecycle, parent *metapb.Shard) bool {
 	h := l.running
 	return !s.stopping && l.phase == phaseRunning && h.row.Generation == parent.Generation && h.end.Load() == nil && s.splits[l.shard] == nil
@@ -97,7 +97,8 @@ func (s *Store) checkRoom() error {
 	return nil
 }
 
-// reserveChildren returns the catalogue rows of the children, or nil if an ID is in use.
+// reserveChildren gives the children replica IDs and returns their catalogue rows. It returns nil if this store
+// already has a replica of either child.
 func (s *Store) reserveChildren(x *split) (rows []*localpb.Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +114,7 @@ func (s *Store) reserveChildren(x *split) (rows []*localpb.Replica) {
 	return rows
 }
 
-// refuseSplit reports an attempt as failed. Nothing is stored, so a restart forgets it.
+// refuseSplit reports an attempt to split as failed. The refusal is not stored, so a restart forgets it.
 func (s *Store) refuseSplit(x *split, reason string) {
 	s.log.Warn("refused to split a shard", "shard", x.id(), "cause", reason)
 	s.mu.Lock()

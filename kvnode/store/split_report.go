@@ -37,7 +37,7 @@ func (x *split) report() *pdpb.SplitReport {
 // endProof returns the proof that this replica, or its parent, has durably ended (S16).
 func (l *lifecycle) endProof() *pdpb.EndProof {
 	if d := l.sealed; d != nil && d.conf.End != nil {
-		return decodeEnd(d.conf.End).proof // the seal has synced it
+		return decodeEnd(d.conf.End).proof // writing the seal has synced the end too
 	}
 	h := l.running
 	if h == nil {
@@ -52,7 +52,7 @@ func (l *lifecycle) endProof() *pdpb.EndProof {
 	return nil
 }
 
-// sortedSplits lists the splits by their parents. The caller holds s.mu.
+// sortedSplits lists the splits in the order of their parents' shard IDs. The caller holds s.mu.
 func (s *Store) sortedSplits() (all []*split) {
 	for _, id := range slices.Sorted(maps.Keys(s.splits)) {
 		all = append(all, s.splits[id])

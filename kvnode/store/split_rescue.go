@@ -13,21 +13,22 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// rescue copies a child from its parent when no store that answers has the child's state (S17,
-// S18). The child is sealed and has no data. It stays sealed and gets the copy as its data, so it
-// starts, or is recovered, like any sealed replica.
+// rescue copies the data of a split's child from the parent, when no reachable store has the child's state (S17,
+// S18). The child is sealed and has no data. It stays sealed and gets the copy as its data, so it starts, or is
+// recovered, like any sealed replica.
 //
-// A parent replica that has applied the split has exactly the state at which the child begins. One that has not
-// applied it has an older state, so it is copied only in a forced recovery, which ends the child's generation.
+// A parent replica that has applied the split has exactly the state at which the child begins. Any other parent
+// replica has an older state. Such a replica is copied only in a forced recovery, which ends the child's generation.
 type rescue struct {
-	child  *metapb.Shard // the record in the instruction
+	child  *metapb.Shard // the child's record from the CopyParent instruction
 	sealed *sealedReplica
-	// The parent's space and its first hash.
+	// These are the parent's space, and the first hash of the parent's range.
 	space       engine.Space
 	parentFirst uint32
 }
 
-// copyParent handles the instruction CopyParent, which starts a rescue.
+// copyParent handles the instruction CopyParent. It starts to copy the data of a split's child from the parent (see
+// type rescue).
 func (s *Store) copyParent(l *lifecycle, child *metapb.Shard) {
 	parent := s.lifecycleOf(ident.ShardID(child.Parent))
 	if l.phase != phaseSealed || l.sealed.row.Space != 0 || l.rescuing || parent.busy() {
@@ -64,7 +65,7 @@ func (t *rescue) start(a *applier) error {
 		return err
 	}
 	defer parent.Close()
-	// The child is the second one if the parent's range begins before its own.
+	// This is the second of the two children if its hash range begins after the start of the parent's range.
 	wanted, cut := 0, fsm.Cut(t.child.Range.GetLast())
 	if first := t.child.Range.GetFirst(); first > t.parentFirst {
 		wanted, cut = 1, fsm.Cut(first-1)
@@ -80,7 +81,8 @@ func (t *rescue) start(a *applier) error {
 	return nil
 }
 
-// openParent returns a machine on the parent's space, if the child may be copied from it.
+// openParent opens a state machine on the parent's space. It returns an error if the child must not be copied from
+// that state.
 func (t *rescue) openParent(a *applier) (*fsm.Machine, error) {
 	view, err := a.store.config.Engine.View(t.space)
 	if err != nil {
@@ -119,8 +121,8 @@ func basisOf(parent *fsm.Machine) uint64 {
 	return parent.State().Applied.Index
 }
 
-// record gives the child its copy, unless the parent or the child has changed meanwhile. The
-// placement driver then repeats the instruction if it is still needed.
+// record makes the finished copy the child's data. If the parent or the child has changed during the copy, record
+// does nothing, and the placement driver repeats the instruction if necessary.
 func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) error {
 	s := a.store
 	defer t.end(s)

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// resumeSplits loads the splits of the previous boot, and returns the spaces that they still need.
-// The first review begins the children of a parent that has ended.
+// resumeSplits loads the splits of the previous boot, and returns the spaces that they still need. If a parent has
+// already ended, the first reviewSplit task starts its children.
 func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, err error) {
 	records, err := s.config.Local.Splits()
 	if err != nil {
@@ -23,7 +23,8 @@ func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, er
 		x.reason = s.whyCopyLost(x, rows)
 		if x.reason == "" {
 			err := s.resumeCopy(x)
-			if errors.Is(err, engine.ErrDamaged) { // it gives up the spaces of the copy
+			// Replace the split by a failed split, which gives up the spaces of the damaged copy.
+			if errors.Is(err, engine.ErrDamaged) {
 				x = &split{parent: record.Parent, record: record, stage: pdpb.SplitStage_SPLIT_STAGE_FAILED, reason: err.Error()}
 			} else if err != nil {
 				return nil, fmt.Errorf("resume the split of shard %v: %w", x.id(), err)

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// StepDriver runs the loops of a store that was not started, one turn at a time, for the
-// simulator and tests. A step reports whether its loop had work.
+// StepDriver runs the loops of a store that was not started, one turn at a time, for the simulator and tests. Each
+// method that runs a turn reports whether the loop had work.
 type StepDriver struct{ s *Store }
 
 // StepDriver returns the store's step driver.
@@ -22,51 +22,51 @@ func (h StepDriver) Tick() {
 	h.s.tick()
 }
 
-// HangSync makes the watchdog see a sync that hangs. The hang ends when resume is called or the state syncer is
-// stepped.
+// HangSync makes the watchdog see a sync that hangs. The hang ends when the returned function is called, or when the
+// state syncer runs a turn.
 func (h StepDriver) HangSync() (resume func()) {
 	h.s.stateSync.Begin()
 	return h.s.stateSync.End
 }
 
-// HangWorker makes the watchdog see worker i hang in a turn. The hang ends when resume is called or the worker is
-// stepped.
+// HangWorker makes the watchdog see worker i hang in a turn. The hang ends when the returned function is called, or
+// when the worker runs a turn.
 func (h StepDriver) HangWorker(i int) (resume func()) {
 	h.s.workers[i].turn.Begin()
 	return h.s.workers[i].turn.End
 }
 
-// Work steps worker i.
+// Work runs one turn of worker i.
 func (h StepDriver) Work(i int) bool {
 	return runIfSignaled(h.s.workers[i].inbox.signal, h.s.workers[i].runOnce)
 }
 
-// Apply steps applier i.
+// Apply runs one turn of applier i.
 func (h StepDriver) Apply(i int) bool {
 	return runIfSignaled(h.s.appliers[i].jobs.signal, h.s.appliers[i].runOnce)
 }
 
-// Record steps the recorder.
+// Record runs one turn of the recorder, which writes the store's own records.
 func (h StepDriver) Record() bool {
 	return runIfSignaled(h.s.recorder.records.signal, h.s.recorder.runOnce)
 }
 
-// Read steps a reader, or else the reader of the journal.
+// Read runs one turn of a reader. If the readers have no work, it runs one turn of the journal reader.
 func (h StepDriver) Read() bool {
 	p := h.s.readers
 	return runIfSignaled(p.jobs.signal, func() { p.serve(p.nextBatch(nil), &p.steps[0]) }) ||
 		runIfSignaled(h.s.journal.requests.signal, h.s.journal.runOnce)
 }
 
-// Copy steps the copier.
+// Copy runs one turn of the copier, which copies data for splits.
 func (h StepDriver) Copy() bool {
 	return runIfSignaled(h.s.copier.jobs.signal, func() { h.s.copier.runOnce() })
 }
 
-// Verify steps the verifier.
+// Verify runs one turn of the verifier.
 func (h StepDriver) Verify() bool { return runIfSignaled(h.s.Verifier.signal, h.s.Verifier.runOnce) }
 
-// Spill steps the spiller.
+// Spill runs one turn of the spiller.
 func (h StepDriver) Spill() bool { return runIfSignaled(h.s.spiller.jobs.signal, h.s.spiller.runOnce) }
 
 // Quiesced reports whether the store's replica of a shard is quiesced.
@@ -75,8 +75,8 @@ func (h StepDriver) Quiesced(id ident.ShardID) bool {
 	return r != nil && r.quiescence.quiesced
 }
 
-// Applicable returns the index up to which the store's replica of a shard can apply committed entries.
-// It has a limit only while the replica waits for a sync of the log, a vote's record or a snapshot.
+// Applicable returns the index up to which the store's replica of a shard can apply committed entries. The result is
+// MaxUint64 unless the replica is waiting for a sync of the log, for a vote to be recorded, or for a snapshot.
 func (h StepDriver) Applicable(id ident.ShardID) uint64 {
 	w := h.s.workerOf(id)
 	if r := w.replicas[id]; r != nil && (w.logs.syncing || len(w.logs.afterSync) > 0 || !r.raft.CanRestart()) {
@@ -91,10 +91,10 @@ func (h StepDriver) Sync() { h.s.syncState() }
 // SyncsAtIntervals reports whether the state syncer would call Sync by itself.
 func (h StepDriver) SyncsAtIntervals() bool { return h.s.Durability.rules.Load().every > 0 }
 
-// SyncIfRequested steps the state syncer.
+// SyncIfRequested syncs the applied state if a sync has been requested.
 func (h StepDriver) SyncIfRequested() bool { return runIfSignaled(h.s.syncNow, h.s.syncState) }
 
-// SyncResponses steps the response syncer.
+// SyncResponses runs one turn of the response syncer.
 func (h StepDriver) SyncResponses() bool {
 	return runIfSignaled(h.s.responseSyncer.held.signal, h.s.responseSyncer.runOnce)
 }
@@ -103,7 +103,7 @@ func (h StepDriver) SyncResponses() bool {
 // stores keep their Raft logs on disk.
 func (h StepDriver) ReliesOnLogsOnDisk() bool { return h.s.Durability.rules.Load().allLogsOnDisk }
 
-// SyncLog steps log syncer i.
+// SyncLog runs one turn of the log syncer of worker i.
 func (h StepDriver) SyncLog(i int) bool {
 	ls := h.s.workers[i].logSyncer
 	return runIfSignaled(ls.jobs.signal, ls.runOnce)

@@ -93,31 +93,32 @@ type Store struct {
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
 	runs          atomic.Uint64 // counts applied batches
-	// syncedRuns is the value of the counter runs at the last sync. The state syncer owns it. At first it differs
-	// from that counter, which forces a sync: the state from the previous boot may not be synced.
+	// syncedRuns is the value that the field runs had at the last sync. The state syncer owns it. The two fields
+	// start with different values, because the state from the previous boot may not be synced.
 	syncedRuns   uint64
 	stateSync    watchdog.Step // shows the state syncer's progress to the watchdog
-	stalledTicks atomic.Int64  // for how long the engine has held writes back
+	stalledTicks atomic.Int64  // the number of ticks for which the engine has held writes back
 	diskLow      atomic.Bool
 	diskScarce   atomic.Bool
 	load         loadCounters
 	clusterLevel risingLevel
 	recency      recency
-	// syncNow wakes the state syncer; departed reports progress to Depart.
+	// syncNow wakes the state syncer. The signal departed wakes Depart to check the leadership transfers.
 	syncNow, departed signal
 	// change is notified when the list of replicas changes.
 	change signal
 
-	// mu guards the fields below. Running replicas belong to their loops.
+	// mu guards the fields below. It does not guard the state of a running replica, which belongs to the replica's
+	// worker and applier.
 	mu            sync.Mutex
-	lastSequence  uint64 // of the replica IDs of this boot
+	lastSequence  uint64 // the sequence number of the last replica ID allocated in this boot
 	replicas      map[ident.ShardID]*lifecycle
 	requestCount  int    // requestCount counts the replicas with a snapshot request, so that a tick need not search for them.
 	incomingCount int    // the number of replicas with an incoming snapshot
 	driverTerm    uint64 // the highest term of a placement driver that this boot has seen
 	stopping      bool
-	// splits holds the splits in progress, and refusedSplits the reports of the attempts that this store refused to
-	// prepare. Both are keyed by the parent shard.
+	// splits holds the splits in progress. The map refusedSplits holds the reports of the attempts that this store
+	// refused to prepare. Both are keyed by the parent shard.
 	splits        map[ident.ShardID]*split
 	refusedSplits map[ident.ShardID]*pdpb.SplitReport
 
@@ -125,7 +126,7 @@ type Store struct {
 	loops sync.WaitGroup
 }
 
-// Open loads the replicas of the previous boot (see resume). None acts before Start.
+// Open creates a store and loads the replicas of the previous boot (see Store.resume). No replica acts before Start.
 func Open(c Config) (*Store, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -227,7 +228,7 @@ func (s *Store) Submit(requests ...*Request) {
 	}
 }
 
-// requestOverhead is the memory of a request beside its call.
+// requestOverhead is the memory that a Request takes in addition to its encoded message.
 const requestOverhead = 512
 
 // Deliver queues Raft messages from another store.
@@ -238,7 +239,8 @@ func (s *Store) Deliver(messages []transport.Envelope) {
 	}
 	lanes := make([][]transport.Envelope, len(s.workers))
 	for i := range messages {
-		if messages[i].Nonce != 0 || isTermQuestion(&messages[i]) { // these go to all workers
+		// Store heartbeats and the questions of term checks go to all workers.
+		if messages[i].Nonce != 0 || isTermQuestion(&messages[i]) {
 			for w := range lanes {
 				lanes[w] = append(lanes[w], messages[i])
 			}
@@ -265,7 +267,7 @@ func (s *Store) workerOf(id ident.ShardID) *worker {
 	return s.workers[uint64(id)%uint64(len(s.workers))]
 }
 
-// firstNumber is this boot's first ID for proposals and reads, above all earlier ones.
+// firstNumber is this boot's first ID for proposals and reads. It is above the IDs of all earlier boots.
 func (s *Store) firstNumber() uint64 { return uint64(s.config.Boot) << 40 }
 
 func (s *Store) noReplica(id ident.ShardID) *kvpb.ErrorDetail {
@@ -289,7 +291,7 @@ func (s *Store) syncLoop(ctx context.Context) {
 	for {
 		if wanted := s.Durability.rules.Load().every; wanted != every {
 			every = wanted
-			due = time.Tick(every) // nil for zero
+			due = time.Tick(every) // a zero interval gives a nil channel, which never fires
 		}
 		select {
 		case <-ctx.Done():
@@ -301,8 +303,8 @@ func (s *Store) syncLoop(ctx context.Context) {
 	}
 }
 
-// Close stops the loops, answers open requests and saves the log tails. After an error the
-// next boot depends on the segments alone. The engine stays open.
+// Close stops the loops, answers open requests and saves the unapplied end of each Raft log. If saving fails, the
+// next boot can restore the logs only from the segments. The engine stays open.
 func (s *Store) Close() error {
 	s.halt()
 	err := s.saveTails()
@@ -328,8 +330,8 @@ func (s *Store) halt() {
 // release frees the resources of the loops after they have ended.
 func (s *Store) release() {
 	s.LocalReads.close()
-	// Close the reply budget before the workers. Otherwise it would grant the memory of the requests that they refuse
-	// to waiting requests.
+	// Close the reply budget before the workers. Closing a worker refuses requests and frees their memory, and an
+	// open budget would use that memory to resume waiting requests.
 	s.replies.close()
 	for _, w := range s.workers {
 		w.close()
@@ -365,7 +367,7 @@ func (w *worker) close() {
 	w.feed.Close()
 	w.waits.Close()
 	w.termChecks.close()
-	w.cuts.Close()  // before the applier closes, which releases the pins
+	w.cuts.Close()  // Close the cuts before the applier, because closing the applier releases their snapshots.
 	w.submitReads() // Store.release refuses these reads
 	w.logs.close()
 }

@@ -7,7 +7,8 @@ import (
 
 // tickLoop is the store's only source of time.
 func (s *Store) tickLoop(ctx context.Context) {
-	// Not a Ticker: after a late tick the next would come sooner than leases allow.
+	// Use a Timer, not a Ticker. After a late tick, a Ticker would fire again in less than TickEvery. Read leases
+	// rely on ticks being at least that far apart.
 	t := time.NewTimer(s.config.TickEvery)
 	defer t.Stop()
 	for {

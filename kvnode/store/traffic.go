@@ -19,7 +19,8 @@ func (s *served) count(r *Request) {
 	s.writes.Add(1)
 }
 
-// loadCounters tell the placement driver when a split would do harm (S25).
+// loadCounters counts scans over all shards, and refusals due to overload. The placement driver uses the counts to
+// see when a split would do harm (S25).
 type loadCounters struct{ firstPages, overloads atomic.Uint64 }
 
 // FirstScanPages counts the first pages served for scans over all shards.
@@ -32,7 +33,7 @@ func (s *Store) OverloadRefusals() uint64 { return s.load.overloads.Load() }
 // averages, from which the placement driver detects slow stores.
 type latencyAverage struct {
 	micros atomic.Uint64
-	// observed is set if there was a write since the last call of recent.
+	// observed is set if there was a write since the last call of the method recent.
 	observed atomic.Bool
 }
 
@@ -51,7 +52,7 @@ func (p *latencyAverage) recent() uint64 {
 	return p.micros.Load()
 }
 
-// inFlightTimer holds the start of the write that a loop waits for, nil if there is none.
+// inFlightTimer times the disk write that a loop is waiting for. The field began is nil if no write is in progress.
 type inFlightTimer struct {
 	began atomic.Pointer[time.Time]
 	step  watchdog.Step

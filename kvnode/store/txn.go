@@ -30,16 +30,17 @@ type replicaTxns struct {
 	queues []*lockQueue   // one for each prepared transaction that requests wait for
 	held   map[string]int // held counts, for each key, the unanswered writes that have met a lock.
 	drains drains
-	ending bool // a drain for EndShard is in progress
+	// ending is set while the leader waits for prepared transactions to finish, so that it can propose EndShard.
+	ending bool
 	// partBytes is what the replica has added to Store.partBytes.
 	partBytes int64
 	// announced counts the transactions that were announced to routers as abandoned, so that each announcement
 	// continues where the last one ended.
 	announced uint32
 
-	// preparing counts the TxnPrepare that are admitted and neither applied nor failed.
+	// preparing counts the TxnPrepare requests that are admitted and have neither been applied nor failed.
 	preparing atomic.Int32
-	// For reports.
+	// The store's reports to the placement driver read these counters.
 	waiters              atomic.Int32
 	conflicts, lockWaits atomic.Uint64
 }
@@ -50,7 +51,8 @@ func (t *replicaTxns) waiting() bool { return len(t.queues) > 0 || len(t.drains.
 // workerTxns admits the steps of transactions. Its state is in the replicaTxns of each replica.
 type workerTxns struct{ feature }
 
-// review ends the waits and drains that are over.
+// review resumes the requests whose wait for a lock is over, and advances the drains (waits for all prepared
+// transactions to finish). If the replica no longer leads, it refuses them all.
 func (wt *workerTxns) review(h *replicaHandle) {
 	if d := h.raft.CheckLeading(); d != nil {
 		wt.refuseWaiting(h, d)
@@ -65,7 +67,8 @@ func (wt *workerTxns) refuseWaiting(h *replicaHandle, why *kvpb.ErrorDetail) {
 	wt.worker.drains.fail(h, why)
 }
 
-// closeReplica refuses the waiting requests of a replica that leaves its worker, and stops counting its memory.
+// closeReplica is called when a replica is removed from its worker. It refuses the replica's waiting requests, and
+// stops counting the memory of the replica's prepared transactions.
 func (wt *workerTxns) closeReplica(h *replicaHandle, why *kvpb.ErrorDetail) {
 	wt.refuseWaiting(h, why)
 	wt.setPartBytes(h, 0)
@@ -130,7 +133,7 @@ func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.Err
 func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
 	s := wt.store
 	switch limit := s.config.MaxInFlightBytes / 4; {
-	case s.partBytes.Load() > limit: // prepared parts stay in memory until they are finished (X3)
+	case s.partBytes.Load() > limit: // prepared transactions stay in memory until they are finished (X3)
 		s.metrics.txns.refusedForMemory.Inc()
 		return busy(h.shard, 50, "open transactions take more than %d MiB on store %v, its maximum", limit>>20, s.config.Store)
 	// A split or a backup is waiting for a moment at which no transaction is prepared (X11).

@@ -17,27 +17,30 @@ import (
 // backups check the applied state again.
 type drain struct {
 	replica *replicaHandle
-	done    func(*kvpb.ErrorDetail) // nil once it is called
+	done    func(*kvpb.ErrorDetail) // done reports the drain's result. It is nil once it has been called.
 }
 
-// drains holds the drains of one replica. Drains that overlap end together, MaxDrain after the first began.
+// drains holds one replica's drains, the periods in which it refuses to prepare transactions. Drains that overlap
+// share one deadline, MaxDrain after the first of them began.
 type drains struct {
 	open []*drain
-	// beganMs is when the open drains began, and restMs the earliest time for the next one, both by the store's
-	// Elapsed.
+	// beganMs is when the first of the open drains began. restMs is the earliest time at which the next drain may
+	// begin. Both are on the store's monotonic clock.
 	beganMs, restMs uint64
-	// active says that open is not empty. The applier reads it.
+	// active is set while the field open is not empty. The applier reads this flag.
 	active atomic.Bool
 }
 
-// workerDrains begins and ends the drains of one worker's replicas.
+// workerDrains begins and ends drains, the periods in which a leader refuses to prepare transactions, for one
+// worker's replicas.
 type workerDrains struct{ feature }
 
-// begin starts a drain: the replica refuses TxnPrepare until the caller calls end, but for at most MaxDrain.
+// begin starts a drain: the replica refuses TxnPrepare until the caller calls workerDrains.end, but for at most
+// MaxDrain.
 //
-// done is called once, perhaps before begin returns. It gets nil when the shard has no prepared transaction left, and
-// otherwise the reason why the drain failed. If a prepared transaction is the reason, the refusal carries its lock,
-// which a router can resolve (X7).
+// The callback done is called once, perhaps before begin returns. It receives nil when the shard has no prepared
+// transaction left, and otherwise the reason why the drain failed. If a prepared transaction is the reason, the
+// refusal carries that transaction's lock, which a router can resolve (X7).
 func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *drain {
 	d, all := &drain{replica: h, done: done}, &h.txns.drains
 	wd.review(h)
@@ -55,7 +58,8 @@ func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *d
 	return d
 }
 
-// check refuses a drain that would only hold transactions up.
+// check refuses to begin a drain, a pause in preparing transactions, that is unlikely to succeed or comes too soon
+// after the previous drain.
 func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
@@ -100,18 +104,20 @@ func (wd *workerDrains) draining(h *replicaHandle) bool {
 }
 
 // drained reports whether the shard has no prepared transaction, and this leader has no TxnPrepare in flight. The
-// order of the two checks matters: the applier publishes a transaction's locks before it decrements the counter
-// preparing.
+// order of the two checks matters, because the applier publishes a transaction's locks before it decrements
+// h.txns.preparing.
 func (h *replicaHandle) drained() bool { return h.txns.preparing.Load() == 0 && !h.locks.Locked() }
 
-// review completes the open drains, or ends them at their deadline.
+// review reports success to the replica's open drains once no transaction is prepared. It fails them if their
+// deadline has passed.
 func (wd *workerDrains) review(h *replicaHandle) {
 	switch all := &h.txns.drains; {
 	case len(all.open) == 0:
 	case !wd.draining(h):
 		wd.fail(h, h.notDrained())
 	case h.drained():
-		for _, d := range slices.Clone(all.open) { // done may end a drain
+		// Iterate over a copy, because a drain's callback may remove the drain from the list.
+		for _, d := range slices.Clone(all.open) {
 			d.complete(nil)
 		}
 	}
@@ -149,8 +155,9 @@ func (s *Store) prepareEnded(h *replicaHandle) {
 	}
 }
 
-// preparesEnded makes the worker review the drains again. It may have reviewed them for the applied entry while
-// the TxnPrepare still counted as preparing.
+// preparesEnded tells the worker that no TxnPrepare is in flight any more, so that it checks the replica's drains
+// again. The worker's last check may have run after the TxnPrepare was applied, but before the counter
+// replicaTxns.preparing was decremented.
 type preparesEnded struct{ replica *replicaHandle }
 
 func (e preparesEnded) handle(w *worker) {

@@ -11,38 +11,42 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// lockQueue holds the requests that wait for one prepared part (X6).
+// lockQueue holds the requests that wait for the locks of one part, which is this shard's share of a prepared
+// transaction (X6).
 //
-// The part's transaction may already have committed at the shard that decides it, so the value of a locked key
-// is not known here. A read learns of the lock in worker.confirm. A write learns of it from its outcome, and is
-// proposed again. A wait ends in one of three ways:
+// The transaction may already have committed at the shard that decides it, so the value of a locked key is not known
+// here. A read finds the lock in worker.confirm. A write finds the lock when it is applied, and is proposed again
+// later. A wait ends in one of three ways:
 //
 //	the part is released        the request goes on, or waits for its next part
 //	the queue is LockWait old   BUSY with the lock, which the router then resolves (X7)
 //	the replica stops leading   NOT_LEADER
 //
-// No release is missed: the applier publishes it before it tells the worker of the run, and the
-// worker then reviews the queues.
+// No release of locks is missed. The applier publishes the release before it tells the worker of the applied entries,
+// and the worker then checks the queues.
 //
-// No request starves. A read waits only for the parts that it found first, because later ones commit
-// after it began. While a write is held, new parts with its keys are refused.
+// No request starves. A read waits only for the parts that it found first, because later parts commit after the read
+// began. While a write waits, new parts that need the write's keys are refused.
 type lockQueue struct {
 	part     *fsm.Part
-	sinceMs  uint64 // in the store's Elapsed
+	sinceMs  uint64 // when the queue was created, on the store's monotonic clock
 	requests []*Request
 }
 
 // lockWait is the state of a request that has met a lock.
 type lockWait struct {
-	blockers []fsm.Blocker // the request is in the queue of the first blocker
+	// blockers lists the prepared transactions that the request waits for. The request is in the lockQueue of the
+	// first.
+	blockers []fsm.Blocker
 	sinceMs  uint64
-	held     []string // the keys of a write
+	held     []string // the keys of a waiting write, which new transactions may not lock
 }
 
 // workerLocks runs the lock queues of one worker's replicas.
 type workerLocks struct{ feature }
 
-// holdRead reports whether a confirmed read has met a lock, and so is refused or queued.
+// holdRead checks a confirmed read for locks of transactions. If there are any, it queues or refuses the read and
+// returns true.
 func (wl *workerLocks) holdRead(r *Request) bool {
 	h, blockers := r.replica, r.blockers()
 	if len(blockers) == 0 {
@@ -95,7 +99,7 @@ func (t loadLocks) execute(a *applier) bool {
 
 func (t loadLocks) abandon() { t.request.refuse(t.request.store.shuttingDown(t.request.shard())) }
 
-// locksLoaded returns the stale read to its worker.
+// locksLoaded hands a stale read back to its worker, once the state machine has loaded its transaction locks.
 type locksLoaded loadLocks
 
 func (e locksLoaded) handle(w *worker) {
@@ -133,7 +137,8 @@ func (e writeLocked) handle(w *worker) {
 
 func (e writeLocked) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }
 
-// heldKeys lists the keys of a write. A range deletion needs only the one at which it stopped.
+// heldKeys lists the keys that new transactions may not lock while the given write waits. For a range deletion, that
+// is only the locked key at which the deletion stopped.
 func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
 	if c.Kind == command.DeleteRange {
 		return []string{string(lock.Key)}
@@ -179,7 +184,7 @@ func (t *replicaTxns) unhold(keys []string) {
 		}
 	}
 	if len(t.held) == 0 {
-		t.held = nil // a map does not shrink
+		t.held = nil // free the empty map, because Go maps do not shrink
 	}
 }
 
@@ -196,7 +201,8 @@ func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 	return false
 }
 
-// beginWait takes a request that has met locks, which may be released already.
+// beginWait makes a request wait for the transactions whose locks it has run into. The locks may have been released
+// already.
 func (wl *workerLocks) beginWait(r *Request, blockers []fsm.Blocker) {
 	h := r.replica
 	r.wait.blockers, r.wait.sinceMs = blockers, wl.store.config.Raft.Elapsed()

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// txnRead is what a Fetch or an OpenTxns takes from worker.confirm to its reader.
+// txnRead is the state that worker.confirm notes for a Fetch or OpenTxns request, for use by the reader goroutine.
 type txnRead struct {
-	version uint64 // the shard's; the view has every write up to it
+	version uint64 // version is the shard's version. The read's view has every write up to this version.
 	locks   *fsm.Txns
 }
 
@@ -71,9 +71,9 @@ func listResponse(list *kvpb.OpenTxnsResponse) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}}
 }
 
-// fetch reads keys with their stamps, which are the versions of their last writes or removals (X12). The keys
-// are not read at one moment, but the stamps tell the router whether any has changed since the shard's version
-// in the response.
+// fetch reads keys with their stamps. A stamp is the version of the key's last write or removal (X12). The keys are
+// not read at one moment. But the response also has the shard's version, and the stamps tell the router whether any
+// key has changed since that version.
 func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	// One allocation for the response and its parts.
 	var a struct {
@@ -103,8 +103,8 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	response.Stamps, response.Version = f.stamps, r.txnRead.version
 	for i := range f.records {
 		response.Records[i] = &f.records[i]
-		// Look for a removal only after reading the record. The applier notes a removal before reads can see it, so
-		// this order misses none.
+		// Look for a removal only after reading the record. The applier notes a removal before the record disappears,
+		// so in this order no removal is missed.
 		if f.stamps[i] == 0 {
 			response.Stamps[i] = r.txnRead.locks.LastRemoval(ask.Keys[i])
 		}
@@ -120,11 +120,12 @@ type fetcher struct {
 
 	records []kvpb.GetResponse
 	stamps  []uint64 // zero for a key without a record
-	work    int      // of all ops
+	work    int      // the total work of the collection ops that have run
 	err     error
 }
 
-// readNext reads a key that has an op, or several that have none. It returns how many.
+// readNext reads the next keys of a Fetch: either one key with a collection op, or several keys without ops. It
+// returns the number of keys read.
 func (f *fetcher) readNext(ask *kvpb.FetchRequest, first int) (n int) {
 	hasOp := func(i int) bool { return i < len(ask.Ops) && len(ask.Ops[i]) > 0 }
 	if hasOp(first) {
@@ -161,7 +162,7 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	}
 }
 
-// read reads userKeys, which begin at the index given by the parameter first in the Fetch's list of keys.
+// read reads the given keys. The argument first is the index of the first of them in the Fetch's list of keys.
 func (f *fetcher) read(first int, userKeys [][]byte) {
 	engineKeys := make([][]byte, len(userKeys))
 	named := make([]byte, 0, 32*len(userKeys)) // one buffer for all keys

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// announceAbandoned lists the old transactions of each shard that the worker leads, so that a router completes
-// them although no request meets their locks (X9). Each list continues where the last one ended, because the
-// oldest transactions may be stuck on a shard that is down.
+// announceAbandoned sends a router a list of the old transactions in each shard that the worker leads. The router
+// then completes these transactions, even if no request runs into their locks (X9). Each list continues where the
+// previous list ended, because the oldest transactions may be stuck on a shard that is down.
 func (wt *workerTxns) announceAbandoned() {
 	if c := &wt.store.config; wt.worker.ticks%uint64(max(1, c.AnnounceEvery/c.TickEvery)) != 0 {
 		return
@@ -40,7 +40,8 @@ func (h *replicaHandle) hasOpenTxns() bool {
 	return counts.Parts > 0 || counts.Commits > 0 || h.txns.waiting()
 }
 
-// txnCounts leaves out the decisions of a shard that has ended: its children have them.
+// txnCounts counts the replica's open transactions. A shard that has split reports zero, because its children have
+// inherited its commit decisions.
 func (h *replicaHandle) txnCounts() fsm.TxnCounts {
 	if h.end.Load() != nil {
 		return fsm.TxnCounts{}
@@ -73,7 +74,8 @@ func (h *replicaHandle) reportTxns(nowMs uint64) *pdpb.TxnReport {
 	return r
 }
 
-// txnTotals describes the shards that the store leads, so that a sum over stores counts each once.
+// txnTotals describes the transactions in the shards that this store leads. Followers are left out, so that a sum
+// over all stores counts each shard once.
 type txnTotals struct{ parts, decisions, oldestSeconds float64 }
 
 func (s *Store) txnTotals() (total txnTotals) {

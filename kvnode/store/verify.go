@@ -19,13 +19,14 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Verifier is the store's part in the verification of replicas (R49). At each Verify entry it hashes one range
-// of a replica, and checks the files of that range. The placement driver sets the pace and compares the
-// results. It asks a store for one range at a time, so a new request replaces the one before.
+// Verifier is the store's part in the verification of replicas (R49). At each Verify entry it hashes one range of a
+// replica, and checks the files of that range. The placement driver sets the pace and compares the results. The
+// driver asks a store for one range at a time, so a new request replaces the previous request.
 type Verifier struct {
 	store  *Store
 	signal signal
-	// waiting is the job that has not begun yet. The goroutine that swaps it out must run or release it.
+	// waiting is the job that has not begun yet. A goroutine that takes the job from this pointer must run or release
+	// the job.
 	waiting atomic.Pointer[verifyJob]
 	report  atomic.Pointer[pdpb.VerifyReport]
 
@@ -39,7 +40,8 @@ type verifyJob struct {
 	export  engine.Iterator
 }
 
-// verifyProposal identifies a leader's last Verify, which the placement driver repeats until it is applied.
+// verifyProposal identifies the last Verify command that a leader has proposed. It prevents duplicates, because the
+// placement driver repeats its instruction until the command is applied.
 type verifyProposal struct{ id, term uint64 }
 
 func newVerifier(s *Store) *Verifier {
@@ -55,7 +57,8 @@ func newVerifier(s *Store) *Verifier {
 	}
 }
 
-// Report returns the answer to the last request, or nil. It is replaced when it changes, and must not be modified.
+// Report returns the result of the last verification, or nil. The caller must not modify the report. A new result
+// comes as a new value.
 func (v *Verifier) Report() *pdpb.VerifyReport { return v.report.Load() }
 
 func proposeVerify(h *replicaHandle, request *pdpb.Verify) error {
@@ -141,8 +144,9 @@ func (v *Verifier) runOnce() {
 	v.store.changed()
 }
 
-// read computes the digest, and closes the export. It then checks the table files separately, because the export does
-// not prove them intact: it may read blocks from the cache, and it skips the blocks of overwritten values.
+// read computes the digest, and closes the export. It then checks the table files separately, because a successful
+// export does not prove them intact. The export may read blocks from the cache, and skips the blocks of overwritten
+// values.
 func (j *verifyJob) read(report *pdpb.VerifyReport) error {
 	digest, err := fsm.ReadDigest(j.export, j.request.Start, int(j.request.Parts), int(j.request.PartBytes))
 	j.export.Close()

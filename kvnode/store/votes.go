@@ -28,8 +28,9 @@ func (s *Store) readRecords() (k replicaRecords, err error) {
 	return k, nil
 }
 
-// notePossibleLoss records that a replica may have lost data, after a lost log or on a suspect disk. It judges by the
-// sync policy with which the previous boot ended, even if the cluster has changed that policy since (R53).
+// notePossibleLoss records that a replica may have lost data, after its log was lost or the disk has lost synced
+// writes. It judges by the sync policy with which the previous boot ended, even if the cluster has changed that
+// policy since (R53).
 func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 	l, was := s.config.Local, k.damages[id]
 	powerLost := s.config.Sync != SyncAlways && l.Former.GetOsBootId() != l.Boot.OsBootId

@@ -18,18 +18,18 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// worker drives the Raft half of its replicas.
+// worker runs Raft for its replicas. The worker's applier runs their state machines.
 type worker struct {
 	store *Store
 	index int
 	inbox inbox
 	turn  watchdog.Step
 
-	// Owned by the loop.
+	// The worker's goroutine owns the fields below.
 	replicas   map[ident.ShardID]*replicaHandle
 	byShard    []*replicaHandle // the replicas, in the order of shard IDs
 	touched    []*replicaHandle
-	collecting []*replicaHandle // the touched replicas of the current pass
+	collecting []*replicaHandle // the replicas whose Raft output is being collected now
 	applyQueue applyQueue
 	lanes      lanes
 	out        shard.Outbox
@@ -48,7 +48,7 @@ type worker struct {
 	// eligibility decides which replicas should not lead.
 	eligibility workerEligibility
 
-	// Features, which the loop calls at fixed points of its turn.
+	// These fields hold the worker's features, which it calls at fixed points of a turn.
 	upkeep     *upkeep.Runner
 	feed       *feed.Worker
 	cuts       *cuts.Worker
@@ -65,9 +65,9 @@ type worker struct {
 	journal    workerJournal
 	acks       workerAcknowledgements
 
-	// leaderships counts the leaders that a departing worker has yet to transfer.
+	// leaderships counts the leaderships that the worker has yet to transfer before the store stops.
 	leaderships atomic.Int64
-	// peerStores are the stores that its replicas share groups with.
+	// peerStores are the stores that share a Raft group with one of this worker's replicas.
 	peerStores atomic.Pointer[[]ident.StoreID]
 }
 
@@ -78,7 +78,7 @@ type feature struct {
 	store  *Store
 }
 
-// outgoing are the messages of one pass for one store.
+// outgoing holds the messages that wait to be sent to one store.
 type outgoing struct {
 	store     ident.StoreID
 	envelopes []transport.Envelope
@@ -111,8 +111,8 @@ func (w *worker) raftConfig() shard.Config {
 
 func (w *worker) run(ctx context.Context) {
 	for w.inbox.signal.wait(ctx) {
-		// Yield to goroutines that are about to post, so that one turn serves them all. That saves about
-		// a tenth of the CPU of a put with 64 callers.
+		// Yield to goroutines that are about to post to the inbox, so that one turn serves them all. With 64 callers,
+		// that saves about a tenth of the CPU of a put.
 		runtime.Gosched()
 		w.runOnce()
 	}
@@ -183,7 +183,7 @@ func (w *worker) checkPermit(h *replicaHandle) bool {
 	return h.permitted
 }
 
-// step passes messages to their replicas. It drops them while the log is stuck.
+// step passes messages to their replicas. The messages are dropped while the log is too full to be written.
 func (w *worker) step(messages []transport.Envelope) {
 	for i := range messages {
 		m := &messages[i]
@@ -272,8 +272,8 @@ func (w *worker) collect() bool {
 	return true
 }
 
-// publish writes the frames of this pass to the segments. Until it succeeds
-// nothing of the pass leaves this worker.
+// publish writes the collected log frames to the segments. Until that write succeeds, none of the Raft output that
+// was collected with the frames leaves this worker.
 func (w *worker) publish() bool {
 	err := w.logs.write(w.out.Frames)
 	w.logs.errors.set(writeFrames, err)
@@ -297,7 +297,7 @@ func (w *worker) retryPublish() {
 	}
 }
 
-// dispatch forwards the output of a pass after its frames are published.
+// dispatch forwards the collected Raft output, such as messages, once the log frames have been written.
 func (w *worker) dispatch() {
 	w.releaseReplies()
 	for i := range w.out.Sends {

@@ -27,7 +27,7 @@ type Life struct {
 	Nonce uint64
 }
 
-// String writes the form people see, such as boot 4 (nonce 00000000deadbeef).
+// String formats the value for messages, such as "boot 4 (nonce 00000000deadbeef)".
 func (l Life) String() string { return fmt.Sprintf("boot %d (nonce %016x)", l.Boot, l.Nonce) }
 
 // Config holds the store's identity and the transport's limits. Cluster, Store, Life and Host
@@ -49,8 +49,8 @@ type Config struct {
 
 	// Newest is the highest feature level that this store reports. The default is level.Newest.
 	Newest level.Level
-	// ClusterLevel returns the level that other stores must support (L10).
-	// Nil accepts all stores.
+	// ClusterLevel returns the feature level that other stores must support (L10). If the function is nil, all stores
+	// are accepted.
 	ClusterLevel func() level.Level
 
 	// QueueMessages and QueueBytes bound the queue of messages for one store. The defaults are 8192 and 32 MiB.
@@ -60,8 +60,9 @@ type Config struct {
 	// FrameBytes is the target size of a frame: 4 MiB. A larger message is sent alone.
 	FrameBytes int
 
-	// ReconnectMin and ReconnectMax bound the reconnect backoff: 10 ms, doubling up to 2 s, with
-	// 50 % jitter. Messages for a disconnected store are dropped. The first pause delays a failover.
+	// ReconnectMin and ReconnectMax bound the reconnect backoff: 10 ms, doubling up to 2 s, with 50 % jitter.
+	// Messages for a disconnected store are dropped. ReconnectMin adds to the time of a failover, because a dead
+	// store is detected by a refused reconnect.
 	ReconnectMin, ReconnectMax time.Duration
 	// HandshakeTimeout bounds dialing and the handshake, on both sides: 10 s.
 	HandshakeTimeout time.Duration

@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// inbound is a received frame. It decodes itself for vtcodec and reuses its slice.
+// inbound is a received frame. It has the unmarshalling method that package vtcodec calls, and reuses its slice of
+// envelopes for each frame.
 type inbound struct {
 	envelopes []Envelope
-	bytes     int // of the frame
+	bytes     int // the encoded size of the frame
 }
 
 // errLateHello says that a stream has sent a second hello.
@@ -103,7 +104,7 @@ func readTermCheck(from []byte, c *peerpb.TermCheck) error {
 	return nil
 }
 
-// Tags of a raftpb.Message that are looked at before it is read.
+// These are the protobuf tags of the raftpb.Message fields that readMessage inspects before it decodes the message.
 const (
 	messageEntries   = 7<<3 | uint64(protowire.BytesType)
 	messageResponses = 14<<3 | uint64(protowire.BytesType)
@@ -139,14 +140,14 @@ func readMessage(from []byte, m *raftpb.Message) error {
 	return nil
 }
 
-// value is what a field holds: a number, or bytes of the frame.
+// value is the content of a protobuf field: either a number, or a slice of the frame's bytes.
 type value struct {
 	number uint64
 	bytes  []byte
 }
 
-// fields calls visit for every field that is a number or a string of bytes, in
-// order, and passes over the others.
+// fields calls the callback for every protobuf field that is a number or a byte string, in order. It skips the other
+// fields.
 func fields(from []byte, visit func(tag uint64, v value) error) error {
 	for len(from) > 0 {
 		number, kind, n := protowire.ConsumeTag(from)

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Tags of peer.proto: field number and wire type. outbound and inbound use the encoding of
-// peerpb.Frame directly, which saves a copy of every message.
+// These are the protobuf tags (field number and wire type) of peer.proto. The types outbound and inbound write and
+// read the encoding of peerpb.Frame directly, which saves a copy of every message.
 const (
 	frameHello     = 1<<3 | uint64(protowire.BytesType)
 	frameEnvelopes = 2<<3 | uint64(protowire.BytesType)
@@ -37,10 +37,10 @@ const (
 	envelopeJournal = 20<<3 | uint64(protowire.BytesType)
 )
 
-// frameOverhead is more than a frame adds to the size of its only envelope.
+// frameOverhead is an upper bound of the bytes that a frame with one envelope takes in addition to that envelope.
 const frameOverhead = 16
 
-// sendable tells which envelopes cross the wire.
+// sendable reports whether an envelope may be sent to another store.
 func sendable(e *Envelope) bool {
 	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || e.Journal != nil || sendableType(e.Message.Type)
 }
@@ -62,7 +62,7 @@ func sendableType(t raftpb.MessageType) bool {
 	return false
 }
 
-// outbound is a frame to be sent. It writes itself for vtcodec.
+// outbound is a frame to be sent. It has the marshalling methods that package vtcodec calls.
 type outbound struct{ envelopes []outgoing }
 
 // SizeVT returns the bytes of the frame.

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// format is the version of hello, welcome and frames. A newer one is refused.
+// format is the version of the handshake messages and the frames. A peer with a newer version is refused.
 const format = 1
 
 // Refused is the error of a rejected handshake.
@@ -27,7 +27,8 @@ type Refused struct {
 	// directory.
 	Mutual bool
 
-	// witness is the refusing process. Releases up to 0.5 do not describe it.
+	// witness identifies the process that has refused the handshake. It is nil if that process runs release 0.5 or
+	// earlier.
 	witness *peerpb.Welcome
 }
 
@@ -73,12 +74,13 @@ func (c *Config) hello(to ident.StoreID) *peerpb.Hello {
 	}
 }
 
-// welcome answers a hello.
+// welcome returns this store's answer to another store's Hello message.
 func (c *Config) welcome() *peerpb.Welcome {
 	return &peerpb.Welcome{Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, Ancestors: c.Ancestors, NewestLevel: uint32(c.Newest)}
 }
 
-// checkHello validates the fields of h. lives.admit checks that its boot is the newest.
+// checkHello validates the fields of a Hello message. Whether the sender's boot is its newest is checked separately,
+// in lives.admit.
 func (c *Config) checkHello(h *peerpb.Hello) error {
 	from := ident.StoreID(h.GetStore())
 	switch {
@@ -102,7 +104,8 @@ func (c *Config) checkHello(h *peerpb.Hello) error {
 	return validLife(from, lifeOf(h.GetBoot(), h.GetNonce()))
 }
 
-// checkWelcome says whether the store that answered is the one that was meant.
+// checkWelcome validates the answer to a handshake. In particular, the answer must come from the store that was
+// dialed.
 func (c *Config) checkWelcome(w *peerpb.Welcome, meant ident.StoreID) error {
 	if ident.StoreID(w.GetStore()) != meant {
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE, "store %d answers where store %d should be", w.GetStore(), meant)

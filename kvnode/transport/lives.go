@@ -12,22 +12,23 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// lives lets this store recognise old copies of the other stores' directories (R1). It holds the newest boot
-// that it has accepted from each, and what that boot has synced.
+// lives lets this store recognise a peer that runs on an old copy of its data directory (R1). For each peer, it holds
+// the newest accepted boot and the sequence number that this boot has synced.
 type lives struct {
 	remember func(ident.StoreID, *metapb.BootMark) error
 
-	// The token in lock guards known. It is a channel so that a wait can be cancelled: remember
-	// writes to disk.
+	// The field lock is a mutex that guards the map known. It is a channel so that waiting for it can be cancelled,
+	// because the holder may be writing to disk.
 	lock  chan struct{}
 	known map[ident.StoreID]*knownLife
 }
 
 // knownLife is an accepted boot of another store.
 type knownLife struct {
-	// persisted is what the host has on disk. The lock of lives guards it.
+	// persisted is the record of the boot that the host has saved on disk. lives.lock guards it.
 	persisted *metapb.BootMark
-	// synced is the highest sequence number in the boot's heartbeats. The reader of its stream writes it.
+	// synced is the highest synced sequence number that this boot has reported in a heartbeat. The goroutine that
+	// reads the peer's stream updates it.
 	synced atomic.Uint64
 }
 
@@ -40,8 +41,8 @@ func newLives(known map[ident.StoreID]*metapb.BootMark, remember func(ident.Stor
 	return l
 }
 
-// admit refuses a process that runs on an old copy of its data directory. It persists a newer boot
-// before admitting it.
+// admit refuses a process that runs on an old copy of its data directory. If the process has a newer boot than the
+// known boot of its store, that boot is persisted first.
 func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Claim) (*knownLife, error) {
 	select {
 	case <-l.lock:
@@ -99,7 +100,7 @@ func (k *knownLife) mark() *metapb.BootMark {
 	return &metapb.BootMark{Boot: k.persisted.Boot, Nonce: k.persisted.Nonce, Sequence: max(k.persisted.Sequence, k.synced.Load())}
 }
 
-// noteHeartbeats takes the sequence numbers from the heartbeats among the envelopes.
+// noteHeartbeats records the highest synced sequence number that the heartbeats among the envelopes report.
 func (k *knownLife) noteHeartbeats(envelopes []Envelope) {
 	for i := range envelopes {
 		if synced := envelopes[i].Synced; synced > k.synced.Load() {
@@ -108,8 +109,8 @@ func (k *knownLife) noteHeartbeats(envelopes []Envelope) {
 	}
 }
 
-// checkLineage returns a *Refused if the peer runs on an old copy of its directory, and otherwise nil. It uses a
-// reason that all releases understand as an old copy.
+// checkLineage returns a *Refused if the peer runs on an old copy of its directory, and otherwise nil. The refusal
+// has one of two reason codes that all releases take to mean an old copy.
 func checkLineage(store ident.StoreID, seen *metapb.BootMark, claim lineage.Claim) error {
 	err := lineage.Check(seen, claim)
 	old, ok := errors.AsType[*lineage.OldCopyError](err)

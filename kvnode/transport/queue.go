@@ -2,15 +2,15 @@ package transport
 
 import "sync"
 
-// queue holds the messages for one store. Workers push, and the sender pops all.
+// queue holds the messages for one store. Workers push messages, and the sender pops them all at once.
 //
-// Invariant: count and bytes cover the queued messages and those popped but not released. Only
-// a single message in an empty queue may exceed the bounds.
+// Invariant: the fields count and bytes cover the queued messages, and the messages that were popped but not yet
+// released. Only a single message in an empty queue may exceed the bounds.
 type queue struct {
 	maxCount, maxBytes int
 	meter              *meter
 
-	// filled has a token whenever something may be waiting.
+	// filled wakes the sender. The channel holds a value whenever messages may be waiting.
 	filled chan struct{}
 
 	mu           sync.Mutex
@@ -20,7 +20,7 @@ type queue struct {
 	// idle says that the sender has a stream and is not writing. It can send new messages as soon as its goroutine is
 	// scheduled.
 	idle bool
-	// idleEnds counts how often the sender has stopped being idle, and idleEnded signals each time.
+	// idleEnds counts how often the sender has stopped being idle. The condition idleEnded is signalled each time.
 	idleEnds  uint64
 	idleEnded sync.Cond
 }
@@ -37,8 +37,8 @@ func newQueue(maxCount, maxBytes int, m *meter) *queue {
 	return q
 }
 
-// push queues the sendable messages that fit, and returns how many it dropped. It drops the
-// newest, because appends after a gap would be useless.
+// push queues the sendable messages that fit, and returns how many it dropped. A full queue drops the newest messages
+// and not the oldest, because a follower cannot use appends that follow a gap.
 func (q *queue) push(envelopes []Envelope) (dropped int) {
 	var drops [dropReasons]int
 	q.mu.Lock()
@@ -81,7 +81,7 @@ func (q *queue) add(e *Envelope) drop {
 	return notDropped
 }
 
-// popAll returns all queued messages and reuses spare for the next ones.
+// popAll removes and returns all queued messages. The queue reuses the given slice for later messages.
 func (q *queue) popAll(spare []outgoing) []outgoing {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -123,14 +123,14 @@ func (q *queue) release(sent []outgoing) {
 	q.bytes -= bytes
 }
 
-// open lets messages in.
+// open makes the queue accept messages.
 func (q *queue) open() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.shut = false
 }
 
-// discard drops queued and popped messages, and all new ones until open.
+// discard drops the queued and the popped messages. New messages are dropped too, until the method open is called.
 func (q *queue) discard() {
 	q.mu.Lock()
 	lost := q.count

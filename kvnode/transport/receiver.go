@@ -30,8 +30,8 @@ type incoming struct {
 	known  *knownLife
 	frames atomic.Uint64
 
-	// cut is closed when a newer stream from the same store replaces this stream. done is closed when the reader has
-	// stopped delivering messages.
+	// cut is closed when a newer stream from the same store replaces this stream. The channel done is closed when
+	// this stream has stopped delivering messages.
 	cut, done chan struct{}
 }
 
@@ -40,8 +40,8 @@ type serverStream = grpc.BidiStreamingServer[peerpb.Frame, peerpb.Welcome]
 
 var errStopping = status.Error(codes.Unavailable, "the store is stopping")
 
-// Deliver serves one stream. A separate goroutine reads it, so that the stream can be ended while nothing
-// arrives: leaving this function ends the reader's wait.
+// Deliver serves one stream. A separate goroutine reads from the stream, so that Deliver can end the stream even
+// while nothing arrives. Returning from Deliver unblocks that goroutine.
 func (r receiver) Deliver(stream serverStream) error {
 	t := r.transport
 	welcomed := make(chan *incoming, 1)
@@ -116,7 +116,7 @@ func (t *Transport) endStream(in *incoming) {
 	}
 }
 
-// admit answers a hello with nil or the reason to end the stream.
+// admit checks the Hello message of a new stream. It returns nil, or the reason to end the stream.
 func (t *Transport) admit(stream serverStream, h *peerpb.Hello, in *incoming) (err error) {
 	in.known, err = t.admitHello(stream.Context(), h)
 	if err == nil {
@@ -138,9 +138,9 @@ func (t *Transport) admitHello(ctx context.Context, h *peerpb.Hello) (*knownLife
 	return known, err
 }
 
-// checkAddress refuses a store that advertises an unexpected address. It may be a clone, which would look like a
-// later boot of its original and displace it (R69). Only this store's placement driver can give another store a
-// new address. The refusal is not final: a store that has really moved or restarted tries again.
+// checkAddress refuses a store that advertises an unexpected address. Such a store may be a clone, which would look
+// like a later boot of the original store and displace the original (R69). Only this store's placement driver can
+// give another store a new address. The refusal is not final: a store that has really moved or restarted tries again.
 func (t *Transport) checkAddress(h *peerpb.Hello) error {
 	from := ident.StoreID(h.GetStore())
 	s := (*t.senders.Load())[from]
@@ -157,8 +157,8 @@ func (t *Transport) checkAddress(h *peerpb.Hello) error {
 	return nil
 }
 
-// noteRefusal logs a refusal once, until the store is refused for another
-// reason or welcomed.
+// noteRefusal counts and logs a refused handshake. The same refusal is logged again only after the store has been
+// accepted, or refused for another reason.
 func (t *Transport) noteRefusal(from ident.StoreID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -201,7 +201,7 @@ func (t *Transport) replaceStream(in *incoming) error {
 	return nil
 }
 
-// read delivers frames until the stream ends or is cut.
+// read delivers frames until the stream ends or a newer stream replaces it.
 func (t *Transport) read(stream serverStream, in *incoming) error {
 	var frame inbound
 	for {

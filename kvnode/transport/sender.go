@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/internal/lineage"
 )
 
-// sender keeps a stream to one store at one address open and empties the queue
-// into it. A store that moves gets a new sender.
+// sender keeps a stream open to one store at one address, and writes the queued messages to that stream. A store that
+// moves gets a new sender.
 type sender struct {
 	transport *Transport
 	store     ident.StoreID
@@ -29,7 +29,7 @@ type sender struct {
 	// retry ends the pause between two attempts to connect.
 	retry chan struct{}
 
-	// seen is published by the sender's goroutine, loaded by anyone.
+	// seen is the state of the connection. The sender's goroutine writes it, and any goroutine may read it.
 	seen atomic.Pointer[Peer]
 
 	// Owned by the sender's goroutine.
@@ -47,7 +47,7 @@ func newSender(t *Transport, store ident.StoreID, address string) *sender {
 	return s
 }
 
-// run opens one session after the other until the sender is stopped.
+// run connects to the store, and reconnects whenever the stream breaks, until the sender is stopped.
 func (s *sender) run() {
 	pause := backoff.ExponentialBackOff{
 		InitialInterval:     s.transport.config.ReconnectMin,
@@ -66,7 +66,9 @@ func (s *sender) run() {
 		retry := s.retry
 		if welcomed {
 			pause.Reset()
-			retry = nil // otherwise two stores whose streams break at once would reconnect without a pause
+			// Do not let retryNow shorten this pause. Otherwise two stores whose streams break immediately would
+			// reconnect to each other in a tight loop.
+			retry = nil
 		}
 		select {
 		case <-time.After(pause.NextBackOff()):
@@ -100,8 +102,8 @@ func (s *sender) markConnected(life Life, newest level.Level) {
 	t.config.Host.Answered(s.store, nil)
 }
 
-// markDisconnected publishes why there is no stream. It logs a cause once, not at every
-// attempt that fails for it.
+// markDisconnected publishes why there is no stream. If attempts to connect keep failing with the same error, that
+// error is logged only once.
 func (s *sender) markDisconnected(err error) {
 	before := s.seen.Load()
 	now := &Peer{Store: s.store, Address: s.address, Since: before.Since, Trouble: err}

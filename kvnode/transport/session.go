@@ -22,8 +22,7 @@ func (p *peerRefusal) Error() string { return "refused by the peer: " + p.Refuse
 // stream is the sending end of Peers.Deliver.
 type stream = grpc.BidiStreamingClient[peerpb.Frame, peerpb.Welcome]
 
-// session opens a stream and writes frames until it breaks. It reports whether the handshake
-// succeeded.
+// session opens a stream and writes frames until the stream breaks. It reports whether the handshake succeeded.
 func (s *sender) session() (welcomed bool, err error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -33,8 +32,8 @@ func (s *sender) session() (welcomed bool, err error) {
 	}
 	defer s.transport.meter.connected.Dec()
 
-	// After the welcome the peer sends only a final status. Wait for it, to detect a broken stream
-	// while idle.
+	// After the handshake, the peer sends only a final status. Wait for that status, so that a broken stream is
+	// detected even while there is nothing to send.
 	var why error
 	broken := make(chan struct{})
 	go func() {
@@ -83,8 +82,9 @@ func (s *sender) exchange(ctx context.Context) (stream, *peerpb.Welcome, error) 
 		return nil, nil, fmt.Errorf("open a stream: %w", err)
 	}
 	hello := &peerpb.Frame{Hello: s.transport.config.hello(s.store)}
-	// This hello can carry the synced sequence number, because heartbeats with higher numbers follow it on the same
-	// stream. The hello of a snapshot has its own connection, so a heartbeat could overtake it.
+	// This Hello can carry the synced sequence number, because heartbeats with higher numbers can only follow it on
+	// the same stream. The Hello of a snapshot cannot carry the number: it has its own connection, so a heartbeat
+	// could overtake it.
 	hello.Hello.SyncedSequence = s.transport.config.Synced()
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, nil, fmt.Errorf("send the handshake: %w", err)
@@ -116,7 +116,7 @@ func ended(err error) error {
 	return err
 }
 
-// pump writes all that is queued. It returns nil when the stream is broken.
+// pump writes queued messages to the stream as they arrive. It returns nil when the stream is broken.
 func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 	defer s.queue.setIdle(false)
 	for {
@@ -143,8 +143,7 @@ func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 	}
 }
 
-// write cuts messages into frames and sends them. Between frames new ones
-// gather in the queue.
+// write groups the messages into frames and sends the frames. New messages collect in the queue meanwhile.
 func (s *sender) write(stream stream, messages []outgoing) error {
 	for len(messages) > 0 {
 		n := cut(messages, s.transport.config.FrameBytes)

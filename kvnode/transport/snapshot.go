@@ -16,15 +16,15 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// Each snapshot has its own connection, so that it does not delay heartbeats. The handshake
-// has no welcome: the chunks follow the hello at once.
+// Each snapshot has its own connection, so that it does not delay heartbeats. The sender does not wait for a Welcome
+// message: the chunks follow the Hello at once.
 
 // SnapshotStream is the sending end of a snapshot.
 type SnapshotStream struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	stream grpc.ClientStreamingClient[peerpb.SnapshotChunk, peerpb.SnapshotReceived]
-	// received gets the receipt, which may come before all is sent.
+	// received gets the receiver's response, which may arrive before all chunks are sent.
 	received chan receipt
 }
 
@@ -56,8 +56,7 @@ func (t *Transport) OpenSnapshot(ctx context.Context, store ident.StoreID, heade
 	return out, nil
 }
 
-// listen waits for the response while chunks are sent, to detect an early refusal. It ends
-// with the stream.
+// listen waits for the response while chunks are sent, to detect an early refusal. It returns when the stream ends.
 func (s *SnapshotStream) listen() {
 	received := &peerpb.SnapshotReceived{}
 	err := s.stream.RecvMsg(received)
@@ -90,13 +89,14 @@ func (s *SnapshotStream) Finish() (*peerpb.SnapshotReceived, error) {
 // Close closes the connection.
 func (s *SnapshotStream) Close() { s.cancel() }
 
-// snapshotServerStream is the receiving end.
+// snapshotServerStream is the receiving end of a snapshot's stream.
 type snapshotServerStream = grpc.ClientStreamingServer[peerpb.SnapshotChunk, peerpb.SnapshotReceived]
 
-// Snapshot serves one stream. As in Deliver, a separate goroutine reads it, and ends when this function does.
+// Snapshot serves the stream of one snapshot. As in Deliver, a separate goroutine reads from the stream. That
+// goroutine ends when this function returns.
 func (r receiver) Snapshot(stream snapshotServerStream) error {
 	t := r.transport
-	var chunks atomic.Uint64 // so far
+	var chunks atomic.Uint64 // the number of chunks received so far
 	ended := make(chan error, 1)
 	if !t.start(func() { ended <- t.receiveSnapshot(stream, &chunks) }) {
 		return errStopping

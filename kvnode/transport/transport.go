@@ -24,24 +24,27 @@ type Envelope struct {
 	Generation uint32
 	From, To   ident.PeerID
 	Message    raftpb.Message
-	// Join says that From asks to join the group, and that there is no message.
+	// Join says that the sender asks to join the group. Such an envelope has no Raft message.
 	Join bool
 	// Quiesce means that the sender, a leader, quiesces the group. The recipient quiesces too if its term, index and
 	// commit index match those of Message.
 	Quiesce bool
 	// Dead lists the members' stores that were unresponsive when the group quiesced.
 	Dead []ident.StoreID
-	// A nonzero Nonce makes the envelope a heartbeat of From's store, with From's boot.
+	// A nonzero Nonce marks the envelope as a heartbeat between stores. The field From gives the sender's store and
+	// boot.
 	Nonce uint64
 	// Synced is, in a heartbeat, the last sequence number that the sender has synced (R1).
 	Synced uint64
-	// Disk is, in a heartbeat, the worst that the sender has lately seen of its disk (R50).
+	// Disk is set in a heartbeat. It is the worst state, such as slow or hung, that the sender's disk has had lately
+	// (R50).
 	Disk peerpb.DiskState
 	// Clock is the wall clock of a heartbeat's sender, in ms since 1970.
 	Clock uint64
 	// Room is, in a heartbeat, how much room the sender's data disk has.
 	Room peerpb.DiskRoom
-	// Want means that From needs an initial snapshot of the generation. There is no message.
+	// Want means that the sender requests a snapshot, for example to start the generation. Such an envelope has no
+	// Raft message.
 	Want bool
 	// Journal marks a request for journal entries, or the answer. If Want is set too, the sender asks for the entries
 	// after Message's index instead of a snapshot. Otherwise the envelope is the answer: Message holds those entries
@@ -49,20 +52,20 @@ type Envelope struct {
 	Journal *peerpb.Journal
 	// ChecksTerms says that the sender of a heartbeat can answer a TermCheck.
 	ChecksTerms bool
-	// TermCheck replaces the message. It asks whether many replicas are still in given terms, or answers that
-	// question. It must not change after Send.
+	// TermCheck is sent instead of a Raft message. It asks whether many replicas are still in given terms, or answers
+	// that question. It must not change after Send.
 	TermCheck *peerpb.TermCheck
 }
 
-// Host is the store around the transport. Its methods are called from many
-// goroutines and must not wait for the transport.
+// Host is the store that uses the transport. Its methods are called from many goroutines and must not wait for the
+// transport.
 type Host interface {
 	// Deliver passes on a store's messages in order, from one goroutine at a time per store. The
 	// transport reuses the slice after the call; the host owns the data that the messages point
 	// to.
 	Deliver(from ident.StoreID, envelopes []Envelope)
-	// Remember persists a peer's newer boot for Config.Known. The handshake waits for it, and
-	// fails if it fails.
+	// Remember persists the newest boot of a peer, so that the next run finds it in Config.Known. The handshake waits
+	// for this call, and fails if the call fails.
 	Remember(store ident.StoreID, seen *metapb.BootMark) error
 	// Answered reports a peer's reply to this store's hello: nil or a *Refused. The host decides
 	// whether a refusal ends this process.
@@ -73,8 +76,8 @@ type Host interface {
 	// Suspect reports that a store's address refused a TCP connection, as it does once the
 	// process has died. It is called for every attempt.
 	Suspect(store ident.StoreID)
-	// Snapshot receives a snapshot, reading chunks from next until io.EOF. It returns when the
-	// snapshot is installed or refused, or when ctx ends.
+	// Snapshot receives a snapshot. It reads chunks by calling the function next until io.EOF. It returns when the
+	// snapshot is installed or refused, or when the context ends.
 	Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error)
 }
 
@@ -88,15 +91,15 @@ type Transport struct {
 	senders atomic.Pointer[map[ident.StoreID]*sender]
 
 	mu        sync.Mutex
-	accepted  map[ident.StoreID]acceptance // the latest welcome of each store
+	accepted  map[ident.StoreID]acceptance // what each store reported when it last accepted a handshake
 	inbound   map[ident.StoreID]*incoming  // the newest stream of each store, perhaps ended
-	refusals  map[ident.StoreID]string     // the last one logged, of each store
+	refusals  map[ident.StoreID]string     // the last refusal that was logged for each store
 	closed    bool
 	closing   chan struct{}
-	goroutine sync.WaitGroup // of the senders and readers
+	goroutine sync.WaitGroup // counts the goroutines that write and read streams
 }
 
-// New returns a transport that has no peers until SetStores. Close it.
+// New returns a transport that has no peers until SetStores is called. The caller must close the transport.
 func New(c Config) (*Transport, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -120,8 +123,8 @@ func (t *Transport) Register(r grpc.ServiceRegistrar) {
 	peerpb.RegisterPeersServer(r, receiver{transport: t})
 }
 
-// SetStores says where the stores are. Streams to new ones are opened at once,
-// those to stores that moved or left are closed. The own store is ignored.
+// SetStores sets the addresses of the stores. Streams to new stores are opened at once, and streams to stores that
+// have moved or left are closed. This store's own address is ignored.
 func (t *Transport) SetStores(addresses map[ident.StoreID]string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -172,9 +175,8 @@ func (t *Transport) AwaitSenders() {
 	}
 }
 
-// Handshaken reports whether a peer has accepted this boot, and the peer's boot at the last
-// handshake. It stays true when the stream breaks: that peer will not accept another process
-// with this boot (R1).
+// Handshaken returns the peer's boot at the last handshake, and whether the peer has accepted this store's boot. The
+// result stays true when the stream breaks, because that peer will not accept another process with this boot (R1).
 func (t *Transport) Handshaken(store ident.StoreID) (Life, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,15 +184,15 @@ func (t *Transport) Handshaken(store ident.StoreID) (Life, bool) {
 	return a.life, ok
 }
 
-// PeerLevel is the newest feature level of a store as of its latest welcome,
-// zero if it has sent none to this process (L9).
+// PeerLevel returns the newest feature level that a store supports, as reported in the latest handshake. It returns
+// zero if the store has not yet accepted a handshake from this process (L9).
 func (t *Transport) PeerLevel(store ident.StoreID) level.Level {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.accepted[store].newest
 }
 
-// acceptance is what a store reported in its welcome.
+// acceptance is what a store reported about itself when it accepted a handshake.
 type acceptance struct {
 	life   Life
 	newest level.Level
@@ -201,9 +203,9 @@ type Peer struct {
 	Store     ident.StoreID
 	Address   string
 	Connected bool
-	Since     time.Time // of the last change between connected and not
-	Trouble   error     // why it is not connected; nil before the first attempt ended
-	// FramesReceived counts the frames of its newest stream to this store.
+	Since     time.Time // when the field Connected last changed
+	Trouble   error     // Trouble says why the store is not connected. It is nil until the first attempt has ended.
+	// FramesReceived counts the frames of the peer's newest stream to this store.
 	FramesReceived uint64
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Metadata keys with which a router or driver names the client that it acts for. A driver
-// accepts them from the cluster's own processes only.
+// With these metadata keys, a router or driver names the client on whose behalf it calls. A driver accepts them only
+// from the cluster's own processes.
 const (
 	UserKey   = "miruvor-user"
 	RemoteKey = "miruvor-remote"
@@ -29,7 +29,7 @@ const (
 var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: " +
 	"upgrade it, or restart this router to serve without users")
 
-// OnBehalfOf makes calls with the rights of a user that the router has authenticated.
+// OnBehalfOf returns a context whose calls have the rights of a user that the router has authenticated.
 func OnBehalfOf(ctx context.Context, user, remote string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, UserKey, user, RemoteKey, remote)
 }
@@ -49,8 +49,9 @@ func (c *Client) ExportAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	return resp.GetPolicy(), err
 }
 
-// EditAccess changes the access policy atomically and returns its new revision. It calls edit
-// with the result of GetAccess, and again after a concurrent change.
+// EditAccess changes the access policy atomically and returns the new revision. It passes the result of GetAccess to
+// the callback, which edits the policy in place. After a concurrent change, the callback runs again on the new
+// policy.
 func (c *Client) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (revision uint64, err error) {
 	resp, err := c.ChangeAccess(ctx, edit)
 	return resp.GetRevision(), err
@@ -61,13 +62,14 @@ func (c *Client) ChangeAccess(ctx context.Context, edit func(*pdpb.AccessPolicy)
 	return c.changeAccess(ctx, true, edit)
 }
 
-// MirrorAccess is ChangeAccess for what a standby copies from its primary.
+// MirrorAccess is like ChangeAccess, for changes that a standby cluster copies from its primary.
 func (c *Client) MirrorAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) error {
 	_, err := c.changeAccess(ctx, false, edit)
 	return err
 }
 
-// StoresKeyspaceEvents reports whether the cluster's release and feature level allow a stored notify-keyspace-events.
+// StoresKeyspaceEvents reports whether the cluster's release and feature level allow the Redis setting
+// notify-keyspace-events to be stored.
 func (c *Client) StoresKeyspaceEvents(ctx context.Context) (bool, error) {
 	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
 	return read.GetKnowsKeyspaceEvents(), err
@@ -79,7 +81,8 @@ func (c *Client) StoresEviction(ctx context.Context) (bool, error) {
 	return read.GetKnowsEviction(), err
 }
 
-// StoresRedisCluster reports whether the cluster's release and feature level allow a namespace to serve cluster clients.
+// StoresRedisCluster reports whether the cluster's release and feature level allow a namespace to serve Redis Cluster
+// clients.
 func (c *Client) StoresRedisCluster(ctx context.Context) (bool, error) {
 	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
 	return read.GetKnowsRedisCluster(), err
@@ -150,7 +153,8 @@ func namesNamespace(p *pdpb.AccessPolicy) bool {
 	})
 }
 
-// ListNamespaces returns the namespaces that the caller may see. A driver of an older release has none.
+// ListNamespaces returns the namespaces that the caller may see. The list is empty if the driver's release is too old
+// for namespaces.
 func (c *Client) ListNamespaces(ctx context.Context) (*pdpb.ListNamespacesResponse, error) {
 	resp, err := callAccess(ctx, c, "list namespaces", pdpb.AccessClient.ListNamespaces, &pdpb.ListNamespacesRequest{})
 	if status.Code(err) == codes.Unimplemented {

@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// accessFence keeps a router that requires authentication from following a placement driver with old
-// records, which may have revoked passwords or no users at all (R70). It outlasts streams and watches.
+// accessFence keeps a router that requires authentication from following a placement driver with outdated records
+// (R70). Such records may still contain revoked passwords, or no users at all. The fence keeps its state across
+// streams and watches.
 type accessFence struct {
 	mu       sync.Mutex
 	cluster  uint64
@@ -18,11 +19,14 @@ type accessFence struct {
 	refusal string
 }
 
-// advance accepts the policy of an update, or returns why the router must skip its sender.
+// advance accepts the access policy of a route update. An error says why the router must not follow the driver that
+// sent the update.
 func (f *accessFence) advance(update *pdpb.RouteUpdate) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if update.Cluster == f.cluster { // a router can change its cluster only before it has routes
+	// Only policies of the same cluster can be compared. A router can switch to another cluster only before it has
+	// routes.
+	if update.Cluster == f.cluster {
 		if err := checkSuccessor(f.enforced, update.Access); err != nil {
 			f.refusal = err.Error()
 			return err
@@ -39,8 +43,8 @@ func (f *accessFence) lastRefusal() string {
 }
 
 // checkSuccessor returns an error if the new policy must not replace the policy that the router enforces. Only a
-// later revision of the enforced policy may turn authentication off. A higher revision number does not prove that
-// descent, because edits of a restored policy can reach any number. So the new policy must also list the nonce of the
+// policy that derives from the enforced policy may turn authentication off. A higher revision number does not prove
+// that, because edits of a restored policy can reach any number. So the new policy must also list the nonce of the
 // last change that the router saw.
 func checkSuccessor(enforced, next *pdpb.AccessPolicy) error {
 	switch {

@@ -10,8 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Register gives a new data directory its store ID, or checks a known one. It tries until ctx ends, because a store
-// without an ID can do nothing else. If Refused is true for the error, a retry will not help.
+// Register gives a new data directory its store ID, or checks the ID of a known directory. It tries until the context
+// ends, because a store without an ID can do nothing else. If the function Refused returns true for the error, a
+// retry will not help.
 func (c *Client) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdpb.RegisterResponse, error) {
 	return unary(ctx, c, "register", pdpb.PDClient.Register, req)
 }
@@ -42,8 +43,8 @@ func (c *Client) ListShards(ctx context.Context, shards ...ident.ShardID) (*pdpb
 	return unary(ctx, c, "list shards", pdpb.PDClient.ListShards, req)
 }
 
-// RecoverShard reports what a forced recovery needs and may lose, and starts it if the request
-// says commit.
+// RecoverShard reports what a forced recovery needs and what it may lose. If the request's Commit field is set, the
+// recovery is also started.
 func (c *Client) RecoverShard(ctx context.Context, req *pdpb.RecoverShardRequest) (*pdpb.RecoverShardResponse, error) {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()

@@ -27,25 +27,26 @@ type Options struct {
 	Credentials credentials.TransportCredentials
 	// Dial, if set, opens connections in place of the TCP dialer.
 	Dial dial.Func
-	// User and Secret, a password or a token, identify the user of a tool.
+	// User and Secret identify the user of a tool. Secret is a password or a token.
 	User, Secret string
-	// Cluster, unless it is zero, binds the client from the start; see Bind.
+	// Cluster, unless it is zero, makes the client accept only placement drivers of that cluster, as Client.Bind
+	// does.
 	Cluster ident.ClusterID
-	// Member names the store or router that owns the client, such as "store at
-	// 10.0.0.1:7610", for cluster health. Tools leave it empty. A member keeps
-	// trying while it finds only drivers of another cluster; a tool gets an error.
+	// Member names the store or router that owns the client, such as "store at 10.0.0.1:7610", for cluster health.
+	// Tools leave it empty. If only drivers of another cluster answer, a client with a Member keeps trying, whereas a
+	// tool gets an error.
 	Member string
 	// TLS names the certificate files of the store or router that owns the client. The client reports their issues
 	// for cluster health.
 	TLS tlsconfig.Files
 	// Log receives the cause of each outage once. Nil means silence.
 	Log *slog.Logger
-	// CallTimeout bounds one attempt at one endpoint; a call may make several.
-	// Default 2 s. Shorter finds another endpoint sooner, and gives up on a slow
-	// one that would have answered.
+	// CallTimeout bounds one attempt at one endpoint; a call may make several attempts. The default is 2 s. With a
+	// shorter timeout the client moves on to the next endpoint sooner, but may give up on a slow endpoint that would
+	// have answered.
 	CallTimeout time.Duration
-	// MaxBackoff bounds the pause between two rounds over all endpoints, and so the delay in
-	// the discovery of a leader that is back. Default 2 s.
+	// MaxBackoff bounds the pause between two rounds over all endpoints. It thus also bounds how long the client
+	// takes to notice that a leader is back. The default is 2 s.
 	MaxBackoff time.Duration
 }
 
@@ -68,19 +69,19 @@ func (o Options) withDefaults() Options {
 // Client calls the leading placement driver. It is safe for concurrent use.
 type Client struct {
 	options   Options
-	endpoints []string // as given, without duplicates
+	endpoints []string // the addresses that were passed to Open, without duplicates
 	router    string   // the endpoint that is a router and forwards calls, if any; see Find
 	// connectWait is how long the client waits for one connection before it tries the next endpoint.
 	connectWait time.Duration
 	opened      time.Time
-	timeout     time.Duration // see SetTimeout
+	timeout     time.Duration // the timeout of each call, set by SetTimeout; zero means none
 
 	cluster atomic.Uint64 // zero before Bind
 	bound   chan struct{} // closed by Bind
 	policy  accessFence
 
 	mu sync.Mutex
-	// learned are the discovered drivers, the most recent first.
+	// learned has the addresses of the drivers that discovery has found, the most recent first.
 	learned []string
 	// leader is the endpoint that last answered as leader, "" if none did.
 	leader string
@@ -90,10 +91,10 @@ type Client struct {
 	// to maxConns.
 	conns  map[string]connection
 	closed bool
-	// outages holds the current error of each running activity.
+	// outages holds the current error of each running call or stream that cannot reach a driver.
 	outages map[string]error
-	// reached is closed, and replaced, when any activity of the client reaches a driver again after an outage. The
-	// other activities then retry without waiting for their backoff.
+	// reached is closed, and replaced, when any call or stream of the client reaches a driver again after an outage.
+	// The other calls and streams then retry without waiting for their backoff.
 	reached chan struct{}
 }
 
@@ -161,8 +162,8 @@ func (c *Client) conn(addr string) (connection, error) {
 	return conn, nil
 }
 
-// awaitConn waits up to connectWait for a connection to succeed or fail. A slower
-// one continues in the background while the next endpoint is tried.
+// awaitConn waits up to c.connectWait for a connection attempt to succeed or fail. An attempt that takes longer
+// continues in the background while the next endpoint is tried.
 func (c *Client) awaitConn(ctx context.Context, conn connection) error {
 	ctx, cancel := context.WithTimeout(ctx, c.connectWait)
 	defer cancel()
@@ -175,8 +176,8 @@ func (c *Client) awaitConn(ctx context.Context, conn connection) error {
 	return nil
 }
 
-// dialOptions keep reconnecting quick: a placement driver that restarts must be
-// found within a second or two, and one that hangs must be noticed.
+// dialOptions returns gRPC options that make reconnecting quick. A placement driver that restarts must be found
+// within a second or two, and a driver that hangs must be noticed.
 func (c *Client) dialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(c.options.Credentials),

@@ -19,8 +19,8 @@ type connection interface {
 	Close() error
 }
 
-// newConnection prepares a connection. A tool gets a hedged one, because its only address may be that of a load
-// balancer. A store or router reaches each driver directly.
+// newConnection prepares a connection. A tool gets a hedged connection (see package hedge), because the tool's only
+// address may be that of a load balancer. A store or router reaches each driver directly.
 func (c *Client) newConnection(addr string) (connection, error) {
 	if c.options.Member == "" {
 		return hedge.New("passthrough:///"+addr, c.dialOptions()...)

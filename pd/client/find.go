@@ -50,16 +50,16 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 // Endpoints returns the addresses with which the client was opened.
 func (c *Client) Endpoints() []string { return slices.Clone(c.endpoints) }
 
-// ErrNoRouter means that the endpoints which answered are placement drivers and list no router.
+// ErrNoRouter means that only placement drivers have answered, and that they know of no router.
 var ErrNoRouter = errors.New("it lists no router")
 
 // ClusterIDs identify a cluster. The two IDs differ if the cluster may be a clone of another; see
 // pdpb.DiscoverResponse.
 type ClusterIDs struct{ Cluster, Backup ident.ClusterID }
 
-// FindRouters returns the cluster's IDs and the routers that a tool should use. If a router answers first, these are
-// the routers among the given endpoints. Otherwise they are the routers that a placement driver lists. FindRouters
-// keeps asking until ctx ends, because routers need a moment to attach to a new leader.
+// FindRouters returns the cluster's IDs and the routers that a tool should use. If a router answers first, the result
+// has the routers among the given endpoints. Otherwise it has the routers that a placement driver lists. FindRouters
+// keeps asking until the context ends, because routers need a moment to attach to a new leader.
 func FindRouters(ctx context.Context, endpoints []string, o Options) (ids ClusterIDs, addrs []string, err error) {
 	answered := false
 	err = explore(ctx, endpoints, o, func(found contact) error {
@@ -101,11 +101,11 @@ func (c contact) routers(given []string) (addrs []string) {
 	return addrs
 }
 
-// explore asks the endpoints in turn until accept returns nil for one. It skips those of another cluster
-// than o.Cluster.
+// explore asks the endpoints in turn, until the callback accepts an endpoint by returning nil. If o.Cluster is set,
+// endpoints of other clusters are skipped.
 //
-// It sends no user. Discovery needs none, and a server that hashes a password first would look
-// unreachable to a caller who waits only briefly for the first contact.
+// No user or password is sent, because discovery needs neither. A server that first had to hash a password would look
+// unreachable to a caller that waits only briefly for the first contact.
 func explore(ctx context.Context, endpoints []string, o Options, accept func(contact) error) error {
 	o.User, o.Secret = "", ""
 	o.MaxBackoff = explorePause

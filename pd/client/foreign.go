@@ -15,10 +15,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A placement driver that starts with an empty directory creates a new cluster
-// at the address of the old one. So a client that knows its cluster sends the
-// cluster ID with every call, and a driver of another cluster refuses the call.
-// Drivers of older releases ignore the ID, so the client also checks the responses.
+// A placement driver that starts with an empty directory creates a new cluster at the old cluster's address.
+// Processes of the old cluster must not follow that driver. So a client that knows its cluster sends the cluster ID
+// with every call, and a driver of another cluster refuses the call. Drivers of older releases ignore the ID, so the
+// client also checks the responses.
 
 // Metadata keys that identify the caller.
 const (
@@ -29,7 +29,7 @@ const (
 // Caller is what a call says about its sender.
 type Caller struct {
 	Cluster ident.ClusterID // zero if the sender does not know it
-	Member  string          // see Options.Member
+	Member  string          // the name of the calling store or router; empty for a tool
 }
 
 // CallerOf returns the sender of an incoming call.
@@ -79,7 +79,7 @@ func (e *ForeignError) Error() string {
 		"otherwise correct --pd of the stores and routers and restart them", e.Driver, e.Caller)
 }
 
-// Refusal is the error as a placement driver sends it.
+// Refusal converts the error to the gRPC status that a placement driver sends.
 func (e *ForeignError) Refusal() error {
 	st := status.New(codes.FailedPrecondition, e.Error())
 	if detailed, err := st.WithDetails(&pdpb.ForeignDriver{Cluster: uint64(e.Driver)}); err == nil {
@@ -99,7 +99,8 @@ func (c Caller) checkResponse(resp any) error {
 	return &ForeignError{Driver: ident.ClusterID(named.GetCluster()), Caller: c.Cluster}
 }
 
-// checkDetails turns the Refusal of a ForeignError back into the ForeignError.
+// checkDetails converts a gRPC status that ForeignError.Refusal has built back into a ForeignError. Other errors are
+// returned unchanged.
 func (c Caller) checkDetails(err error) error {
 	for _, detail := range status.Convert(err).Details() {
 		if foreign := c.checkResponse(detail); foreign != nil {
@@ -109,15 +110,15 @@ func (c Caller) checkDetails(err error) error {
 	return err
 }
 
-// CheckRefusal decides whether the error of a call is final. A refusal makes a store or router exit, so it must
-// come from a placement driver of the caller's own cluster. CheckRefusal calls discover to identify the sender,
-// and turns a refusal from any other server into an error that is retried.
+// CheckRefusal decides whether the error of a call is final. A refusal makes a store or router exit, so it counts
+// only if it comes from a placement driver of the caller's own cluster. The callback discover identifies the server
+// that refused. A refusal from any other server becomes an error that is retried.
 func (c Caller) CheckRefusal(err error, discover func() (*pdpb.DiscoverResponse, error)) error {
 	err = c.checkDetails(err)
 	if !Refused(err) || c.Cluster == 0 || c.Member == "" {
 		return err
 	}
-	sender, _ := discover() // without a response the cluster is zero
+	sender, _ := discover() // after an error, the sender's cluster ID reads as zero
 	if foreign := c.checkResponse(sender); foreign != nil {
 		return foreign
 	}
@@ -135,7 +136,8 @@ func (c *Client) identify(ctx context.Context, at endpoint, req *pdpb.DiscoverRe
 	if c.options.Member != "" {
 		req.Process = DescribeProcess(c.options.Member, memory.ShareFrom(ctx), c.options.TLS, c.opened)
 	}
-	// The context of a stream may date from before Bind.
+	// Set the caller's metadata again. The context may belong to a stream that began before Bind, and so lack the
+	// cluster ID.
 	caller := c.caller()
 	found, err := pdpb.NewPDClient(at.conn).Discover(caller.Outgoing(metadata.NewOutgoingContext(ctx, nil)), req)
 	if err != nil {

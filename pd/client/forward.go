@@ -25,8 +25,8 @@ const (
 	AuthorizationKey = "authorization"
 )
 
-// Origin is what the first driver or router that receives a call knows about its sender. The leader
-// believes it only from a process of the cluster.
+// Origin describes the sender of a call, as seen by the first driver or router that received the call. The leader
+// trusts this description only if a process of the cluster has forwarded it.
 type Origin struct {
 	Remote string `json:"remote"`
 	// Node is set if the sender has the certificate of a cluster process.
@@ -39,7 +39,8 @@ type Origin struct {
 	User string `json:"user"`
 }
 
-// PeerOrigin returns what the connection of an incoming call proves. It trusts no sender.
+// PeerOrigin describes the sender of an incoming call from the connection alone: its address and certificate. It
+// never sets the field Trusted.
 func PeerOrigin(ctx context.Context) Origin {
 	from, ok := peer.FromContext(ctx)
 	if !ok {
@@ -60,9 +61,9 @@ func (o Origin) Forwarded(ctx context.Context, by string) context.Context {
 	return metadata.AppendToOutgoingContext(withCallID(ctx, CallID(ctx)), ForwardedByKey, by, OriginKey, string(encoded), AuthorizationKey, authorization)
 }
 
-// Forward passes the incoming call of ctx on to the leader, which authenticates and authorizes its
-// sender as if it had called directly. It makes one round over the drivers, because the sender
-// retries. The error is a gRPC status for the sender.
+// Forward passes an incoming call on to the leader. The leader authenticates and authorizes the original sender, as
+// if that sender had called directly. Forward makes only one round over the drivers, because the sender retries. The
+// error is a gRPC status for the sender.
 func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Message) error {
 	if own, meant := c.caller().Cluster, CallerOf(ctx).Cluster; own.Conflicts(meant) {
 		return (&ForeignError{Driver: own, Caller: meant}).Refusal()
@@ -87,8 +88,8 @@ func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Mes
 	return status.Errorf(codes.Unavailable, "the router reaches no placement driver (%v)", err)
 }
 
-// NotLeader is the error of a process that cannot serve a call for want of the leader. The leader's
-// address is empty if it is unknown.
+// NotLeader returns the error for a call that only the leading placement driver can serve. The argument leader is
+// that driver's address, or empty if the address is unknown.
 func NotLeader(leader, text string) error {
 	st, err := status.New(codes.FailedPrecondition, text).WithDetails(&pdpb.LeaderHint{Addr: leader})
 	if err != nil {

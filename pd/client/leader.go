@@ -37,8 +37,9 @@ type stop struct {
 	passing bool
 }
 
-// round tries the endpoints one after another, the last known leader first, and
-// follows hints. It returns nil, a refusal, NotYet, or why every endpoint failed.
+// round tries the endpoints one after another, the last known leader first. If an endpoint names the leader, that
+// address is tried too. The result is nil, a refusal, a NotYet error, or an error that says why every endpoint
+// failed.
 func (c *Client) round(ctx context.Context, try attempt) error {
 	queue := c.candidates()
 	var failures, foreign []string
@@ -84,8 +85,8 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 // roundFailed is the error of a round in which every endpoint failed.
 type roundFailed struct {
 	error
-	responded bool // some did answer, and none of them leads
-	foreign   bool // some belong to another cluster
+	responded bool // some drivers answered, but none of them leads
+	foreign   bool // some drivers belong to another cluster
 }
 
 // Answered reports whether a failed call reached at least one placement driver, but found no leader.
@@ -94,8 +95,8 @@ func Answered(err error) bool {
 	return errors.As(err, &failed) && failed.responded
 }
 
-// broken is the error of a stream that had reached the leader. It ends the round, and the
-// search for the leader starts over.
+// broken is the error of a stream that broke after it had reached the leader. The remaining endpoints are not tried,
+// and the search for the leader starts over.
 type broken struct{ error }
 
 func (b broken) Unwrap() error { return b.error }
@@ -143,7 +144,7 @@ func (c *Client) setLeader(addr string) {
 	c.mu.Unlock()
 }
 
-// repeat makes rounds over the endpoints until one responds, one refuses, or ctx ends.
+// repeat tries all endpoints again and again, until the call succeeds or is refused, or the context ends.
 func (c *Client) repeat(ctx context.Context, what string, try attempt) error {
 	pause := c.pauses()
 	outage := c.outage(what)
@@ -190,9 +191,8 @@ func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, timeout)
 }
 
-// runStream keeps a stream to the leader open. The stream calls alive when the leader has
-// answered. It returns only when ctx ends, the client is closed, or the leader refuses
-// permanently.
+// runStream keeps a stream to the leader open. The function stream must call its argument alive when the leader has
+// answered. runStream returns only when the context ends, the client is closed, or the leader refuses permanently.
 func (c *Client) runStream(ctx context.Context, what string, stream func(ctx context.Context, at endpoint, alive func()) error) error {
 	pause := c.pauses()
 	outage := c.outage(what)
@@ -243,7 +243,8 @@ func (c *Client) pauses() *backoff.ExponentialBackOff {
 	}
 }
 
-// backOff pauses for d, or until another activity has reached the leader.
+// backOff pauses for the given duration. The pause is cut short when the channel is closed, for example because
+// another call has reached the leader.
 func backOff(ctx context.Context, d time.Duration, reached <-chan struct{}) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -280,8 +281,8 @@ func LeaderHint(err error) string {
 	return ""
 }
 
-// notLeader reports whether the error comes from a driver that does not lead,
-// whether or not it knows who does.
+// notLeader reports whether the error comes from a driver that does not lead, whether or not that driver knows the
+// leader.
 func notLeader(err error) bool {
 	for _, d := range status.Convert(err).Details() {
 		if _, ok := d.(*pdpb.LeaderHint); ok {

@@ -36,9 +36,9 @@ func (c *Client) discoverLoop(ctx context.Context, at endpoint) {
 	}
 }
 
-// findForeign asks the configured endpoints, except those known to be of this
-// cluster, which cluster they belong to. The call also tells a driver that has
-// lost its data that its old cluster still runs.
+// findForeign returns the configured endpoints that belong to another cluster. It asks each endpoint that is not
+// known to be of this cluster. As a side effect, a driver that has lost its data learns from the call that its old
+// cluster still runs.
 func (c *Client) findForeign(ctx context.Context, own []string) (foreign []*pdpb.ForeignDriver) {
 	for _, addr := range c.endpoints {
 		if c.cluster.Load() == 0 || slices.Contains(own, addr) {

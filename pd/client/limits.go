@@ -10,8 +10,8 @@ const (
 
 // For client.go.
 const (
-	// maxConns bounds the connections that hints may open beside the endpoints: a
-	// cluster has at most a handful of placement drivers.
+	// maxConns bounds the client's connections, including those to addresses from leader hints. A cluster has at most
+	// a handful of placement drivers.
 	maxConns = 16
 	// maxMessageBytes is the bound of every message in the system.
 	maxMessageBytes = 16 << 20
@@ -19,18 +19,18 @@ const (
 
 // For find.go.
 const (
-	// explorePause bounds the wait for one connection and the pause between two rounds. A tool has a few
-	// seconds for all endpoints, of which several may be on dead machines.
+	// explorePause bounds a tool's wait for one connection, and its pause between two rounds over the endpoints. A
+	// tool has only a few seconds for all endpoints, and several of them may be on dead machines.
 	explorePause = 300 * time.Millisecond
-	// loginTimeout bounds one attempt of a tool that presents a password. The server hashes it at the
-	// first call, which takes seconds on a busy machine.
+	// loginTimeout bounds one attempt of a tool that presents a password. The server hashes the password at the first
+	// call, which takes seconds on a busy machine.
 	loginTimeout = 5 * time.Second
 )
 
 // For leader.go.
 const (
-	// maxHints bounds how often one round follows a hint, so that two drivers which
-	// name each other cannot send it in circles.
+	// maxHints bounds how many leader hints the client follows in one round over the endpoints. Two drivers that name
+	// each other as leader thus cannot send the client in circles.
 	maxHints = 3
 	// firstPause is the shortest pause between two rounds over the endpoints, even if the backoff is ended early.
 	firstPause = 50 * time.Millisecond
@@ -42,13 +42,14 @@ const (
 	// intervals.
 	firstLearnPause = time.Second
 	maxLearnPause   = 10 * time.Second
-	// maxRemembered bounds the drivers that are remembered although no longer listed.
+	// maxRemembered applies to drivers that discovery no longer lists. The client keeps such a driver only while its
+	// list has fewer drivers than this.
 	maxRemembered = 3
 )
 
 // For outage.go.
 const (
-	// maxCauses bounds what an outage remembers; further causes stay unlogged.
+	// maxCauses bounds how many different errors are logged during one outage.
 	maxCauses = 8
 )
 
@@ -61,6 +62,7 @@ const (
 
 // For streams.go.
 const (
-	// minReportGap keeps a store whose leaders change all the time from flooding.
+	// minReportGap is the pause before an early report. It keeps a store whose leaders change all the time from
+	// flooding the placement driver.
 	minReportGap = 20 * time.Millisecond
 )

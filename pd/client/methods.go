@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// This file describes the methods of a placement driver to drivers and routers, which both check
+// This file describes the RPC methods of a placement driver. Drivers and routers both use the description to check
 // and forward calls.
 
 // Audience is who may make a call while authentication is enabled.
@@ -31,7 +31,8 @@ const (
 	ForAll
 )
 
-// audiences lists the exceptions: any other call, also a future one, is for administrators.
+// audiences lists the calls that are not restricted to administrators. Any other call, including one that is added
+// later, is for administrators only.
 var audiences = map[string]Audience{
 	pdpb.PD_Discover_FullMethodName:        ForAll,
 	pdpb.Discovery_Discover_FullMethodName: ForAll,

@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// outage turns the failures of one activity into few log lines: one for each
-// new cause, one when it is over.
+// outage limits the logging for a call or stream that keeps failing. It logs one line for each new cause, and one
+// line when the outage is over.
 type outage struct {
 	client *Client
 	what   string
-	// causes already logged in this outage.
+	// causes lists the errors that were already logged in this outage.
 	causes []string
 }
 
 func (c *Client) outage(what string) *outage { return &outage{client: c, what: what} }
 
-// recordFailure records why the last round failed.
+// recordFailure records why the last attempt to reach the leader failed.
 func (o *outage) recordFailure(err error) {
 	if err == nil {
 		err = errors.New("the placement driver ended the stream")
@@ -47,7 +47,7 @@ func (o *outage) recordSuccess() {
 	o.client.options.Log.Info("placement driver reached again", "activity", o.what)
 }
 
-// wakeOthers ends the backoff of all activities once one has reached the leader.
+// wakeOthers ends the backoff of all calls and streams, because one of them has reached the leader.
 func (c *Client) wakeOthers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,14 +55,14 @@ func (c *Client) wakeOthers() {
 	c.reached = make(chan struct{})
 }
 
-// nextReached is closed when the next outage of any activity is over.
+// nextReached returns a channel that is closed when any call or stream next reaches a driver after an outage.
 func (c *Client) nextReached() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.reached
 }
 
-// forget drops the activity: it has ended.
+// forget removes the recorded error of a call or stream that has ended.
 func (o *outage) forget() { o.client.setOutage(o.what, nil) }
 
 func (c *Client) setOutage(what string, err error) {
@@ -75,7 +75,7 @@ func (c *Client) setOutage(what string, err error) {
 	c.outages[what] = err
 }
 
-// Trouble returns why running activities cannot reach the placement driver, or nil.
+// Trouble returns why the running calls and streams cannot reach the placement driver, or nil.
 func (c *Client) Trouble() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Placement controls where replicas are. Each call is made to the leader, and
-// without a deadline in ctx it gives up after 5 s.
+// Placement has the calls that control where replicas are. Each call goes to the leader. If the context has no
+// deadline, a call gives up after 5 s.
 type Placement struct{ client *Client }
 
 // Placement returns the calls that control where replicas are.
@@ -55,8 +55,9 @@ func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.Lis
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
 
-// CancelOperator ends an operation before it is done. Given the operation's number, it also looks up and sends
-// the shard, because a new leader continues a requested change under another number.
+// CancelOperator ends an operation before it is done. If the request has the operation's number, the method also
+// looks up the operation's shard and sends both. The number alone may not be enough, because a new leader continues a
+// requested change under another number.
 func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) error {
 	if req.Number != 0 {
 		ops, err := p.ListOperators(ctx, 0)
@@ -72,18 +73,18 @@ func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorR
 	return err
 }
 
-// RaiseLevel raises the cluster's feature level without the waiting time.
+// RaiseLevel raises the cluster's feature level now, without the usual wait after the last start of a process.
 func (p Placement) RaiseLevel(ctx context.Context) error {
 	_, err := placement(ctx, p, "raise level", pdpb.PlacementClient.RaiseLevel, &pdpb.RaiseLevelRequest{})
 	return err
 }
 
-// GrantStop asks for the grant to stop a store.
+// GrantStop asks for permission to stop a store.
 func (p Placement) GrantStop(ctx context.Context, store uint64) (*pdpb.GrantStopResponse, error) {
 	return placement(ctx, p, "grant stop", pdpb.PlacementClient.GrantStop, &pdpb.GrantStopRequest{Store: store})
 }
 
-// ReleaseStop ends a store's grant to stop.
+// ReleaseStop gives up the permission to stop a store.
 func (p Placement) ReleaseStop(ctx context.Context, store uint64) error {
 	_, err := placement(ctx, p, "release stop", pdpb.PlacementClient.ReleaseStop, &pdpb.ReleaseStopRequest{Store: store})
 	return err

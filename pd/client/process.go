@@ -32,7 +32,7 @@ func DescribeProcess(name string, share memory.Share, files tlsconfig.Files, sta
 	return report
 }
 
-// maxReportedAuthorities keeps a report small also with a bundle of public CAs.
+// maxReportedAuthorities keeps a report small even if the process trusts a whole bundle of public CAs.
 const maxReportedAuthorities = 12
 
 func describeAuthorities(a tlsconfig.Ancestry) *pdpb.Authorities {
@@ -55,8 +55,9 @@ func KernelID() string {
 	return kernel
 }
 
-// machineIDs identify the running kernel, and the network namespace in it, which tells containers apart.
-// Host names and /etc/machine-id would not do: machines cloned from one image share them.
+// machineIDs returns an ID of the running kernel, and an ID of the network namespace. The second ID tells containers
+// on one machine apart. Host names and /etc/machine-id would not do, because machines cloned from one image share
+// them.
 func machineIDs() (kernel, container string) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

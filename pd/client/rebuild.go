@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// OfferRecords offers a store's copy of the cluster's records to the drivers, trying each once. It sends the whole
-// copy to a driver that asks for it. It reports no failure: usually no driver needs the copy, and if no driver
+// OfferRecords offers a store's copy of the cluster's records to the drivers, trying each driver once. The whole copy
+// is sent only if a driver asks for it. Failures are not reported: usually no driver needs the copy, and if no driver
 // answers, the heartbeat logs why.
 func (c *Client) OfferRecords(ctx context.Context, offer *pdpb.OfferRecordsRequest, whole *pdpb.RecordsCopy) {
 	_ = c.round(ctx, func(ctx context.Context, at endpoint) error {

@@ -18,12 +18,12 @@ func (c *Client) AttachRouter(ctx context.Context, self *pdpb.RouterReport) erro
 	return c.ReportRouter(ctx, self, nil)
 }
 
-// ReportRouter is AttachRouter for a router that also reports its state, and announces its stop
-// when ctx ends.
+// ReportRouter is like AttachRouter, but also reports the router's state. When the context ends, it tells the
+// placement driver that the router is stopping.
 func (c *Client) ReportRouter(ctx context.Context, self *pdpb.RouterReport, state RouterState) error {
 	return c.runStream(ctx, "attach router", func(attempt context.Context, at endpoint, alive func()) error {
-		// Check the driver's cluster first. An older driver of another cluster would accept this router, and list it
-		// for that cluster's clients.
+		// Check the driver's cluster first. A driver of an older release would accept this router even from another
+		// cluster, and would then list the router for its own clients.
 		if _, err := c.identify(attempt, at, &pdpb.DiscoverRequest{}); isForeign(err) {
 			return err
 		}
@@ -65,7 +65,7 @@ func discardAcks(stream pdpb.PD_AttachRouterClient) error {
 	}
 }
 
-// sendStates reports until the stream has ended, and returns why it did.
+// sendStates sends the router's state until the stream ends, and returns the reason for that end.
 func (c *Client) sendStates(ctx context.Context, stream pdpb.PD_AttachRouterClient, self *pdpb.RouterReport, state RouterState, ended <-chan error) error {
 	for tick := time.Tick(routerReportInterval); ; {
 		current, changed := state()

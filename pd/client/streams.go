@@ -12,7 +12,8 @@ import (
 
 // Heartbeat is a store's side of its stream to the placement driver.
 type Heartbeat struct {
-	// Identity opens every stream. It must be as registered, boot and nonce too.
+	// Identity is the first message of every stream. It must match the store's registration, including the boot and
+	// the nonce.
 	Identity *pdpb.RegisterRequest
 	// Copy, if not nil, returns the current value of Identity.Copy.
 	Copy func() *pdpb.RecordsCopy
@@ -26,13 +27,14 @@ type Heartbeat struct {
 	// changes since the last report. The client sets the report's Full field. Changes that a broken stream lost are
 	// covered by the full report that opens the next stream.
 	Report func(full bool) *pdpb.StoreReport
-	// Obey takes each response, in order. One goroutine calls Report and Obey.
+	// Obey receives each response of the placement driver, in order. Report and Obey are called from the same
+	// goroutine.
 	Obey func(*pdpb.Orders)
 }
 
-// Heartbeat reports to the leader until ctx ends, over one stream after
-// another. It returns ctx's error, or a refusal: the identity is not as
-// registered, and the store must register again or stop.
+// Heartbeat sends reports to the leader until the context ends, and reconnects when a stream breaks. It returns the
+// context's error, or a refusal. A refusal means that the store's identity does not match its registration, so the
+// store must register again or stop.
 func (c *Client) Heartbeat(ctx context.Context, h Heartbeat) error {
 	if h.Interval == 0 {
 		h.Interval = time.Second
@@ -69,7 +71,7 @@ func (in inbound) receive(stream pdpb.PD_HeartbeatClient) {
 func (in inbound) end() error {
 	for {
 		select {
-		case <-in.responses: // too late to act on
+		case <-in.responses: // discard the response, because the stream is broken
 		case err := <-in.ended:
 			return err
 		}
@@ -121,21 +123,20 @@ func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive 
 	}
 }
 
-// WatchRoutes hands every update of the route table to apply, in order, from
-// one goroutine, until ctx ends. The first update is full. After a broken
-// stream it resumes where it stood; the placement driver sends a full table
-// again if it cannot go on from there. The first table that has shards binds
-// the client to its cluster.
+// WatchRoutes passes every update of the route table to the callback, in order and from one goroutine, until the
+// context ends. The first update is a full table. After a broken stream, the watch resumes at the last version
+// received; if the placement driver cannot continue from there, it sends a full table again. The first table that has
+// shards binds the client to that table's cluster (see Bind).
 func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
 	return c.WatchRoutesAndAccess(ctx, apply, nil)
 }
 
-// WatchRoutesAndAccess is WatchRoutes for a router, and also passes the access policy to the callback enforce. That
-// callback runs before apply, so a router never has routes without their policy. It gets each new policy, and nil
-// about once per second while the policy is unchanged.
+// WatchRoutesAndAccess is like WatchRoutes, but also passes the access policy to the callback enforce. That callback
+// runs before the callback apply, so a router never has routes without their policy. It receives each new policy, and
+// nil about once per second while the policy is unchanged.
 //
-// A driver of an older release has the empty policy. A driver whose policy would undo changes of the authentication
-// is skipped (access_fence.go).
+// A driver of an older release counts as having the empty policy. A driver whose policy would undo changes of the
+// authentication is skipped (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {

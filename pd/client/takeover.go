@@ -26,7 +26,8 @@ func withCallID(ctx context.Context, id uint64) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, callKey, strconv.FormatUint(id, 10))
 }
 
-// CallID returns the ID of an incoming call, or zero if its sender or a forwarder gives none.
+// CallID returns the ID of an incoming call. It returns zero if the sender has set no ID, or a forwarder has not
+// passed the ID on.
 func CallID(ctx context.Context) uint64 {
 	id, err := strconv.ParseUint(cmp.Or(metadata.ValueFromIncomingContext(ctx, callKey)...), 10, 64)
 	if err != nil {
@@ -47,8 +48,8 @@ func TakingOver(err error) bool {
 	return err != nil && !Refused(err) && strings.Contains(err.Error(), takeoverText)
 }
 
-// SetTimeout sets the timeout of all later calls, and must not be called while one is running. The timeout
-// restarts while a call waits for a new leader to take over, so only the context bounds that wait.
+// SetTimeout sets the timeout of all later calls. It must not be used while a call is running. The timeout restarts
+// while a call waits for a new leader to take over, so only the context bounds that wait.
 func (c *Client) SetTimeout(d time.Duration) { c.timeout = d }
 
 // call makes a unary call to the leader.

@@ -14,26 +14,29 @@ import (
 type catchUp struct {
 	peer  ident.PeerID
 	since time.Time
-	// snapshots counts the transfers that have begun. The size of the running one is an estimate.
+	// snapshots counts the transfers that have begun. The size of the running transfer, in totalBytes, is an
+	// estimate.
 	snapshots             int
 	sentBytes, totalBytes uint64
 	// slowsWrites says that the leader slows the shard's writers for this member.
 	slowsWrites bool
 
-	// left counts the bytes that remain of the running snapshot, or else the missing entries. The rate of progress is
-	// measured from a baseline: started is its time, and leftAtStart the value of left at that time.
+	// left counts the remaining bytes of the running snapshot, or the missing entries if no snapshot runs. The rate
+	// of progress is measured since the time in the field started. leftAtStart is the amount that was left at that
+	// time.
 	left, leftAtStart uint64
 	started           time.Time
 }
 
-// observeCatchUps updates the list of members that are catching up from a report of the shard's leader.
+// observeCatchUps uses a report of the shard's leader to update the list of members that are catching up.
 func (sh *shard) observeCatchUps(r *pdpb.ReplicaReport, now time.Time) {
 	var current []*catchUp
 	for _, f := range r.Followers {
 		i := slices.IndexFunc(sh.catchUps, func(c *catchUp) bool { return c.peer == ident.PeerID(f.Peer) })
 		behind := slices.Contains(r.NeedsSnapshot, f.Peer)
 		switch {
-		case i >= 0 && (behind || f.Match == 0): // a new leader does not know its followers yet
+		// Keep the record also if Match is zero, because a new leader does not know its followers' progress yet.
+		case i >= 0 && (behind || f.Match == 0):
 			current = append(current, sh.catchUps[i])
 		case behind:
 			current = append(current, &catchUp{peer: ident.PeerID(f.Peer), since: now})
@@ -66,7 +69,7 @@ func (c *catchUp) observe(r *pdpb.ReplicaReport, f *pdpb.FollowerProgress, now t
 	}
 }
 
-// timeLeft extrapolates the progress so far. It is zero if there was none.
+// timeLeft estimates the remaining time from the progress so far. It returns zero if there was no progress.
 func (c *catchUp) timeLeft(now time.Time) time.Duration {
 	if c.left >= c.leftAtStart {
 		return 0
@@ -74,8 +77,9 @@ func (c *catchUp) timeLeft(now time.Time) time.Duration {
 	return time.Duration(float64(now.Sub(c.started)) * float64(c.left) / float64(c.leftAtStart-c.left))
 }
 
-// noteLaggingVoters marks the stores whose voters need a snapshot, according to a leader's report. Learners do
-// not count. Otherwise a store would get no leaders for as long as replicas move to it.
+// noteLaggingVoters marks a store as lagging if, according to a leader's report, the store's voter needs a snapshot.
+// A lagging store is given no leaders. Learners do not count, or a store would get no leaders for as long as replicas
+// move to it.
 func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	for _, p := range r.Peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(r.NeedsSnapshot, p.Id) {
@@ -87,9 +91,9 @@ func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	}
 }
 
-// noteMissedEntries compares two consecutive reports of a leader. It marks the stores whose voters still lack many of
-// the entries that were committed at the earlier report. A store that is down gets marked in this way, so it is given
-// no leaders right after its return (R84).
+// noteMissedEntries compares two consecutive reports of a leader. It marks a store as lagging if the store's voter
+// still lacks many of the entries that were committed at the earlier report. A store that is down gets marked in this
+// way, so it is given no leaders right after its return (R84).
 func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	for _, f := range r.Followers {
 		s := v.stores[ident.PeerID(f.Peer).Store()]
@@ -105,8 +109,8 @@ func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	}
 }
 
-// noteApplyBacklog marks the store as lagging if a replica has not applied what it had committed at the previous
-// report. It must be called before the new report replaces that one in s.
+// noteApplyBacklog marks the store as lagging if a replica has not yet applied what it had committed at the previous
+// report. It must be called before the new report is stored in s.replicas.
 func (s *store) noteApplyBacklog(report *pdpb.StoreReport, now time.Time) {
 	if now.Sub(s.lastReport) < maxApplyDelay {
 		return

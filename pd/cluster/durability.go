@@ -13,21 +13,21 @@ import (
 
 // Durability leads the stores through a change of wal.sync or raft.log (R53).
 //
-// The plan in etcd has three durabilities: the administrator's target, the one that is assigned to the
-// stores, and the one that is certain. A change takes these steps, and each Advance waits until every
-// store has confirmed the revision before it:
+// The plan in etcd has three sets of settings. Target is what the administrator has asked for, Assigned is what the
+// stores must follow, and Certain is what clients can rely on. A change takes these steps, and each Advance waits
+// until every store has confirmed the plan's current revision:
 //
-//  1. Change lowers the certain durability to what both the old and the new one promise, and assigns
-//     the target. If the logs are to leave the disks, it does not assign that yet.
+//  1. Change lowers Certain to what both the old and the new settings promise, and assigns the target. If the logs
+//     are to move from disk to memory, that part is not assigned yet.
 //  2. Advance assigns raft.log=memory, because no store relies on the logs being on disk any more.
-//  3. Advance ends the change once all stores run with the target, which is then certain.
+//  3. Advance ends the change once all stores run with the target, and sets Certain to the target.
 //
 // Invariants:
 //
-//   - Every store provides at least the certain durability, also one that is down.
+//   - Every store, even a store that is down, provides at least the durability in Certain.
 //   - No store moves its log to memory while another may rely on all logs being on disk (X22).
-//   - Only one of wal.sync and raft.log changes at a time. Otherwise each store could count on a
-//     different one to survive a power failure, and none would report the loss.
+//   - Only one of wal.sync and raft.log changes at a time. Otherwise each store could count on a different setting to
+//     survive a power failure, and no store would report the loss.
 type Durability struct{ view *View }
 
 // Durability returns the part of the view that changes wal.sync and raft.log.
@@ -59,8 +59,8 @@ func (d Durability) Certain() *metapb.Durability {
 	return certain
 }
 
-// Change returns the plan that begins a change to target, or nil if that is the target already.
-// The target must differ from the present one in a single setting.
+// Change returns the plan that begins a change to the given settings, or nil if they are the target already. They
+// must differ from the present target in a single setting.
 func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, error) {
 	plan := d.Plan()
 	if proto.Equal(target, plan.Target) && len(d.ahead()) == 0 {
@@ -89,7 +89,8 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 	return next, nil
 }
 
-// Advance returns the next plan of the change, or nil if none is due. The view must know all stores.
+// Advance returns the plan for the next step of a change of durability, or nil if no step is due. The view must know
+// all stores.
 func (d Durability) Advance() *metapb.DurabilityPlan {
 	plan := d.Plan()
 	if !plan.IsChanging() && !plan.Leases.IsChanging() || len(d.unconfirmed()) > 0 {
@@ -135,8 +136,8 @@ func (d Durability) unconfirmed() (ids []ident.StoreID) {
 	return ids
 }
 
-// ahead lists the stores that follow a durability plan which etcd has lost. These stores ignore the plan now in etcd,
-// even if its revision has become equal to theirs.
+// ahead lists the stores that follow a durability plan which etcd has lost. These stores ignore the plan that is now
+// in etcd, even if both plans have the same revision number.
 func (d Durability) ahead() []ident.StoreID {
 	return slices.DeleteFunc(d.view.StoreIDs(), func(id ident.StoreID) bool {
 		revision := d.reportOf(id).GetRevision()

@@ -8,11 +8,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Contact is a call between a store or router and a placement driver of
-// different clusters.
+// Contact records that a store or router has called a placement driver of a different cluster.
 type Contact struct {
-	Member  string          // such as "store at 10.0.0.1:7610"
-	Driver  string          // address of the foreign driver; empty if the member is foreign
+	Member string // such as "store at 10.0.0.1:7610"
+	// Driver is the address of the other cluster's driver. It is empty if a member of the other cluster has called
+	// this driver.
+	Driver  string
 	Cluster ident.ClusterID // the other cluster
 }
 
@@ -22,8 +23,8 @@ func (v *View) NoteForeignMember(member string, cluster ident.ClusterID, now tim
 	return v.noteContact(Contact{Member: member, Cluster: cluster}, now)
 }
 
-// NoteForeignDrivers replaces the foreign drivers that a member of this cluster
-// has found among its --pd addresses.
+// NoteForeignDrivers records the drivers of other clusters that a store or router has found among its --pd addresses.
+// The list replaces that member's previous list.
 func (v *View) NoteForeignDrivers(member string, drivers []*pdpb.ForeignDriver, now time.Time) {
 	maps.DeleteFunc(v.contacts, func(c Contact, _ time.Time) bool { return c.Member == member && c.Driver != "" })
 	for _, d := range drivers {

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Instructions lists the store's pending instructions, derived from the records and its reports in
-// this term; none before its full report. An instruction is repeated until a report shows it
-// as done.
+// Instructions lists the store's pending instructions. They follow from the records in etcd, and from the store's
+// reports to this leader. The list is empty until the store has sent a full report. An instruction is repeated until
+// a report shows it as done.
 func (v *View) Instructions(to Session) []*pdpb.Order {
 	s := v.stores[to.store]
 	if s.session != to.number || !s.hasFullReport {
@@ -52,8 +52,8 @@ func (v *View) NeedsCoordinator(from Session, now time.Time) bool {
 	return len(v.SplitSteps(now)) > 0
 }
 
-// shardsOf lists, by ID, the shards whose records list the store or of which it has a replica. The store's
-// instructions depend on no other shards, so the cost of a report does not grow with the cluster.
+// shardsOf lists the shards whose records list the store, and the shards of which the store has a replica, ordered by
+// ID. The store's instructions depend on no other shards, so the cost of a report does not grow with the cluster.
 func (v *View) shardsOf(s *store) []*shard {
 	all := make([]*shard, 0, len(s.replicas)+len(s.hosts))
 	for _, sh := range s.hosts {
@@ -68,7 +68,8 @@ func (v *View) shardsOf(s *store) []*shard {
 	return all
 }
 
-// SetInstructions replaces the instructions that come from placement and not from records.
+// SetInstructions replaces the instructions that come from the schedulers. The instructions that follow from the
+// shards' records are not affected.
 func (v *View) SetInstructions(instructions map[ident.StoreID][]*pdpb.Order) {
 	for id, s := range v.stores {
 		s.scheduled = instructions[id]
@@ -92,7 +93,8 @@ func (sh *shard) instruction(s *store) *pdpb.Order {
 	return sh.moveInstruction(s, r)
 }
 
-// sealInstruction tells every store of the shard to seal it, whatever state it has.
+// sealInstruction returns the instruction that makes a store seal the shard, whatever state its replica has. It
+// returns nil if the shard's record does not list the store, or if the replica is sealed already.
 func (sh *shard) sealInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	if !sh.mayHost(s.id()) || sh.isSealed(r) {
 		return nil
@@ -117,8 +119,8 @@ func (v *View) isDue(sh *shard, now time.Time) bool {
 	return sh.record.Generation == 0 && !sh.ahead() && v.formation(sh, now) != nil
 }
 
-// Formation returns the first generation of a shard, nil if it is not due. All its stores are
-// members, with the IDs that they reserved, and start empty.
+// Formation returns the members and the initial state of a shard's first generation, or nil if that generation cannot
+// begin yet. The members start empty, with the replica IDs that their stores have reserved.
 func (v *View) Formation(id ident.ShardID, now time.Time) *metapb.Formation {
 	return v.formation(v.shards[id], now)
 }
@@ -159,8 +161,8 @@ func (v *View) gone(s *store, now time.Time) bool {
 	return state == metapb.StoreState_STORE_STATE_DOWN || state == metapb.StoreState_STORE_STATE_REMOVED
 }
 
-// reservedID returns the replica ID that a store reported as reserved in this term. It is zero
-// if there is none, or if the store cannot have generated it.
+// reservedID returns the replica ID that a store has reported as reserved in this term. It returns zero if there is
+// no such ID, or if the ID's store or boot shows that this store cannot have generated it.
 func (sh *shard) reservedID(s *store) ident.PeerID {
 	r := s.replicas[sh.id()]
 	if !s.hasFullReport || r == nil || r.State != pdpb.ReplicaState_REPLICA_STATE_RESERVED {

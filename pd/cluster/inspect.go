@@ -30,7 +30,8 @@ type TermFacts struct {
 	Bootstrapped bool
 	// TakingOver is set while running stores may not have reported to this driver yet.
 	TakingOver bool
-	// Stores counts the stores that were not removed, and Reported those of them that have reported in this term.
+	// Stores counts the stores that were not removed. The field Reported counts how many of them have reported in
+	// this term.
 	Stores, Reported int
 }
 
@@ -76,7 +77,8 @@ type DurabilityFacts struct {
 	Plan *metapb.DurabilityPlan
 	// Certain is the durability that clients can rely on now.
 	Certain *metapb.Durability
-	// Unconfirmed stores are not known to follow the plan. Unmoved stores must restart to move their logs.
+	// Unconfirmed lists the stores that are not known to follow the plan. Unmoved lists the stores that must restart
+	// to move their Raft logs between memory and disk.
 	Unconfirmed, Unmoved []ident.StoreID
 	// Unrecorded lists the stores that run with durability settings of which etcd has lost the record.
 	// UnrecordedLeases does the same for reads.lease.
@@ -120,7 +122,8 @@ func (in Inspector) Namespaces() NamespaceFacts {
 	}
 }
 
-// IgnoringQuotas names the processes that are too old for the cluster's quotas of storage, if it has any.
+// IgnoringQuotas names the processes whose release is too old to enforce storage quotas. It returns nil if the
+// cluster has no such quotas.
 func (in Inspector) IgnoringQuotas() []string {
 	if !in.view.hasStorageQuotas {
 		return nil

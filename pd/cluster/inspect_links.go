@@ -13,8 +13,9 @@ import (
 type LinkFacts struct {
 	Link // From is zero for a router
 	LinkFault
-	// Witnessed is how long the stores at the link's ends have reported without a break during the fault. While this
-	// time is short, the cause may be that one of these stores has started, stopped or paused.
+	// Witnessed is for how long, while the link was broken, the stores at its ends have reported to the driver
+	// without a break. If this time is short, the link may be broken only because one of these stores has started,
+	// stopped or paused.
 	Witnessed time.Duration
 	// Relayed and ToLeader apply to a router's link. Relayed says that another store forwards the router's requests.
 	// ToLeader says that the unreachable store leads a shard.
@@ -43,7 +44,7 @@ type RouterFacts struct {
 	Silence time.Duration
 	// Awaited is set while the router may still be trying to reach the previous placement driver.
 	Awaited bool
-	// Replaced is set if another router has taken this router's address. That includes a router whose release reports
+	// Replaced is set if another router has taken this router's address, even if that other router's release reports
 	// no state.
 	Replaced bool
 	// Refusal is why the router does not accept the driver's records. Like BrokenLinks, it is empty while the

@@ -12,16 +12,18 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The methods of this file that take a shard's ID require a shard that serves.
+// The methods of this file that take a shard's ID require a shard that serves requests: not a parent that has split,
+// or a child that has not started.
 
 // ShardFacts describes one shard that serves.
 type ShardFacts struct {
 	ID     ident.ShardID
 	Record *metapb.Shard
 
-	// Leader is the connected store that has confirmed that it leads, or zero.
+	// Leader is the connected store that has itself reported to lead the shard, or zero.
 	Leader ident.StoreID
-	// SinceLed is the time since a leader last reported, or else since this driver learned of the generation.
+	// SinceLed is the time since a leader of the shard last reported. If none has, it is the time since this driver
+	// learned of the generation.
 	SinceLed time.Duration
 	// Orphaned is set if no leader has reported since the term began, since a recovery, or since the stream of
 	// the last leader ended.
@@ -121,7 +123,7 @@ type OutageFacts struct {
 	Stateless, CopiesParent bool
 	// Recovery is nil unless the shard is being recovered.
 	Recovery *RecoveryFacts
-	// Members are those of the shard's route. BrokenLink is a link between two of them, or nil.
+	// Members lists the replicas in the shard's route. BrokenLink is a broken link between two of them, or nil.
 	Members    []*metapb.Peer
 	BrokenLink *Link
 	// WithoutLog lists the stores whose replicas have lost their logs and wait to rejoin, by ID.
@@ -163,8 +165,9 @@ func (in Inspector) Outage(id ident.ShardID) OutageFacts {
 	return f
 }
 
-// RebuildOutlook reports whether a replica that is not suspended could send a snapshot to the waiting store, and
-// whether the snapshot of another member comes first (R73).
+// RebuildOutlook describes the prospects of a store that waits for a snapshot to rebuild its replica (R73). The first
+// result says whether a replica with trusted data could send the snapshot. The second says whether another member is
+// receiving a snapshot, and so comes first.
 func (in Inspector) RebuildOutlook(id ident.ShardID, waiting ident.StoreID) (hasGoodCopy, queued bool) {
 	sh := in.view.shards[id]
 	for _, store := range storeIDs(sh.record.Stores) {
@@ -182,7 +185,8 @@ type Shortage struct {
 	Shard       ident.ShardID
 	Store       ident.StoreID
 	NeededBytes uint64
-	// Obstacle is why the replica must keep its old copy. It is nil if at most a verification is pending.
+	// Obstacle is why the replica must keep its old copy. It is nil if nothing, or only a pending verification,
+	// stands in the way.
 	Obstacle error
 }
 
@@ -205,7 +209,8 @@ func (in Inspector) Shortages() (all []Shortage) {
 	return all
 }
 
-// LossFacts lists the recoveries of one shard that may have lost writes within LossShown, oldest first.
+// LossFacts lists one shard's recoveries that may have lost writes, oldest first. Recoveries older than LossShown are
+// left out.
 type LossFacts struct {
 	Record *metapb.Shard
 	Losses []*metapb.Loss

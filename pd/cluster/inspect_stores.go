@@ -22,12 +22,14 @@ type StoreFacts struct {
 	// Shards counts the shards whose records list the store.
 	Shards int
 
-	// Silence is the time since its last report. Without one, it counts from the registration or the start of the term.
+	// Silence is the time since the store's last report. If there was no report, it counts from the store's
+	// registration or the start of this driver's term.
 	Silence time.Duration
 	// Joined says that the store first registered in this driver's term. Reported says that it has reported in this
 	// term.
 	Joined, Reported bool
-	// Connected is set while its last report is recent. HungUp is set once its stream has ended.
+	// Connected is set while the store's last report is recent. HungUp is set once the store's heartbeat stream has
+	// ended.
 	Connected, HungUp bool
 	// Awaited is set while the store may be running, and still trying to reach the previous placement driver.
 	Awaited bool
@@ -36,7 +38,8 @@ type StoreFacts struct {
 	// UnsteadyFor says for how much longer.
 	Slow        bool
 	UnsteadyFor time.Duration
-	// SinceRebuildStep is the time since the rebuild of any of its suspended replicas last advanced.
+	// SinceRebuildStep is the time since the store last made progress in rebuilding a replica whose data is not
+	// trusted.
 	SinceRebuildStep time.Duration
 
 	// OldCopy is the error if the store's last registration was refused for an old copy of its data directory, or
@@ -47,7 +50,8 @@ type StoreFacts struct {
 	Replacement *BlockedReplacement
 }
 
-// BlockedReplacement describes a store that cannot start because of Cause, and cannot be replaced because of Obstacle.
+// BlockedReplacement describes a store that can neither start nor be replaced. The field Cause says why it cannot
+// start, and the field Obstacle why it cannot be replaced.
 type BlockedReplacement struct {
 	Cause         string
 	Obstacle      error
@@ -57,7 +61,7 @@ type BlockedReplacement struct {
 // Removed reports whether the store has left the cluster for good.
 func (f StoreFacts) Removed() bool { return f.State == metapb.StoreState_STORE_STATE_REMOVED }
 
-// Stores describes all stores, also the removed ones, by ID.
+// Stores describes all stores, including removed stores, ordered by ID.
 func (in Inspector) Stores() (all []StoreFacts) {
 	for _, s := range in.view.sortedStores() {
 		all = append(all, in.Store(s.id()))
@@ -104,8 +108,8 @@ type ReplicaFacts struct {
 	Unrecorded bool
 }
 
-// Replicas lists the replicas of a recorded store, by shard. It leaves out the parents and children of splits
-// that do not serve.
+// Replicas lists a store's replicas, ordered by shard. The store must have a record in etcd. Parents and children of
+// splits are left out while they do not serve.
 func (in Inspector) Replicas(id ident.StoreID) []ReplicaFacts {
 	reports := in.view.stores[id].replicas
 	all := make([]ReplicaFacts, 0, len(reports))
@@ -117,8 +121,8 @@ func (in Inspector) Replicas(id ident.StoreID) []ReplicaFacts {
 	return all
 }
 
-// OverdueInstructions counts, for each connected store, the shards whose instruction it has not carried out
-// within the grace period. That period restarts when the shard's record changes or the store connects.
+// OverdueInstructions counts, for each connected store, the instructions that the store has not carried out within
+// the given grace period. That period restarts when the shard's record changes or the store connects.
 func (in Inspector) OverdueInstructions(grace time.Duration) map[ident.StoreID]int {
 	v, now := in.view, in.now
 	overdue := map[ident.StoreID]int{}
@@ -136,8 +140,8 @@ func (in Inspector) OverdueInstructions(grace time.Duration) map[ident.StoreID]i
 	return overdue
 }
 
-// Successor returns the store that runs in place of a recorded one (R75), or zero, and how many replicas of the
-// former store are not rebuilt yet.
+// Successor returns the store that runs in place of the given store (R75), or zero. It also returns how many replicas
+// of the given store have not been rebuilt yet.
 func (in Inspector) Successor(of ident.StoreID) (id ident.StoreID, leftToRebuild int) {
 	former := in.view.stores[of]
 	if successor := in.view.successorOf(former, in.now); successor != nil {
@@ -166,7 +170,8 @@ func (in Inspector) StopGrant() (holder ident.StoreID, description string) {
 	return in.view.StopHolder(in.now), in.view.describeGrant(in.now)
 }
 
-// Conflicts lists the processes that were recently refused and have not been admitted since, by address.
+// Conflicts lists, ordered by address, the processes that were recently refused as possible copies of a store, and
+// have not been admitted since.
 func (in Inspector) Conflicts() (all []Conflict) {
 	v := in.view
 	for _, addr := range slices.Sorted(maps.Keys(v.conflicts)) {

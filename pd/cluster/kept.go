@@ -31,8 +31,8 @@ func (v *View) CheckReachable(id ident.StoreID, now time.Time) error {
 	return nil
 }
 
-// heldByChildren returns how much of an ended parent's log its children hold. That is all of it, unless
-// a forced recovery has begun a child from an older state of the parent (S17).
+// heldByChildren returns the index up to which the children of a split hold their parent's writes. That is the
+// parent's whole log, unless a forced recovery has started a child from an older state of the parent (S17).
 func (v *View) heldByChildren(parent *shard) uint64 {
 	held := parent.record.Split.GetEndIndex()
 	for _, id := range parent.record.Split.ChildIDs() {

@@ -8,18 +8,19 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// leaderView is the latest known leader and membership of a shard. Once the leader itself has
-// reported, it does not depend on the order of reports.
+// leaderView is the latest known leader and membership of a shard. Once the leader itself has reported, this state
+// does not depend on the order in which reports arrive.
 type leaderView struct {
-	// leaderTerm is the newest (generation, term) known to have had a leader. Raft elects at most
-	// one per term, so reports of one term cannot disagree.
+	// leaderTerm is the newest (generation, term) known to have had a leader. Raft elects at most one leader per
+	// term, so reports of one term cannot disagree.
 	leaderTerm leaderTerm
 	leader     ident.PeerID
-	// steppedDown is set once the leader has reported that it no longer leads. Followers' reports that name it in
-	// the same term are stale from then on.
+	// steppedDown is set once the leader has reported that it no longer leads. From then on, a follower's report that
+	// names this leader in the same term is stale.
 	steppedDown bool
 
-	// peers are the members of the newest configuration that a leader has applied, and conf is its position.
+	// The field peers has the members of the newest configuration that a leader has applied. The field conf is the
+	// position of that configuration.
 	conf  confAt
 	peers []*metapb.Peer
 }

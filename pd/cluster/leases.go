@@ -11,17 +11,17 @@ import (
 
 // Leases leads the stores through a change of reads.lease (R80).
 //
-// The stage of the leases is a field of the plan for the durability, so stores receive, sync and confirm
-// it in the same way. Every change, also one that reverses another, begins with a stage in which voters
-// honour leases and leaders use none. Durability.Advance ends that stage once all stores have confirmed it.
+// The stage of the change is a field of the durability plan, so stores receive, sync and confirm the stage with that
+// plan. Every change, even a change that reverses another, begins with a stage in which voters honour leases but
+// leaders do not use them. Durability.Advance ends that stage once all stores have confirmed it.
 //
-// Invariant: while any store uses leases, all stores honour them, also those that are down.
+// Invariant: while any store uses leases, all stores honour them, including stores that are down.
 type Leases struct{ durability Durability }
 
 // Leases returns the part of the view that changes reads.lease.
 func (d Durability) Leases() Leases { return Leases{d} }
 
-// Target returns the value that the administrator has asked for.
+// Target returns the value of reads.lease that the administrator has asked for.
 func (l Leases) Target() bool { return l.stage().Next().Used() }
 
 // Change returns the plan that begins to turn leases on or off, or nil if the requested value is the target already.
@@ -60,7 +60,7 @@ func (l Leases) differs(id ident.StoreID) bool {
 	return reported != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED && reported != l.stage()
 }
 
-// lost lists the stores whose stage comes from a plan that etcd has lost.
+// lost lists the stores whose lease setting comes from a durability plan that etcd has lost.
 func (l Leases) lost() []ident.StoreID {
 	return slices.DeleteFunc(l.durability.ahead(), func(id ident.StoreID) bool { return !l.differs(id) })
 }

@@ -14,12 +14,12 @@ import (
 
 // levels is what the view needs to decide when the feature level is raised (L8).
 type levels struct {
-	stored     level.Level // in etcd
-	reported   level.Level // the highest of any replica
+	stored     level.Level // the level that etcd holds
+	reported   level.Level // the highest level that any replica has reported
 	raiseAfter time.Duration
 	drivers    []Process
-	// seen lists the processes at the last check, and lastStart is when a check last found a new process. A driver
-	// that has just become leader finds all processes new, so it waits the whole of raiseAfter.
+	// seen lists the processes at the last check, and lastStart is when a check last found a new process. To a driver
+	// that has just become leader all processes are new, so that driver waits for the whole duration raiseAfter.
 	seen      []Process
 	lastStart time.Time
 }
@@ -27,9 +27,9 @@ type levels struct {
 // Process is one run of a store, router or placement driver.
 type Process struct {
 	Name string // such as "store 3"
-	// Start differs between two runs under one name.
+	// Start distinguishes two runs of a process that have the same name.
 	Start uint64
-	// Newest is the highest level that it supports; zero if it is not connected.
+	// Newest is the highest feature level that the process supports. It is zero if the process is not connected.
 	Newest level.Level
 	// KnowsStorageQuotas is set only for placement drivers.
 	KnowsStorageQuotas bool
@@ -54,7 +54,8 @@ func (v *View) DueLevel(now time.Time) level.Level {
 		return v.Level()
 	}
 	if v.levels.reported > v.Level() {
-		// etcd was restored from a backup that is older than the raise.
+		// A replica has a higher level than etcd. So etcd was restored from a backup that was taken before the level
+		// was raised.
 		return min(v.levels.reported, level.Newest)
 	}
 	if v.raiseIn(now) > 0 {
@@ -125,7 +126,8 @@ func (v *View) processes(now time.Time) []Process {
 }
 
 // startEmpty prepares a generation that starts without data. It sets the feature level, and the time from which the
-// versions of keys derive. At the first level it sets neither, because a driver of that level could not read the record.
+// versions of keys derive. While the cluster is at the first feature level, both fields stay unset, because a driver
+// of that level could not read a record that has them.
 func (v *View) startEmpty(f *metapb.Formation, now time.Time) {
 	if v.Level() > level.First {
 		f.Level, f.AtMs = uint32(v.Level()), uint64(now.UnixMilli())

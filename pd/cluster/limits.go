@@ -7,14 +7,15 @@ const (
 	// contactShown is how long cluster health reports a call to or from another cluster. Stores and routers repeat
 	// such calls about every 10 s.
 	contactShown = 30 * time.Second
-	// maxContacts and maxContactText bound what callers can make the view hold.
+	// maxContacts and maxContactText bound the number and the text size of the recorded calls between clusters, so
+	// that callers cannot fill the driver's memory.
 	maxContacts    = 256
 	maxContactText = 300
 )
 
 // For forming.go.
 const (
-	// maxInstructions bounds one response to a store; the next response carries on.
+	// maxInstructions bounds the instructions in one response to a store. The rest follow in later responses.
 	maxInstructions = 256
 )
 
@@ -22,7 +23,8 @@ const (
 const (
 	// LossShown is how long a recovery that may have lost writes is reported, and kept in the shard's record.
 	LossShown = 24 * time.Hour
-	// maxEarlierLosses bounds a shard's record, which every instruction carries.
+	// maxEarlierLosses bounds the notes of possibly lost writes in a shard's record. The record must stay small,
+	// because every instruction carries it.
 	maxEarlierLosses = 8
 )
 
@@ -36,8 +38,8 @@ const (
 // For replace.go.
 const (
 	// replacementPause is the time after a store's replacement during which a further replacement needs an
-	// administrator's approval. It is longer than the rebuild of a large store. An administrator who mounts wrong
-	// volumes by mistake would go on to the next store when that rebuild ends, and must still be stopped.
+	// administrator's approval. It guards against an administrator who mounts wrong volumes on one store after
+	// another, waiting for each rebuild. So it is longer than the rebuild of a large store.
 	replacementPause = 6 * time.Hour
 )
 
@@ -45,7 +47,7 @@ const (
 const (
 	// routerSilentAfter is how long after its last report an attached router still counts as present.
 	routerSilentAfter = 5 * time.Second
-	// lostRouterShown is how long a silent router stays on the roster.
+	// lostRouterShown is how long a router that has stopped reporting stays in the list of routers.
 	lostRouterShown = 24 * time.Hour
 	// maxRoster bounds the list of routers, so that its record stays far below etcd's size limit.
 	maxRoster = 1024
@@ -53,8 +55,7 @@ const (
 
 // For snapshot_build.go.
 const (
-	// settleTime is how long a new term waits for stores that do not report
-	// before it plans without them.
+	// settleTime is how long a new leading driver waits for stores that do not report, before it plans without them.
 	settleTime = 15 * time.Second
 	// caughtUpEntries is how far a follower may lag the commit index and count as caught up. It
 	// allows for entries in flight under load.
@@ -71,8 +72,8 @@ const (
 
 // For split_begin.go and split_range.go.
 const (
-	// MinShardHashes is the narrowest range of a shard. Page tokens rely on it, and it bounds a cluster
-	// to 4,096 shards.
+	// MinShardHashes is the smallest number of hashes in a shard's range. Page tokens rely on this minimum, and it
+	// limits a cluster to 4,096 shards.
 	MinShardHashes = 1 << 20
 	// SplitReplicas is how many of a store's replica slots a split takes: one for each child, and one for the
 	// parent's writes during the copy.
@@ -81,8 +82,8 @@ const (
 
 // For stopping_grant.go.
 const (
-	// StopGrantTime is how long a caller may take to stop a store. Once the store has stopped, the
-	// count of voters protects its shards, so the grant need not cover a long maintenance.
+	// StopGrantTime is how long the permission to stop a store lasts. It need not cover a long maintenance: once the
+	// store has stopped, the count of running voters prevents further stops that would harm its shards.
 	StopGrantTime = 5 * time.Minute
 )
 
@@ -92,8 +93,8 @@ const (
 	// flapTime.
 	flapArrivals = 3
 	flapTime     = time.Minute
-	// A silence of unresponsiveAfter, twice the report interval, counts as a reconnect: the store
-	// has lost its leaderships although its stream is open.
+	// A store that was silent for unresponsiveAfter, twice the report interval, counts as having reconnected. Such a
+	// store has lost its leaderships, even if its stream stayed open.
 	unresponsiveAfter = 2 * time.Second
 	// A store's writes lag if their latency exceeds both the constant slowest and slowTimes times the median of all
 	// stores. The store counts as slow once its writes have lagged for slowAfter. It counts as normal again after the
@@ -115,8 +116,8 @@ const (
 const (
 	// A replica has a backlog if a committed entry is not applied after maxApplyDelay. Followers usually take 100 ms.
 	maxApplyDelay = 500 * time.Millisecond
-	// maxMissedEntries is how many entries a voter may lack of those committed at its leader's previous report. They
-	// may still be in flight, because two reports can follow each other closely.
+	// maxMissedEntries is how far a voter may be behind the commit index of its leader's previous report without
+	// counting as lagging. Some entries may still be in flight, because two reports can follow each other closely.
 	maxMissedEntries = 64
 	// catchUpSettles is how long a store counts as catching up after it was last seen lagging. It bridges the gaps
 	// between reports.
@@ -127,7 +128,8 @@ const (
 const (
 	// DefaultVerifyInterval is the default of the setting verify.interval.
 	DefaultVerifyInterval = 24 * time.Hour
-	// verifyRetryAfter is the time until a shard is verified again if its last pass did not find all replicas good.
+	// verifyRetryAfter is the time until a shard is verified again, if its last verification did not find all
+	// replicas good.
 	verifyRetryAfter = time.Hour
 	// One round of a verification compares 32 MiB, divided into 64 parts. If a part differs, four more rounds narrow
 	// the difference down to single records.
@@ -139,9 +141,11 @@ const (
 	verifyRestFactor = 50
 	verifyRoundCost  = 2 * time.Millisecond
 	maxVerifyRest    = 10 * time.Minute
-	// verifyReadTimeout lets a slow disk read a range, and the table files that begin in it.
+	// verifyReadTimeout is how long a replica may take for one range of a verification. It is long enough for a slow
+	// disk to read the range, and the table files that begin in that range.
 	verifyReadTimeout = 2 * time.Minute
-	// verifyAttempts is the number of rounds after which a pass goes on without a silent replica.
+	// verifyAttempts is the number of attempts after which a verification goes on without a replica that does not
+	// answer.
 	verifyAttempts = 3
 	// verifyRequestLife is how long an administrator's request lasts unless it is repeated.
 	verifyRequestLife = 10 * time.Second

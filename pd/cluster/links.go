@@ -20,8 +20,8 @@ type LinkFault struct {
 	Cause string
 }
 
-// BrokenLinks holds the links that carry no messages. A heartbeat to the placement driver proves
-// nothing about them, and neither does the progress of an idle shard.
+// BrokenLinks holds the links between stores that carry no messages. A link can be broken although both stores send
+// heartbeats to the placement driver, and although their idle shards look up to date.
 type BrokenLinks map[Link]LinkFault
 
 // Between returns a broken link between the given store and any of the other stores. It checks both directions,
@@ -43,8 +43,8 @@ func (b BrokenLinks) Separate(store, other ident.StoreID) bool {
 	return broken
 }
 
-// Reached counts the stores of a group to which the given store can replicate. That store counts too if it is in the
-// group.
+// Reached counts the stores of a group to which the given store can replicate. The given store itself counts too, if
+// it is in the group.
 func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) {
 	for _, to := range group {
 		if !b.Separate(from, to) {
@@ -86,7 +86,7 @@ func (v *View) present(s *store, now time.Time) bool {
 	return v.connected(s, now) && s.hasFullReport && !s.absent
 }
 
-// sendsHeartbeats reports whether another store has reason to expect messages from this one.
+// sendsHeartbeats reports whether this store should be sending heartbeats to the given store.
 func (s *store) sendsHeartbeats(to ident.StoreID) bool {
 	for _, r := range s.replicas {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && peerOn(r.Peers, to) != nil {

@@ -11,16 +11,16 @@ import (
 // Origins says through which routers the requests come.
 type Origins struct {
 	Routers []RouterInfo
-	// Unknown says why Routers may lack a part of the traffic. It is usually empty.
+	// Unknown says why the field Routers may lack a part of the traffic. It is usually empty.
 	Unknown string
-	// Awaited is set while a new driver expects routers of the former term to report.
+	// Awaited is set while a new leading driver waits for reports from the routers that its predecessor knew.
 	Awaited bool
 }
 
 // RouterInfo is one router that reports its traffic.
 type RouterInfo struct {
 	Traffic *pdpb.RouterTraffic
-	// Unreachable are the stores to which it has no direct connection.
+	// Unreachable lists the stores to which the router has no direct connection.
 	Unreachable []ident.StoreID
 }
 

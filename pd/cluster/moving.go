@@ -9,29 +9,29 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A store joins and leaves a shard in steps (R23). The next leader can resume each from
-// records and reports alone. S is the shard's set of allowed stores.
+// A store joins and leaves a shard in steps (R23). The next leader can resume each step from records and reports
+// alone. This is how a replica moves from an old store to a new store:
 //
-//	record   the store is in S, before any instruction
-//	Create   it has a replica without data, which waits; what it still had of an
-//	         earlier generation is gone
-//	Change   the group adds it and removes another store, under a fence
-//	MayLeave the other has left permanently: no instruction in flight can
+//	record   the shard's record lists the new store, before any instruction is sent
+//	Create   the new store has an empty replica, which waits; any replica that it had
+//	         of an earlier generation is gone
+//	Change   the group adds the new store and removes the old store, under a fence
+//	MayLeave the old store has left permanently: no instruction in flight can
 //	         bring it back, and no voter can forget that it left
-//	record   the other store is not in S
-//	Discard  the other store deletes its data
+//	record   the shard's record no longer lists the old store
+//	Discard  the old store deletes its data
 //
-// Instructions derives Create and Discard from the records. The schedulers decide which stores join
-// and leave.
+// View.Instructions derives Create and Discard from the records. The schedulers decide which stores join and leave.
 
-// NextFence returns a fence higher than all earlier ones of any term. Every membership change
-// gets a new one.
+// NextFence returns a fence that is higher than all earlier fences, including those of earlier drivers. Every
+// membership change gets a new fence.
 func (v *View) NextFence() *metapb.Fence {
 	v.fences++
 	return &metapb.Fence{Term: v.revision, Number: v.fences}
 }
 
-// below reports whether f is lower than fence. A shard that has applied fence ignores instructions that carry f.
+// below reports whether the first fence is lower than the second. A shard that has applied a fence ignores
+// instructions that carry a lower fence.
 func below(f, fence *metapb.Fence) bool {
 	if f.GetTerm() != fence.GetTerm() {
 		return f.GetTerm() < fence.GetTerm()
@@ -51,19 +51,21 @@ func (sh *shard) moveInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	case sh.mayHost(s.id()) && (r == nil || !sh.entered(r)):
 		return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
 	case !sh.mayHost(s.id()) && r != nil:
-		return discardInstruction(sh, r.Peer, sh.leaderView.conf.index) // a replica applies nothing after its removal
+		// The other replicas hold the log up to the current configuration. That covers all of this replica's data,
+		// because a replica applies nothing after its removal.
+		return discardInstruction(sh, r.Peer, sh.leaderView.conf.index)
 	}
 	return nil
 }
 
-// Waits reports whether a replica waits to join the shard's group. One that a late instruction
-// created in an earlier generation does not count: it would receive no messages.
+// Waits reports whether a replica waits to join the shard's group. A replica that a delayed instruction has created
+// in an earlier generation does not count, because it would receive no messages.
 func Waits(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_WAITING && r.GetEpoch().GetGeneration() == record.Generation
 }
 
 // admission relays a replica's request to rejoin to the shard's leader. The replica itself asks only the members that
-// it knows (R7), and they may all have left while its store was down.
+// it knows (R7), and all those members may have left while the replica's store was down.
 func (v *View) admission(sh *shard, s *store) *pdpb.Order {
 	if sh.sealing() || sh.leaderView.leader.Store() != s.id() {
 		return nil
@@ -98,8 +100,8 @@ func joint(peers []*metapb.Peer) bool {
 	return slices.ContainsFunc(peers, func(p *metapb.Peer) bool { return p.Role == metapb.PeerRole_PEER_ROLE_OUTGOING })
 }
 
-// Reports finds the newest report of a store's replica of some shard, nil if
-// there is none.
+// Reports looks up a store's newest report about one particular shard. It returns nil if the store has reported no
+// such replica.
 type Reports func(ident.StoreID) *pdpb.ReplicaReport
 
 // MayLeave returns why a store must stay in the shard's record, or nil. The fence must come from this driver's term,
@@ -122,15 +124,15 @@ func (v *View) reportsOf(id ident.ShardID) Reports {
 	}
 }
 
-// MayLeave decides from the reports of the shard's leader and voters (R23). A store may leave
-// when
+// MayLeave decides from the reports of the shard's leader and voters whether a store may be removed from the shard's
+// record (R23). Both of these must hold:
 //
-//   - the leader has applied a settled configuration without it, and the fence
-//     or a higher one, so no earlier instruction can bring the store back;
-//   - every voter has applied that configuration and synced it: however the
-//     shard is recovered, it knows that the store has left.
+//   - The leader has applied a non-joint configuration without the store, and a fence at least as high as the given
+//     fence. So no earlier instruction can bring the store back.
+//   - Every voter has applied and synced that configuration. So any recovery of the shard knows that the store has
+//     left.
 //
-// Only then may its data go.
+// Only then may the store's data be deleted.
 func MayLeave(record *metapb.Shard, leaving ident.StoreID, fence *metapb.Fence, leader ident.StoreID, reports Reports) error {
 	l := reports(leader)
 	switch {

@@ -22,12 +22,13 @@ type namespaces struct {
 	records []*pdpb.Namespace
 }
 
-// SetNamespaces records the namespaces of an access policy, which must not change afterwards.
+// SetNamespaces records the namespaces of an access policy. The caller must not modify the policy afterwards.
 func (v *View) SetNamespaces(policy *pdpb.AccessPolicy) {
 	v.namespaces = namespaces{policy.Keyspaces, policy.Namespaces}
 }
 
-// DueKeyspaceState is the state that the access policy should have now.
+// DueKeyspaceState returns the value that the access policy's field Keyspaces should have now. The field says whether
+// the key prefixes of databases and namespaces are reserved.
 func (v *View) DueKeyspaceState() pdpb.KeyspaceState {
 	switch free, _ := v.checkedKeyspaces(); {
 	case v.Level() < level.Namespaces, v.namespaces.state == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED:
@@ -38,8 +39,8 @@ func (v *View) DueKeyspaceState() pdpb.KeyspaceState {
 	return pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING
 }
 
-// checkedKeyspaces reports whether an attached router has found the prefixes of databases and namespaces unused.
-// If a router has found a key with such a prefix, it returns that key instead.
+// checkedKeyspaces reports whether an attached router has found the prefixes of databases and namespaces unused. If a
+// router has found a key with such a prefix, the results are false and that key.
 func (v *View) checkedKeyspaces() (free bool, blockedBy []byte) {
 	for _, id := range v.Roster() {
 		r := v.roster[id]
@@ -54,8 +55,8 @@ func (v *View) checkedKeyspaces() (free bool, blockedBy []byte) {
 	return free, nil
 }
 
-// KeyspaceObstacle says why the cluster can have no databases and namespaces; empty if it can. It
-// names a key only if the reader may see it.
+// KeyspaceObstacle says why the cluster cannot have databases and namespaces, or returns "" if it can. The text names
+// a key only if the callback reports that the user may see that key.
 func (v *View) KeyspaceObstacle(sees func(key []byte) bool) string {
 	_, key := v.checkedKeyspaces()
 	switch {
@@ -111,7 +112,8 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 				sum.WritesPerSecond += u.WritesPerSecond
 				sum.BytesPerSecond += u.BytesPerSecond
 				sum.Throttled = sum.Throttled || u.Throttled
-				sum.EvictedKeys = max(sum.EvictedKeys, u.EvictedKeys) // each router learns of all evictions
+				// Take the maximum and not the sum, because each router learns of all evictions.
+				sum.EvictedKeys = max(sum.EvictedKeys, u.EvictedKeys)
 				sum.EvictionExhausted = sum.EvictionExhausted || u.EvictionExhausted
 			}
 		}

@@ -14,7 +14,7 @@ import (
 type NamespaceInfo struct {
 	Name string
 	Hash partition.Hash
-	// Bytes is the size before compression, so it is only comparable roughly to that of a shard.
+	// Bytes is the namespace's size before compression, so it is only roughly comparable to the size of a shard.
 	Bytes uint64
 	// Heat is in requests per second.
 	Heat float64

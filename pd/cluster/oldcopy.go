@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// CheckLineage refuses a store that registers from an old copy of its data directory (R1), and
-// notes that for health. Unlike the record in etcd, the view knows what the last boot has synced.
-// Requests that are wrong in other ways pass: the registry refuses them.
+// CheckLineage refuses a store that registers from an old copy of its data directory (R1), and notes the refusal for
+// cluster health. Unlike the record in etcd, the view knows what the store's last boot has synced. Requests that are
+// wrong in other ways pass here, and are refused when the store is registered in etcd.
 func (v *View) CheckLineage(req *pdpb.RegisterRequest) error {
 	s := v.stores[ident.StoreID(req.Store)]
 	if s == nil || s.record.DirectoryId != req.DirectoryId {

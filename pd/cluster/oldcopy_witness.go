@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The placement driver remembers how far each store has come, and where it runs. That lets it tell a store
-// from a copy of its data directory (R1, R69), and notice when its own records are outdated (R70).
+// The placement driver remembers each store's boot, synced sequence number and address. With these, the driver can
+// tell a store from a copy of the store's data directory (R1, R69), and notice when its own records are outdated
+// (R70).
 
 // Synced is the highest sequence number of the engine that one boot of a store has reported as synced.
 type Synced struct {
@@ -48,10 +49,10 @@ func (v *View) RecordOf(caller *pdpb.RegisterRequest) *metapb.Store {
 
 // Vouched reports whether enough stores of some shard have confirmed that the driver's records are current (R51).
 //
-// Each store keeps a copy of the records. The map has an entry for each store that has reported no copy newer than
-// etcd's records: true if the store has a copy, and false if not. A store without a copy proves nothing, but once all
-// stores of a shard have reported, no other is left to ask. Stores without replicas do not count, because their
-// copies may come from this very driver.
+// Each store keeps a copy of the records. The given map has an entry for each store that has reported and has nothing
+// newer than etcd. The entry is true if the store has a copy, and false if not. A store without a copy proves
+// nothing. But the records are accepted once all stores of a shard have reported, because no other store is left to
+// ask. Stores without replicas do not count, because their copies may come from this very driver.
 func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 	for _, sh := range v.shards {
 		var stores, heard, vouching int
@@ -74,7 +75,8 @@ func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 	return !v.bootstrapped
 }
 
-// CheckMove refuses a store at a new address while it may still run at the recorded one. The caller tries again.
+// CheckMove refuses a store that registers at a new address while it may still run at its recorded address. The
+// refused store tries again.
 func (v *View) CheckMove(caller *pdpb.RegisterRequest, now time.Time) error {
 	record := v.RecordOf(caller)
 	if record == nil || record.Addr == caller.Addr || record.State == metapb.StoreState_STORE_STATE_REMOVED {
@@ -97,7 +99,8 @@ func (v *View) RefuseUnknownRecords(caller *pdpb.RegisterRequest, now time.Time)
 			"recover them from the stores (docs/operations/volume-snapshots.md)")
 }
 
-// Conflict is the refusal of a process that claims to be a store, and may be a copy of it.
+// Conflict records the refusal of a process that claims to be a known store, but may run on a copy of that store's
+// data.
 type Conflict struct {
 	Store         ident.StoreID
 	Cause, Remedy string

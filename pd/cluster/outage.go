@@ -11,28 +11,26 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A shard that lost most of its logs at once cannot elect a leader. Its acknowledged writes
-// are in the applied states of its stores, so recovery ends the generation and starts a new
-// one from the most advanced state (R18 to R22). Each step is recorded in etcd before stores
-// are instructed:
+// A shard that lost most of its logs at once cannot elect a leader. Its acknowledged writes are in the applied states
+// of its stores. So a recovery ends the generation, and starts a new generation from the most advanced state (R18 to
+// R22). The shard's record goes through these states, and each is written to etcd before stores are instructed:
 //
 //	open     nothing is wrong, or nothing can be done
 //	sealing  every store of the shard is told to stop permanently and report
-//	open     of the next generation: formed; or of the same: the attempt was
-//	         retired, and sealed replicas may act again
+//	open     either the next generation has begun, or the attempt was abandoned
+//	         and the sealed replicas may run again in the same generation
 //
-// A new leader resumes from the record. Decisions rest on seals, which are durable, and are
-// written by compare-and-swap, so two drivers that decide at once do no harm.
+// A new leader resumes from the record. Decisions rest on durable seals, and are written by compare-and-swap, so two
+// drivers that decide at once do no harm.
 
 // Timing holds the view's timeouts. Only Grace matters for safety.
 type Timing struct {
 	// Disconnected is how long a store may be silent before it counts as disconnected.
 	Disconnected time.Duration
-	// Leaderless is how long a shard has no leader before its generation ends:
-	// five election timeouts.
+	// Leaderless is how long a shard must be without a leader before a recovery may begin. The default is five
+	// election timeouts.
 	Leaderless time.Duration
-	// Gone is how long a store is silent before it no longer counts as one that
-	// will be back soon.
+	// Gone is how long a store may be silent before a recovery stops expecting it back soon.
 	Gone time.Duration
 	// Grace is how long a recovery waits after the last seal before it goes on without one of the shard's stores. It
 	// exceeds two election timeouts, so that any lease of the missing store has expired.
@@ -134,7 +132,8 @@ func (v *View) outage(sh *shard, now time.Time) bool {
 	return 2*responding > len(needed) && v.leaderImpossible(sh, now)
 }
 
-// leaderImpossible reports whether no applied configuration can elect a leader.
+// leaderImpossible reports whether no leader can be elected in any of the Raft configurations that the shard's
+// replicas have applied.
 func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	known := false
 	for _, id := range sh.record.Stores {
@@ -154,9 +153,9 @@ func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	return known
 }
 
-// mayCampaign reports whether any replica could campaign in the configuration of the report r. The possible
-// candidates are the reporting replica, if it is a voter, and silent voters, which may have applied the same
-// configuration. The caller judges the other reporting replicas by their own configurations.
+// mayCampaign reports whether any replica could campaign in the Raft configuration of the given report. The reporting
+// replica could, if it is a voter. So could a silent voter, which may have applied the same configuration. The caller
+// judges the other reporting replicas by their own configurations.
 func (v *View) mayCampaign(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool {
 		votes := p.Role != metapb.PeerRole_PEER_ROLE_LEARNER
@@ -174,8 +173,8 @@ func acts(r *pdpb.ReplicaReport) bool {
 }
 
 // mayElect reports whether a majority of a replica's applied configuration may still vote. A joint configuration
-// needs a majority in both halves. Reports describe the outgoing half only in part, so a store that has an outgoing
-// replica ID is represented by that ID there.
+// needs a majority in both halves, but reports do not list the outgoing half in full. So that half is taken to be the
+// replicas with the role OUTGOING, plus the voters on the remaining stores.
 func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	leaving := map[uint64]bool{}
 	for _, p := range r.Peers {
@@ -200,7 +199,7 @@ func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return incoming.majority() && outgoing.majority()
 }
 
-// tally counts replicas and those that may act.
+// tally counts all replicas of a set, and how many of them may still vote.
 type tally struct{ all, alive int }
 
 func (t *tally) count(alive bool) {
@@ -212,9 +211,10 @@ func (t *tally) count(alive bool) {
 
 func (t *tally) majority() bool { return 2*t.alive > t.all }
 
-// ahead reports whether the peer p has applied a later configuration than the replica r. If so, r cannot count on p's
-// vote. Strictly, p refuses its vote only if its log is longer than r's, which reports do not show. But if p were
-// willing to vote, r would have won during the five election timeouts that have passed.
+// ahead reports whether the given peer has applied a later configuration than the reporting replica. If so, that
+// replica cannot count on the peer's vote. Strictly, the peer refuses its vote only if it has the longer log, which
+// reports do not show. But if the peer were willing to vote, the replica would have won during the five election
+// timeouts that have passed.
 func (v *View) ahead(sh *shard, p *metapb.Peer, r *pdpb.ReplicaReport, now time.Time) bool {
 	return v.peerReport(sh, p, now).GetConfIndex() > r.ConfIndex
 }
@@ -228,7 +228,7 @@ func (v *View) peerReport(sh *shard, p *metapb.Peer, now time.Time) *pdpb.Replic
 	return s.replicas[sh.id()]
 }
 
-// alive reports whether a replica ID is active, or may be when its store is back.
+// alive reports whether the replica with this ID can take part in Raft, now or once its store is back.
 func (v *View) alive(sh *shard, p *metapb.Peer, now time.Time) bool {
 	s := v.stores[ident.StoreID(p.Store)]
 	switch {

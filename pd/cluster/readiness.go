@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// readiness derives the conditions of replicas, and so tells which are ready (R72): if another store
-// stopped, they could vote and acknowledge writes without delay. A cluster is healthy only if all
-// voters are ready, and a store may stop only if a majority of ready voters stays.
+// readiness decides which replicas are ready (R72). A replica is ready if it could vote and acknowledge writes
+// without delay when another store stops. A cluster is healthy only if all voters are ready, and a store may stop
+// only if a majority of ready voters stays.
 type readiness struct {
 	view  *View
 	links BrokenLinks
@@ -25,7 +25,7 @@ const noObstacle fitness.Conditions = 0
 func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
 
 // obstacleOf returns why a member of a shard is not ready. The last parameter names a store that is about to stop, or
-// is zero. If that store leads the shard, a broken link to it is no obstacle.
+// is zero. If that store leads the shard, a broken link between the leader and the member is ignored.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
 	if !c.view.present(s, c.now) || c.view.silence(s, c.now) > unresponsiveAfter {
@@ -53,8 +53,8 @@ func lags(f *pdpb.FollowerProgress, leader *pdpb.ReplicaReport) bool {
 	return f.Match+caughtUpEntries < leader.Commit
 }
 
-// lacksEntries reports whether a follower needs a snapshot or much of the log, as its leader sees it.
-// It votes, but a write that needs it waits until it has caught up.
+// lacksEntries reports whether, according to its leader, a follower needs a snapshot or much of the log. Such a
+// follower can vote, but a write that needs its acknowledgement must wait until it has caught up.
 func (c readiness) lacksEntries(sh *shard, p *metapb.Peer) bool {
 	if !c.view.led(sh, c.now) {
 		return false
@@ -75,13 +75,13 @@ func (c readiness) fullyReplicated(sh *shard, target int) bool {
 // The number of missing entries would mislead: the entries may be large, or few because the shard is stuck.
 type commitMarks struct {
 	generation uint32
-	// recent is the commit index at markedAt. due is the previous value of recent. It is at least applyWithin older,
-	// so every replica should have applied it.
+	// recent is the commit index at the time markedAt. The field due is the commit index that was noted before that,
+	// at least applyWithin earlier. Every replica should therefore have applied that older index.
 	recent, due uint64
 	markedAt    time.Time
 }
 
-// observe advances the marks from a report of the shard's leader.
+// observe notes the commit index from a report of the shard's leader, at most once per applyWithin.
 func (m *commitMarks) observe(r *pdpb.ReplicaReport, now time.Time) {
 	if generation := r.GetEpoch().GetGeneration(); generation != m.generation {
 		*m = commitMarks{generation: generation}

@@ -58,7 +58,8 @@ func (v *View) whyNotForced(sh *shard, sealed []sealReport, missing, dead []iden
 	return ""
 }
 
-// Recovery is a dry run of a forced recovery: its effect, possible loss and obstacle.
+// Recovery is a dry run of a forced recovery. It describes what the recovery would do and might lose, or what
+// prevents it.
 func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *pdpb.RecoverShardResponse {
 	sh := v.shards[id]
 	if ended := v.dormant[id]; ended != nil && ended.record.Split.Ended() {
@@ -176,8 +177,8 @@ func (v *View) absence(s *store, dead []ident.StoreID, now time.Time) string {
 	return "does not answer"
 }
 
-// Accepted reports whether this forced recovery is already recorded, so that the request is a retry. Recording
-// it may have raised the number of the attempt by one.
+// Accepted reports whether this forced recovery is already recorded, which means that the request is a retry. The
+// recorded attempt number may be one higher than the request's, because recording a recovery can begin a new attempt.
 func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint32, attempt uint64) bool {
 	sh := v.shards[id]
 	if sh == nil || !sh.sealing() || sh.record.Seal.Recovery == nil || sh.record.Generation != generation {
@@ -187,7 +188,7 @@ func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint3
 	return attempt <= kept.Attempt && kept.Attempt <= attempt+1 && slices.Equal(storeIDs(kept.Recovery.DeadStores), dead)
 }
 
-// Recovered returns the record that stores a forced recovery.
+// Recovered returns the shard's next record, which notes that an administrator has forced a recovery.
 func (v *View) Recovered(id ident.ShardID, dead []ident.StoreID, now time.Time) *metapb.Shard {
 	sh := v.shards[id]
 	accepted := &metapb.Recovery{}

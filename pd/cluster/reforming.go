@@ -33,8 +33,8 @@ func (t sealReport) compare(other sealReport) int {
 		cmp.Compare(t.Sealed.AppliedTerm, other.Sealed.AppliedTerm))
 }
 
-// neededStores returns the stores of a shard that a recovery must consider. A replaced store is not
-// among them: it has stopped for good, and the others were confirmed to hold its writes (R68).
+// neededStores returns the stores of a shard that a recovery must consider. A replaced store is not among them,
+// because it has stopped for good and the other stores were confirmed to hold its writes (R68).
 func (v *View) neededStores(sh *shard) []ident.StoreID {
 	return slices.DeleteFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool { return v.stores[id].wasReplaced() })
 }
@@ -54,9 +54,9 @@ func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID)
 	return sealed, missing
 }
 
-// choose starts the next generation from the most advanced state. All stores that may have
-// answered a client must have reported (R20), or the sealed states must cover all that the
-// missing ones may have answered (R22).
+// choose plans the next generation from the most advanced sealed state. Either all stores that may have answered a
+// client must have reported (R20), or the sealed states must include every write that the missing stores may have
+// acknowledged or shown (R22).
 func (v *View) choose(sh *shard, now time.Time) choice {
 	sealed, missing := v.collect(sh)
 	if sh.record.Seal.Recovery != nil {
@@ -69,9 +69,10 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	if why := findInconsistency(sh, base, sealed); why != "" {
 		return choice{why: why}
 	}
-	// A store is replaced only while another store leads, so a replaced store should not be the last leader. If it
-	// is, peers that had not heard of its removal have elected it since. The only other explanation is a power
-	// failure that took the other stores back to an earlier term, in which the replaced store led.
+	// A store is replaced only while another store leads, so a replaced store should not be the last leader. There
+	// are two ways in which it can be. Peers that had not heard of the replacement may have elected the store
+	// afterwards; the recovery must then wait. Or a power failure took the other stores back to an earlier term, in
+	// which the replaced store led.
 	if last := ident.PeerID(base.Sealed.EpochLeader).Store(); v.stores[last].wasReplaced() && sh.mayHost(last) && powerLoss(sealed) == "" {
 		return choice{why: fmt.Sprintf("store %v has led after its replacement, and may have acknowledged writes that no other store has applied", last)}
 	}
@@ -113,10 +114,15 @@ func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 	return ""
 }
 
-// uncovered says why a missing store may have shown clients a write that no sealed store has, or returns "" if
-// it cannot have (R22). It could have done so only as the leader of some term, so the checks rule out each term.
-// The last term of the base, which is the most advanced sealed state, was led by a sealed store. A later term
-// would have needed a vote from the sealed majority. The writes of earlier terms are all in the base.
+// uncovered says why a missing store may have shown clients a write that no sealed store has. It returns "" if that
+// is impossible (R22). The argument base is the most advanced sealed state.
+//
+// The missing store could have shown such a write only as the leader of some Raft term, so the checks rule out each
+// term:
+//
+//   - The base's last term must have been led by a sealed store.
+//   - A later term would have needed a vote from the sealed majority, so no sealed store may have voted in one.
+//   - The writes of earlier terms are all in the base.
 func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now time.Time) string {
 	if why := sh.moving(sealed); why != "" {
 		return why
@@ -211,7 +217,8 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 		}
 		f.Members = append(f.Members, m)
 	}
-	// The source of the state goes first, because it is ready first and the first member campaigns at once.
+	// List the store that has the initial state first. That store is ready before the others, and the first member in
+	// the list campaigns at once.
 	rank := func(p *metapb.Peer) int {
 		if p.Store == f.Source {
 			return 0
@@ -224,8 +231,8 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 	return f, ""
 }
 
-// votersAt returns the voters of the base, or those of the formation if no replica has started
-// the generation.
+// votersAt returns the voters in the given sealed state. If that state is from before the recorded generation, no
+// replica has started that generation, and its recorded first members are returned instead.
 func (sh *shard) votersAt(base sealReport) []*metapb.Peer {
 	if base.generation() < sh.record.Generation {
 		return sh.record.Formation.GetMembers()

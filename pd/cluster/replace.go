@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Replacements decides whether a store with an unusable data directory may be removed, so that its
-// process can join as a new store (R48).
+// Replacements decides whether a store with an unusable data directory may be removed, so that its process can join
+// as a new store (R48).
 //
-// A removal is final, and the directory may be all that is left of a write: an administrator could
-// still repair it, or mount the right one. So each of its shards must first be safe without it.
-// A leader that a majority follows after the store has stopped has in its log all that the store
-// may have acknowledged. Logs can be lost, so that majority must also have applied and synced it.
+// A removal is final, and the directory may hold the only copy of a write. An administrator could still repair the
+// directory, or mount the right volume. So each of the store's shards must first be safe without the store. If a
+// majority follows a leader after the store has stopped, that leader's log has all that the store may have
+// acknowledged. Logs can be lost, so that majority must also have applied and synced those entries.
 type Replacements struct{ view *View }
 
 // Replacements returns the part of the view that decides about replacements.
@@ -35,8 +35,9 @@ type replaceRequest struct {
 	// approved says that an administrator has approved the replacement. If the process restarts and asks again, the
 	// new request inherits the approval, which thus lasts until the store runs again.
 	approved bool
-	// logEnds are the indexes up to which the other stores must sync each shard. Each is fixed when it is first
-	// seen, because the syncs of a busy shard would never reach the current end of its log.
+	// logEnds has, for each shard, the log index up to which the other stores must sync. The index is the end of the
+	// leader's log when it is first checked. It does not advance with the log, because the syncs of a busy shard
+	// would never catch up.
 	logEnds map[ident.ShardID]logEnd
 }
 
@@ -46,7 +47,8 @@ type logEnd struct {
 	index uint64
 }
 
-// CheckCaller returns an error if the caller may not ask for this replacement, however long it waits.
+// CheckCaller returns an error if the caller may not ask for this replacement. The error is final: waiting does not
+// help.
 func (r Replacements) CheckCaller(req *pdpb.ReplaceStoreRequest) error {
 	s := r.view.stores[ident.StoreID(req.Store)]
 	switch {
@@ -61,7 +63,8 @@ func (r Replacements) CheckCaller(req *pdpb.ReplaceStoreRequest) error {
 	return nil
 }
 
-// Obstacle says why the store is still needed, and notes that for health. The request has passed CheckCaller.
+// Obstacle says why the store cannot be replaced yet, and notes the reason for cluster health. The request must have
+// passed CheckCaller.
 func (r Replacements) Obstacle(req *pdpb.ReplaceStoreRequest, now time.Time) error {
 	s := r.view.stores[ident.StoreID(req.Store)]
 	if s.record.Replaced {
@@ -95,13 +98,14 @@ func (r Replacements) checkRecent(s *store, now time.Time) error {
 	return nil
 }
 
-// Approve lets a store be replaced soon after another one. Its shards must still be safe without it.
-// The approval is not recorded, so health asks again after a change of the placement driver's leader.
+// Approve allows a store to be replaced although another store was replaced recently. The store's shards must still
+// be safe without it. The approval is not stored in etcd, so cluster health asks for it again if another placement
+// driver becomes leader.
 func (r Replacements) Approve(id ident.StoreID, dryRun bool) error {
 	s := r.view.stores[id]
 	switch {
 	case s.wasReplaced():
-		return nil // a retry
+		return nil // the store is replaced already, so this call is a retry
 	case s == nil || s.replace == nil || s.wasRemoved():
 		return fmt.Errorf("store %v has not asked to be replaced; a store asks when it starts on an unusable data directory", id)
 	case !dryRun:
@@ -110,7 +114,8 @@ func (r Replacements) Approve(id ident.StoreID, dryRun bool) error {
 	return nil
 }
 
-// MarkReplaced changes the record of a store whose request has no obstacle.
+// MarkReplaced marks a store's record as replaced and removed. Replacements.Obstacle must have returned nil for the
+// store.
 func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
 	if !record.Replaced && at >= level.Repair {
 		record.ReplacedAtMs = now.UnixMilli()
@@ -151,8 +156,9 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 		return errors.New("has a leader of an earlier release")
 	}
 	voters := votersOf(leader.Peers)
-	// Wait until the replica of a store that was replaced earlier has been rebuilt. A learner does not wait: it may
-	// be the target of that rebuild, and would wait for itself.
+	// If another store was replaced earlier, wait until its replica has been rebuilt. Skip that wait if the
+	// requesting store has only a learner. The learner may be the target of that rebuild, so the store would wait for
+	// itself.
 	learns := peerOn(leader.Peers, s.id()).GetRole() == metapb.PeerRole_PEER_ROLE_LEARNER
 	for _, p := range voters {
 		if other := r.view.stores[ident.StoreID(p.Store)]; !learns && other != nil && other.record.Replaced {
@@ -178,7 +184,7 @@ func (r Replacements) leaderOf(sh *shard, now time.Time) *pdpb.ReplicaReport {
 	return s.replicas[sh.id()]
 }
 
-// goodVoters returns the stores whose undamaged voters follow the leader, its own included.
+// goodVoters returns the stores whose voters are undamaged and follow the leader. The leader's own store counts too.
 func (r Replacements) goodVoters(leader *pdpb.ReplicaReport, now time.Time) (good []*store) {
 	for _, p := range votersOf(leader.Peers) {
 		s := r.view.stores[ident.StoreID(p.Store)]
@@ -194,9 +200,10 @@ func (r Replacements) goodVoters(leader *pdpb.ReplicaReport, now time.Time) (goo
 	return good
 }
 
-// countComplete counts the stores that have all of the leader's log from before the request.
+// countComplete counts the given stores that hold every entry which the leader had when the replacement was
+// requested.
 func (r Replacements) countComplete(sh *shard, req *replaceRequest, leader *pdpb.ReplicaReport, stores []*store) (complete int) {
-	// A report that arrives just after the request may have been made before it.
+	// Ignore reports that arrived just after the request, because they may describe a state from before the request.
 	fresh := func(s *store) bool { return s.lastReport.Sub(req.since) >= unresponsiveAfter }
 	if !fresh(r.view.stores[sh.leaderView.leader.Store()]) {
 		return 0

@@ -14,14 +14,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A replacement proves that the other stores hold what the replaced one has acknowledged in the cluster's present
-// history. Its files may belong to another history, though. For example, a cluster that was started from volume
-// snapshots takes the original volumes for outdated copies. So the files are judged separately, by the summary that the
-// store sends. That is repeated at each request, because a later recovery can lose writes that the files have (R66).
+// The checks before a replacement prove that the other stores hold what the replaced store has acknowledged in the
+// cluster's present history. The store's files may belong to another history, though. For example, a cluster that was
+// started from volume snapshots takes the original volumes for outdated copies. So the files are judged separately,
+// by the summary that the store sends. They are judged again at each request, because a later recovery can lose
+// writes that the files have (R66).
 
-// JudgeFiles returns either a reason to delete the files of a replaced store now, or a reason to keep them for
-// an administrator. If both are empty, the files stay until the rebuild has advanced. diskStop is the fraction
-// up to which placement fills a disk.
+// JudgeFiles returns either a reason to delete the files of a replaced store now, or a reason to keep them for an
+// administrator. If both are empty, the files stay until the rebuild has advanced. The argument diskStop is the
+// fraction up to which placement fills a disk.
 func (r Replacements) JudgeFiles(req *pdpb.CheckRebuiltRequest, diskStop float64, now time.Time) (deleteReason, keepReason string) {
 	if r.view.unsettled(now) != "" {
 		return "", ""
@@ -42,8 +43,9 @@ func (r Replacements) JudgeFiles(req *pdpb.CheckRebuiltRequest, diskStop float64
 	return "", ""
 }
 
-// whyOtherHistory says why the files may not belong to the history that the cluster serves. It returns "" if
-// every store's registered directory descends from the state that the files have recorded of that store.
+// whyOtherHistory says why a replaced store's files may not belong to the history that the cluster serves, or returns
+// "". The files record the last state that they have seen of each store. Every store's registered directory must
+// descend from that state.
 func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	s, summary := r.view.stores[ident.StoreID(req.Store)], req.Summary
 	switch {
@@ -85,7 +87,8 @@ func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 		if generation == 0 {
 			continue
 		}
-		state := &metapb.CopyState{Shard: sh.record.Id, Generation: generation, Unreadable: true} // a summary has no positions
+		// The summary has no log positions, so treat the copy like one whose position is unreadable.
+		state := &metapb.CopyState{Shard: sh.record.Id, Generation: generation, Unreadable: true}
 		if !coverage.Judge(state, coverage.Others{Shard: sh.record, Continuous: true}).Covered {
 			return fmt.Sprintf("it has writes of generation %d that shard %v may have lost on its way to generation %d", generation, sh.id(), sh.record.Generation)
 		}
@@ -93,8 +96,8 @@ func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 	return ""
 }
 
-// generationIn returns the generation in which a directory has a shard's keys, perhaps in a replica
-// from before a split. It is zero if the directory has none of them.
+// generationIn returns the generation of the replica in which a data directory holds a shard's keys. That replica may
+// belong to an ancestor of the shard, from before a split. The result is zero if the directory has no such replica.
 func (r Replacements) generationIn(summary *metapb.DirectorySummary, sh *shard) uint32 {
 	for ; sh != nil; sh = r.view.anyShard(ident.ShardID(sh.record.Parent)) {
 		if generation := summary.Generations[sh.record.Id]; generation != 0 {
@@ -135,7 +138,8 @@ func (r Replacements) rebuildLeft(req *pdpb.CheckRebuiltRequest, now time.Time) 
 	return left, true
 }
 
-// lacksRoom reports whether placement, or the new store itself, would refuse so many further bytes.
+// lacksRoom reports whether the new store's disk is too full for the given number of further bytes, by the limit of
+// placement or by the store's own reserve.
 func (r Replacements) lacksRoom(req *pdpb.CheckRebuiltRequest, bytes uint64, diskStop float64) bool {
 	holder := r.view.stores[ident.StoreID(req.Holder)]
 	if holder == nil || holder.stats.GetCapacityBytes() == 0 {

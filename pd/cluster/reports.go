@@ -51,8 +51,8 @@ func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 	return Session{s.id(), s.session}, nil
 }
 
-// Hangup ends a session. The store's reports stay valid, but it is no placement target until
-// it reconnects: it may be stopping.
+// Hangup ends a store's heartbeat session. The store's reports stay valid. But the store may be stopping, so
+// placement does not choose it as a target until it reconnects.
 func (v *View) Hangup(from Session) {
 	s := v.stores[from.store]
 	if s.session != from.number {
@@ -128,8 +128,8 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	v.refreshRoute(sh)
 }
 
-// noteLeaders updates every shard that the store leads, even one that its last report did not list. Reports
-// leave out the replicas that have not changed.
+// noteLeaders updates the view's state of every shard that the store leads. That includes shards which the last
+// report did not list, because reports leave out the replicas that have not changed.
 func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
@@ -143,7 +143,8 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 	}
 }
 
-// ledBy reports whether r comes from the shard's known leader, and says that it still leads in the same term.
+// ledBy reports whether the given report comes from the shard's known leader, and says that this replica still leads
+// in the same term.
 func (sh *shard) ledBy(r *pdpb.ReplicaReport) bool {
 	return leads(r) && ident.PeerID(r.Peer) == sh.leaderView.leader &&
 		sh.leaderView.leaderTerm == leaderTerm{r.GetEpoch().GetGeneration(), r.Term}

@@ -29,13 +29,13 @@ type roomMaker struct {
 // roomVerification is the verification that a shard must pass before a replica may drop its copy.
 type roomVerification struct {
 	since time.Time
-	pass  *pdpb.VerifyPass // nil until it has ended
+	pass  *pdpb.VerifyPass // nil until the verification has ended
 }
 
 var errVerifying = errors.New("the other copies are being verified")
 
-// instruction returns the store's next step in making room. If decided is set, the store must get no other
-// instruction for this shard, even if instr is nil.
+// instruction returns the store's next step in freeing disk space for a snapshot. If the second result is true, the
+// store must get no other instruction for this shard, even if the first result is nil.
 func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 	if !m.isShort(s) {
 		return nil, false
@@ -48,7 +48,8 @@ func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 		seal := &pdpb.Seal{Generation: record.Generation, Attempt: record.GetSeal().GetAttempt()}
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_Seal{Seal: seal}}, true
 	case r.GetEpoch().GetGeneration() == record.Generation && r.Applied > held:
-		// Wait for the other voters to sync. Otherwise the store would find its copy ahead of theirs, and keep it.
+		// Wait for the other voters to sync. Otherwise the store would find that its copy is ahead of theirs, and
+		// would not delete the copy.
 		return nil, true
 	default:
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_MakeRoom{MakeRoom: &pdpb.MakeRoom{Peer: r.Peer, HeldIndex: held}}}, true
@@ -96,7 +97,8 @@ func (m roomMaker) heldWithout(s *store) (uint64, error) {
 	return held[len(held)-m.majority()], nil
 }
 
-// readyWithout returns the other stores with ready voters, if these can run the shard and admit a new replica ID.
+// readyWithout returns the stores, other than the given store, whose voters are ready. It fails unless those voters
+// can run the shard and admit a new replica ID.
 func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	v, sh := m.view, m.shard
 	switch {

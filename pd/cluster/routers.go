@@ -12,13 +12,13 @@ import (
 )
 
 // A router can serve without the placement driver, with the routes and users that it had last. The end of its stream
-// therefore does not show that it has stopped. The roster is the list of routers that may be serving. It holds each
-// router from its first state report until it announces its stop, and is stored in etcd for the next leader. Routers
-// of releases that announce nothing are not on it.
+// therefore does not show that the router has stopped. The roster is the list of routers that may be serving. It
+// holds each router from the router's first state report until the router announces its stop. The roster is stored in
+// etcd for the next leader. Routers of releases that announce nothing are not listed.
 //
 // A recreated container keeps its address and gets another host name. So if exactly one listed router has the address
-// of a new router, the listed one counts as replaced, unless it reports again. If several routers share an address,
-// as behind a load balancer, none counts as replaced: a silent one may still be serving.
+// of a new router, the listed router counts as replaced, unless it reports again. If several routers share an
+// address, as behind a load balancer, none counts as replaced, because a silent router may still be serving.
 
 // RouterID identifies a router across its restarts.
 type RouterID struct{ Addr, Instance string }
@@ -26,7 +26,7 @@ type RouterID struct{ Addr, Instance string }
 // String names the router.
 func (id RouterID) String() string { return fmt.Sprintf("router %s (on %s)", id.Addr, id.Instance) }
 
-// rosterEntry is the latest report of a router. It is zero if there was none in this term.
+// rosterEntry is the latest report of a router. It is zero if the router has not reported to this leader.
 type rosterEntry struct {
 	attachment Attachment
 	state      *pdpb.RouterState
@@ -35,10 +35,11 @@ type rosterEntry struct {
 	succeeded bool
 }
 
-// RestoreRouter adds a router that an earlier term knew.
+// RestoreRouter adds a router that an earlier leading driver has recorded.
 func (v *View) RestoreRouter(id RouterID) { v.roster[id] = rosterEntry{} }
 
-// ApplyRouterState applies the state of an attached router, and reports whether it is new on the roster.
+// ApplyRouterState records the state of an attached router. It reports whether the router is new in the list that
+// Roster returns.
 func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now time.Time) bool {
 	attached := v.routers[from]
 	id := RouterID{phrase.Printable(attached.GetGrpcAddr()), phrase.Printable(state.GetInstance())}
@@ -57,8 +58,8 @@ func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now ti
 	return !known
 }
 
-// succeedRouter marks the former router at an address as replaced, if there is exactly one. It does not remove
-// that router yet, because its stream may outlast its container by some seconds.
+// succeedRouter marks the former router at an address as replaced, if there is exactly one such router. That router
+// is not removed yet, because its stream may stay open for some seconds after its container has ended.
 func (v *View) succeedRouter(addr string) {
 	holders := slices.DeleteFunc(v.Roster(), func(id RouterID) bool { return id.Addr != addr || v.roster[id].succeeded })
 	if len(holders) == 1 {
@@ -86,7 +87,7 @@ func (v *View) ExpireRouters(now time.Time) {
 	})
 }
 
-// ForgetRouter removes the routers at an address that do not report, and counts them.
+// ForgetRouter removes the silent routers at the given address, and returns how many it removed.
 func (v *View) ForgetRouter(addr string, now time.Time) int {
 	before := len(v.roster)
 	maps.DeleteFunc(v.roster, func(id RouterID, r rosterEntry) bool { return id.Addr == addr && !v.routerPresent(r, now) })
@@ -121,7 +122,7 @@ func (v *View) Unconfirmed(revision uint64, now time.Time) (all []*pdpb.Unconfir
 	return all, expected
 }
 
-// routersWithoutState lists the addresses of the attached routers that are not on the roster.
+// routersWithoutState lists the addresses of the attached routers for which no state report is recorded.
 func (v *View) routersWithoutState() []string {
 	others := maps.Clone(v.routers)
 	for _, r := range v.roster {

@@ -61,7 +61,7 @@ func (v *View) SetPDs(addrs []string) {
 	}
 }
 
-// PDs lists the placement drivers that live.
+// PDs lists the addresses of the live placement drivers.
 func (v *View) PDs() []string { return v.pds }
 
 // AttachRouter lists a router until DetachRouter.
@@ -100,7 +100,7 @@ func (v *View) touchDirectory() {
 	v.directoryChanged = v.changes
 }
 
-// refreshRoute counts a change if the shard's route is no longer what it was.
+// refreshRoute rebuilds the shard's route. If the route has changed, the version of the route table advances.
 func (v *View) refreshRoute(sh *shard) {
 	if !sh.record.Serves() {
 		sh.route = &pdpb.Route{Shard: sh.record.Id, Range: sh.record.Range, Epoch: &metapb.Epoch{Generation: sh.record.Generation, Version: sh.record.Version}}
@@ -114,8 +114,8 @@ func (v *View) refreshRoute(sh *shard) {
 	sh.route, sh.changed = route, v.changes
 }
 
-// currentRoute builds the shard's route from what its replicas have reported (leaderView). It uses the record in etcd
-// instead if that has a later generation than the reports.
+// currentRoute builds the shard's route from what the replicas have reported (leaderView). If the record in etcd has
+// a later generation than the reports, the record is used instead.
 func (sh *shard) currentRoute() *pdpb.Route {
 	p, lv := sh.record, &sh.leaderView
 	route := &pdpb.Route{
@@ -133,9 +133,9 @@ func (sh *shard) currentRoute() *pdpb.Route {
 	return route
 }
 
-// presumed guesses the shard's members from its record. It lists the generation's first members whose stores are
-// still in the record, and the stores that were added later, without replica IDs. Only a leader's report gives the
-// actual members.
+// presumed guesses the shard's members from the shard's record. The result has those first members of the generation
+// whose stores are still in the record. It also has the stores that were added later, whose replica IDs are unknown.
+// Only a leader's report gives the actual members.
 func (sh *shard) presumed() []*metapb.Peer {
 	if sh.record.Formation == nil {
 		return nil

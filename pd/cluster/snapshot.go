@@ -42,27 +42,27 @@ type StoreInfo struct {
 	// Draining is recorded in etcd, so it holds even while the store is down.
 	Draining bool
 	Labels   map[string]string
-	// Kernel identifies its machine. It is empty if unknown.
+	// Kernel identifies the store's machine. It is empty if unknown.
 	Kernel string
 	// Weight is the store's relative share of the load. A store of weight 2 carries twice as much as a store of
 	// weight 1.
 	Weight float64
 
 	CapacityBytes, AvailableBytes uint64
-	// Replicas counts all reported replicas, members or not: each takes a column family.
-	// MaxReplicas is the store's own limit, zero if it reports none.
+	// Replicas counts all replicas that the store reports, even those that are no member of a group, because each
+	// takes a column family. MaxReplicas is the store's own limit, or zero if the store reports no limit.
 	Replicas, MaxReplicas int
 
 	// Conditions decide whether the store may lead shards and host replicas.
 	Conditions fitness.Conditions
-	// Absent says that its stream has ended, so it may be stopping.
+	// Absent says that the store's heartbeat stream has ended, so the store may be stopping.
 	Absent bool
-	// DiskLow says that its leaders refuse writes that add data.
+	// DiskLow says that the store's disk is almost full, so its leaders refuse writes that add data.
 	DiskLow bool
 	// KeptCopies counts the copies of replica data that the store has set aside for an administrator (R65).
 	KeptCopies int
 
-	// SteadyFor is how long it has reported without a break.
+	// SteadyFor is how long the store has reported without a break.
 	SteadyFor time.Duration
 	// FirstPages counts the first pages that the store has served for scans over all shards, and Overloads the
 	// requests that it has refused for overload. Both count from the start of its process.
@@ -73,9 +73,10 @@ type StoreInfo struct {
 type ShardInfo struct {
 	ID         ident.ShardID
 	Generation uint32
-	// Leader is the replica that leads and is heard from, zero if there is none.
+	// Leader is the leading replica, or zero if no connected store reports that it leads.
 	Leader ident.PeerID
-	// Conf is the log index of the configuration. Joint is set while that is a joint one, or a change of it is pending.
+	// Conf is the log index of the Raft configuration. Joint is set while the configuration is joint, or a membership
+	// change is pending.
 	Conf  uint64
 	Joint bool
 	Peers []PeerInfo
@@ -83,7 +84,7 @@ type ShardInfo struct {
 	Hosts []ident.StoreID
 	// Waiting are the IDs of empty replicas that wait to join the group.
 	Waiting []ident.PeerID
-	// Blocked says why nothing may be planned for the shard, "" if it may.
+	// Blocked says why nothing may be planned for the shard. It is empty if planning is allowed.
 	Blocked string
 
 	Bytes uint64
@@ -97,8 +98,8 @@ type ShardInfo struct {
 type PeerInfo struct {
 	ID   ident.PeerID
 	Role metapb.PeerRole
-	// Live is set if the store is connected, and runs a replica with this ID that needs no snapshot and is not cut
-	// off from the leader. Away is how long the store has been connected without the replica.
+	// Live is set if the store is connected and runs a replica with this ID, unless the replica needs a snapshot or
+	// is cut off from the leader. Away is how long the store has been connected without having the replica.
 	Live bool
 	Away time.Duration
 	// CaughtUp is set if the replica is live, is not suspended, and has nearly all entries that the leader has committed.
@@ -165,7 +166,7 @@ func (snap *Snapshot) Hosts() (n int) {
 // MayHost reports whether the store counts towards the possible number of replicas.
 func (s *StoreInfo) MayHost() bool { return !s.Gone() && !s.Draining && s.Weight > 0 }
 
-// Connected reports whether the store is heard from.
+// Connected reports whether the store is sending reports.
 func (s *StoreInfo) Connected() bool {
 	return s.State == metapb.StoreState_STORE_STATE_UP || s.State == metapb.StoreState_STORE_STATE_DRAINING
 }
@@ -194,7 +195,7 @@ func (sh *ShardInfo) Peer(on ident.StoreID) *PeerInfo {
 	return nil
 }
 
-// Voters counts the voters and how many of them live.
+// Voters counts all voters, and the voters that have PeerInfo.Live set.
 func (sh *ShardInfo) Voters() (all, live int) {
 	for i := range sh.Peers {
 		if p := &sh.Peers[i]; p.Votes() {
@@ -207,7 +208,7 @@ func (sh *ShardInfo) Voters() (all, live int) {
 	return all, live
 }
 
-// LiveVoters lists the stores of the voters that live.
+// LiveVoters lists the stores of the voters that have PeerInfo.Live set.
 func (sh *ShardInfo) LiveVoters() []ident.StoreID {
 	var stores []ident.StoreID
 	for i := range sh.Peers {

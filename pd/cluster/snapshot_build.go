@@ -31,7 +31,7 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 	return NewSnapshot(snap)
 }
 
-// unsettled says why nothing may be planned at all; empty if something may.
+// unsettled says why the schedulers may plan nothing for the whole cluster. It returns "" if they may plan.
 func (v *View) unsettled(now time.Time) string {
 	if !v.bootstrapped {
 		return "the initial shards have not been created yet"
@@ -136,8 +136,8 @@ func (sh *shard) whyBlocked() string {
 	return ""
 }
 
-// peerInfos describes the members. Leader is the leader's report, nil if none
-// is heard from.
+// peerInfos describes the shard's members. The argument leader is the leader's report, or nil if no leader is
+// reporting.
 func (v *View) peerInfos(sh *shard, leader *pdpb.ReplicaReport, links BrokenLinks, now time.Time) []PeerInfo {
 	infos := make([]PeerInfo, 0, len(sh.leaderView.peers))
 	for _, p := range sh.leaderView.peers {
@@ -171,8 +171,7 @@ func (v *View) reportOf(sh *shard, p *metapb.Peer, now time.Time) *pdpb.ReplicaR
 	return nil
 }
 
-// caughtUp reports whether, as its leader sees it, a member has about all that
-// is committed.
+// caughtUp reports whether, according to the leader's report, a member has nearly all committed entries.
 func caughtUp(leader *pdpb.ReplicaReport, peer uint64) bool {
 	if leader.GetPeer() == peer {
 		return true
@@ -185,8 +184,8 @@ func caughtUp(leader *pdpb.ReplicaReport, peer uint64) bool {
 	return false
 }
 
-// awayFor returns how long a member has been missing from its connected store. Time
-// disconnected does not count: the replica may return or rejoin with its store.
+// awayFor returns how long a member's replica has been missing from a connected store. Time in which the store is
+// disconnected does not count, because the replica may return or rejoin together with the store.
 func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Duration {
 	since, before := sh.away[peer]
 	switch {
@@ -194,7 +193,8 @@ func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Dur
 		delete(sh.away, peer)
 		return 0
 	case !before:
-		if sh.away == nil || len(sh.away) > 64 { // cheaper than deleting removed IDs one by one
+		// Reset a map that has grown large. That is cheaper than deleting the IDs of removed replicas one by one.
+		if sh.away == nil || len(sh.away) > 64 {
 			sh.away = make(map[ident.PeerID]time.Time)
 		}
 		sh.away[peer] = now
@@ -221,5 +221,5 @@ func (v *View) waiting(sh *shard, now time.Time) []ident.PeerID {
 	return names
 }
 
-// AwaitsReports is the obstacle of a snapshot at the beginning of a term.
+// AwaitsReports is the value of Snapshot.Obstacle while a new leading driver waits for the stores' first reports.
 const AwaitsReports = "not all stores have reported to this placement driver yet"

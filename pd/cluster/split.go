@@ -30,7 +30,7 @@ import (
 // View.shards holds the shards that serve. A parent that has ended, and a child that has not begun,
 // are in View.dormant, where routes, health and the schedulers do not see them.
 
-// SplitStep is the next record of a parent, and those of its children if they change too. One
+// SplitStep holds the next record of a split's parent, and the children's records if they change too. One etcd
 // transaction writes them all.
 type SplitStep struct {
 	Parent   *metapb.Shard
@@ -124,9 +124,9 @@ func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 }
 
 // fencedOff reports whether a replica has applied a fence higher than the split's, which proves that the split cannot
-// end the shard. The shard did not end before that fence, because no entry takes effect after the end. It cannot end
-// later either: the fence invalidates the instruction in this generation, and the instruction is valid in no other
-// generation.
+// end the shard. The shard did not end before that fence, because no entry takes effect after the end. The shard
+// cannot end later either: the fence invalidates the EndShard instruction in this generation, and that instruction is
+// valid in no other generation.
 func (v *View) fencedOff(sh *shard) bool {
 	reports := v.reportsOf(sh.id())
 	return slices.ContainsFunc(sh.record.Stores, func(store uint64) bool {
@@ -158,7 +158,7 @@ func (v *View) whyGivenUp(sh *shard, now time.Time) string {
 	return ""
 }
 
-// votersAreStores reports whether the members are all voters, one on each allowed store.
+// votersAreStores reports whether all members are voters, with one voter on each store that the shard's record lists.
 func (sh *shard) votersAreStores() bool {
 	peers := sh.leaderView.peers
 	return len(peers) == len(sh.record.Stores) && !slices.ContainsFunc(peers, func(p *metapb.Peer) bool {
@@ -166,7 +166,8 @@ func (sh *shard) votersAreStores() bool {
 	})
 }
 
-// splitReport returns a store's report of the recorded attempt, nil if there is none.
+// splitReport returns a store's report about the split attempt in the shard's record, or nil if there is no such
+// report.
 func (v *View) splitReport(sh *shard, store ident.StoreID) *pdpb.SplitReport {
 	if r := v.reportsOf(sh.id())(store).GetSplit(); sh.record.Split.HasChild(r.GetChild()) {
 		return r
@@ -174,7 +175,8 @@ func (v *View) splitReport(sh *shard, store ident.StoreID) *pdpb.SplitReport {
 	return nil
 }
 
-// whyCopiesDiffer compares the complete copies (S9); "" if they are equal.
+// whyCopiesDiffer compares the copies that the stores have completed for a split (S9). It describes a difference, or
+// returns "" if the copies are equal.
 func (v *View) whyCopiesDiffer(sh *shard) string {
 	var first *pdpb.SplitReport
 	var firstStore ident.StoreID
@@ -198,7 +200,8 @@ type splitPace struct {
 	copied       uint64
 	leastBacklog uint64
 	progressed   time.Time
-	// firstCopied is the number of copied bytes at firstSeen. The rate of the copy is measured from there.
+	// firstCopied is the number of bytes that had been copied at the time firstSeen. The rate of the copy is measured
+	// from that time.
 	firstCopied uint64
 	firstSeen   time.Time
 }
@@ -231,12 +234,13 @@ func (v *View) noteEnd(proof *pdpb.EndProof) {
 	}
 }
 
-// endProven reports whether a store has proof that the recorded attempt ended the shard.
+// endProven reports whether a store has sent proof that the split attempt in the shard's record has ended the shard.
 func (sh *shard) endProven() bool {
 	return sh.end.GetGeneration() == sh.record.Generation && sh.record.Split.HasChild(sh.end.GetChild())
 }
 
-// endedUnrecorded reports whether the shard has ended although its record does not allow that (S5).
+// endedUnrecorded reports whether a split has ended the shard, although the shard's record has no such split in the
+// state READY or later (S5).
 func (sh *shard) endedUnrecorded() bool {
 	if sh.end == nil || sh.end.Generation < sh.record.Generation {
 		return false
@@ -261,7 +265,7 @@ func (sh *shard) ended() SplitStep {
 	return step
 }
 
-// whyParentKept says why the replicas of an ended parent are still needed; "" if they may be
+// whyParentKept says why the replicas of a shard that has split are still needed. It returns "" if they may be
 // discarded (S22).
 func (v *View) whyParentKept(parent *shard, now time.Time) string {
 	for _, id := range parent.record.Split.ChildIDs() {
@@ -306,7 +310,7 @@ func cancelled(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	return next
 }
 
-// CancelSplit returns the record that gives up a shard's split, or why it is too late.
+// CancelSplit returns the record that gives up a shard's split, or an error if the split cannot be cancelled.
 func (v *View) CancelSplit(id ident.ShardID, why string, now time.Time) (*metapb.Shard, error) {
 	switch sh := v.splits[id]; {
 	case sh == nil:
@@ -328,7 +332,7 @@ func (v *View) anyShard(id ident.ShardID) *shard {
 	return v.dormant[id]
 }
 
-// file puts a shard whose record has changed into the lists that it belongs to.
+// file updates the view's maps of serving, dormant and splitting shards after a shard's record has changed.
 func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
 	id, split := sh.id(), sh.record.Split
 	if split.GetAttempt() != was.GetSplit().GetAttempt() {

@@ -143,7 +143,8 @@ func (v *View) checkSplitStore(sh *shard, s *store, now time.Time) error {
 	return nil
 }
 
-// diskUse returns the used fraction of a disk after adding more bytes, or zero if its size is unknown.
+// diskUse returns the fraction of a disk that would be used after adding the given number of bytes. It returns zero
+// if the disk's size is unknown.
 func diskUse(stats *pdpb.StoreStats, more uint64) float64 {
 	capacity := stats.GetCapacityBytes()
 	if capacity == 0 {

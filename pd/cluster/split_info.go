@@ -20,14 +20,15 @@ type SplitInfo struct {
 	Running bool
 	// LacksTransactions is set if the shard has not reached the feature level of transactions over several shards.
 	LacksTransactions bool
-	// Failures counts the attempts to split the shard that were given up. The next three fields describe the latest.
+	// Failures counts the attempts to split the shard that were given up. The next three fields describe the latest
+	// of these attempts.
 	Failures int
 	FailedAt time.Time
 	Failure  string
 	Diverged bool
-	// ParentBytes is the size of the shard's parent at the time of the split, or zero for an initial shard.
-	// SiblingBytes and SiblingHashes are the current size, and the number of hashes, of the rest of the parent's
-	// range.
+	// ParentBytes is the size of the shard's parent at the time of the split, or zero for an initial shard. The other
+	// two fields describe the rest of the parent's range: SiblingBytes is its current size, and SiblingHashes its
+	// number of hashes.
 	ParentBytes, SiblingBytes, SiblingHashes uint64
 	// Namespaces lists the namespaces that lie wholly in this shard, by ascending hash.
 	Namespaces []NamespaceInfo

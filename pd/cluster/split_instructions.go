@@ -44,7 +44,7 @@ func (v *View) awaitsMark(sh *shard) bool {
 	})
 }
 
-// discards lists the store's replicas that splits have left over, by shard.
+// discards returns instructions to discard the store's replicas that splits have left over, ordered by shard.
 func (v *View) discards(s *store) (all []*pdpb.Order) {
 	leftOver := map[ident.ShardID]*shard{}
 	for id, r := range s.replicas {

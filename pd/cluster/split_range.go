@@ -19,5 +19,5 @@ func Width(r partition.Range) uint64 { return uint64(r.Last-r.First) + 1 }
 // TooNarrow reports whether a range has no room for two children.
 func TooNarrow(r partition.Range) bool { return Width(r) < 2*MinShardHashes }
 
-// Middle is the cut that halves a range, which a split uses unless it is given another.
+// Middle returns the hash that halves a range. A shard is split there unless another hash is given.
 func Middle(r partition.Range) partition.Hash { return r.First + (r.Last-r.First)/2 }

@@ -10,13 +10,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A recovery and a split both change the parent's record by compare-and-swap, so one of them comes
-// first (S18). A child is recovered like any shard, but its data comes from its parent: it never
-// starts empty.
+// A recovery and a split both change the parent's record by compare-and-swap, so one of them comes first (S18). The
+// child of a split is recovered like any shard. But a child never starts empty, because its data comes from its
+// parent.
 
 // nextGeneration returns the generation that a recovery of the shard would begin. If a split is READY, one number is
-// skipped. The children may already run with that number on a minority of stores, and the recovered parent needs a
-// higher one so that routers prefer it.
+// skipped, because the children may already run with that number on a minority of stores. The recovered parent needs
+// a higher generation than the children, so that routers prefer the parent.
 func (sh *shard) nextGeneration() uint32 {
 	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY {
 		return sh.record.Generation + 2
@@ -26,7 +26,8 @@ func (sh *shard) nextGeneration() uint32 {
 
 const recoveryComesFirst = "the shard lost its majority and had to be recovered"
 
-// voidBuilding gives up a split that is not ready, in the record that begins a recovery.
+// voidBuilding takes the record that begins a recovery. If that record has a split in the state BUILDING, the result
+// has the split abandoned.
 func voidBuilding(next *metapb.Shard, now time.Time) *metapb.Shard {
 	if next.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING {
 		return next
@@ -55,8 +56,8 @@ func (v *View) stateless(sh *shard, now time.Time) bool {
 	})
 }
 
-// newestParent finds, among the connected stores of a child, the one that has applied most of the parent. It
-// returns that store and its report of the parent, or zero and nil.
+// newestParent looks among the connected stores of a split's child for the store whose replica of the parent has the
+// highest applied index. It returns that store and its report of the parent, or zero and nil.
 func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, report *pdpb.ReplicaReport) {
 	parent := v.splits[ident.ShardID(sh.record.Parent)]
 	if parent == nil {
@@ -71,8 +72,9 @@ func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, rep
 	return newest, report
 }
 
-// rescue tells a store to copy a split's child from its replica of the parent, if the child cannot get its state in
-// any other way (S17). That replica must have applied the split, unless an administrator has forced a recovery.
+// rescue returns the instruction that makes a store copy a split's child from the store's replica of the parent. That
+// is done only if the child cannot get its state in any other way (S17). The parent's replica must have applied the
+// split, unless an administrator has forced a recovery.
 func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
 	r, now := s.replicas[sh.id()], s.lastReport
 	if r.GetState() != pdpb.ReplicaState_REPLICA_STATE_SEALED || sh.ahead() || !v.stateless(sh, now) {
@@ -91,9 +93,9 @@ func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
 	return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_CopyParent{CopyParent: &pdpb.CopyParent{}}}
 }
 
-// rescuedVoters returns the next voters of a child whose forced recovery starts from a copy of its
-// parent: all sealed stores, because such a copy knows no later change of the members. It returns
-// nil for any other recovery.
+// rescuedVoters returns the next voters of a split's child whose forced recovery starts from a copy of the parent.
+// All sealed stores become voters, because such a copy does not reflect the child's later membership changes. The
+// result is nil for any other recovery.
 func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (voters []*metapb.Peer) {
 	parent := v.splits[ident.ShardID(sh.record.Parent)]
 	if parent == nil || sh.record.Seal.Recovery == nil || base.generation() != parent.record.Generation+1 || base.Applied > parent.record.Split.EndIndex {
@@ -105,8 +107,8 @@ func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (v
 	return voters
 }
 
-// describeRescue adds to the dry run of a recovery how a split's child without state would be copied from its parent.
-// It reports whether such a copy is possible.
+// describeRescue extends the dry run of a recovery, for the child of a split that has no state. It describes how the
+// child would be copied from its parent, and reports whether such a copy is possible.
 func (v *View) describeRescue(sh *shard, r *pdpb.RecoverShardResponse, now time.Time) bool {
 	store, parent := v.newestParent(sh, now)
 	if parent == nil {

@@ -17,7 +17,8 @@ const (
 )
 
 var voidKinds = []struct{ kind, phrase string }{
-	// This is tested first, because its reason quotes a store's message, which might contain another of the phrases.
+	// This phrase is tested first. A reason of this kind quotes a store's message, which might contain another of the
+	// phrases.
 	{"copy_lost", voidCopyLost},
 	{"stalled", voidStalled},
 	{"store_gone", voidStoreGone},

@@ -105,8 +105,8 @@ func (v *View) reported() (reported, all int) {
 	return reported, all
 }
 
-// targetVoters is the configured number of voters per shard, else three once there are three
-// stores.
+// targetVoters returns the configured number of voters per shard. If none is configured, it returns three once there
+// are three stores, and the initial replication factor until then.
 func (v *View) targetVoters() int {
 	if v.replicas > 0 {
 		return v.replicas
@@ -147,8 +147,9 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 	return all
 }
 
-// replicaCount is what a store has reported. Without a report, as after a failover of the placement
-// driver, it is what the shards' records say: a store that is down must not look empty.
+// replicaCount returns the number of replicas that a store has reported. Without a report, as after a failover of the
+// placement driver, it counts the shards whose records list the store. Otherwise a store that is down would look
+// empty.
 func (s *store) replicaCount() uint32 {
 	if s.hasFullReport {
 		return uint32(len(s.replicas))
@@ -166,8 +167,8 @@ func (v *View) leaderships(s *store) (n uint32) {
 	return n
 }
 
-// ShardStatuses lists the given shards, all if none is given. Unknown ones are
-// left out. The caller adds the causes of outages (pd/health).
+// ShardStatuses describes the given shards, or all serving shards if none is given. Unknown IDs are left out. The
+// caller adds the causes of outages (pd/health).
 func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardStatus {
 	var all []*pdpb.ShardStatus
 	reporting := v.reporting(ids)
@@ -185,7 +186,7 @@ func (v *View) ShardStatuses(ids []ident.ShardID, now time.Time) []*pdpb.ShardSt
 	return all
 }
 
-// listed returns the named shards, whether or not they serve, or else all that do.
+// listed returns the shards with the given IDs, whether or not they serve. Without IDs it returns all serving shards.
 func (v *View) listed(ids []ident.ShardID) []*shard {
 	if len(ids) == 0 {
 		return v.sortedShards()
@@ -199,8 +200,8 @@ func (v *View) listed(ids []ident.ShardID) []*shard {
 	return sortShards(named)
 }
 
-// reporting returns the stores, by id, that reported a replica of each given shard, or of all
-// shards if none is given.
+// reporting returns, for each given shard, the stores that have reported a replica of it, ordered by ID. If no shard
+// is given, all shards are covered.
 func (v *View) reporting(ids []ident.ShardID) map[ident.ShardID][]*store {
 	all := make(map[ident.ShardID][]*store)
 	ids = slices.Compact(slices.Sorted(slices.Values(ids)))

@@ -12,8 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// SafeToStop says which shard would be without a majority if the store stopped
-// now; nil if none (R8).
+// SafeToStop returns an error if a shard could be left without a majority when the store stops now (R8).
 func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 	stops := v.stores[id]
 	if stops == nil {
@@ -37,8 +36,8 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 	return nil
 }
 
-// checkStop checks every configuration of a shard that a connected store reports. If the
-// configuration is about to change, the store must wait.
+// checkStop returns why a shard does not allow a store to stop. It checks every Raft configuration of the shard that
+// a connected store reports. If the configuration is about to change, the stop must wait.
 func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]*pdpb.ReplicaReport) error {
 	led := false
 	for id, r := range reports {

@@ -17,8 +17,8 @@ type StopGrant struct {
 	Until time.Time
 }
 
-// GrantStop returns the grant with which a store may stop, to be stored and passed to
-// SetStopGrant. It is zero for a store without replicas.
+// GrantStop returns the permission for a store to stop. The caller must save it in etcd and pass it to SetStopGrant.
+// The result is zero for a store without replicas, which needs no permission.
 func (v *View) GrantStop(id ident.StoreID, now time.Time) (StopGrant, error) {
 	if err := v.SafeToStop(id, now); err != nil {
 		return StopGrant{}, err
@@ -33,8 +33,8 @@ func (v *View) GrantStop(id ident.StoreID, now time.Time) (StopGrant, error) {
 	return StopGrant{id, s.record.Boot, now.Add(StopGrantTime)}, nil
 }
 
-// SetStopGrant replaces the grant. It caps the remaining time at StopGrantTime, because the grant may come from
-// a driver whose clock was ahead.
+// SetStopGrant records which store has permission to stop. It caps the remaining time at StopGrantTime, because the
+// permission may come from a driver whose clock was ahead.
 func (v *View) SetStopGrant(g StopGrant, now time.Time) {
 	g.Until = now.Add(min(g.Until.Sub(now), StopGrantTime))
 	v.stopGrant = g
@@ -49,7 +49,7 @@ func (v *View) StopHolder(now time.Time) ident.StoreID {
 		return 0
 	}
 	if v.successorOf(s, now) != nil {
-		return 0 // its process is back, as another store
+		return 0 // the stopped process is back, with a new store ID
 	}
 	return g.Store
 }

@@ -10,8 +10,8 @@ import (
 
 // StoreReadiness is the placement driver's part of a store's /readyz (R76).
 //
-// An orchestrator stops the next store as soon as all are ready, and may destroy its disk. A stop hook can only delay
-// that. So a store is ready only if its shards can count on it.
+// As soon as all stores are ready, an orchestrator stops the next store, and may destroy that store's disk. A stop
+// hook can only delay that. So a store is ready only if its shards can count on it.
 //
 // A problem of another store does not make this store unready. Each store has its own probe, and a rolling update
 // must be able to advance to a broken store.
@@ -35,7 +35,7 @@ func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	return &pdpb.StoreReadiness{Known: known}
 }
 
-// storeProbe judges one store.
+// storeProbe decides whether one store is ready, for that store's /readyz.
 type storeProbe struct {
 	readiness
 	store *store

@@ -9,11 +9,11 @@ import (
 
 // storeHealth tracks whether a store is flapping or slow.
 type storeHealth struct {
-	// arrivals are the last flapArrivals times at which a stream began or resumed, the latest
-	// last.
+	// arrivals has the most recent times, up to flapArrivals, at which the store's heartbeat stream began or resumed.
+	// The newest is last.
 	arrivals []time.Time
 	// lagging is set if the store's writes took too long at its last report. The field since is the time at which
-	// lagging last changed. judged is set while the store counts as slow.
+	// that flag last changed. The field judged is set while the store counts as slow.
 	lagging bool
 	since   time.Time
 	judged  bool
@@ -27,7 +27,8 @@ func (h *storeHealth) recordConnect(now time.Time) {
 	}
 }
 
-// lastArrival returns the time since which the store has reported without a break. It must have reported once.
+// lastArrival returns the time since which the store has reported without a break. The store must have reported at
+// least once.
 func (h *storeHealth) lastArrival() time.Time { return h.arrivals[len(h.arrivals)-1] }
 
 func (h *storeHealth) unsteady(now time.Time) bool {
@@ -72,8 +73,7 @@ func (v *View) updateMedianWrite() {
 	}
 }
 
-// traffic is what a shard's leader serves, per second, smoothed over about ten
-// seconds.
+// traffic holds the reads and writes per second that a shard's leader serves, smoothed over about ten seconds.
 type traffic struct {
 	leader        uint64 // the replica whose counters were last seen
 	at            time.Time

@@ -28,9 +28,9 @@ func (v *View) CompletedSuccessions(now time.Time) []ident.StoreID {
 	return ids
 }
 
-// successorOf returns the store that most recently ran at the address of a silent store, or nil. A store that has
-// reported at the same time as the silent one does not count: the two are separate processes, and one advertises a
-// wrong address.
+// successorOf returns the store that most recently ran at the address of the given silent store, or nil. A store that
+// was reporting at the same time as the given store does not count. The two are then separate processes, and one of
+// them advertises a wrong address.
 func (v *View) successorOf(s *store, now time.Time) (successor *store) {
 	if isRemoved(s.record) || v.connected(s, now) {
 		return nil
@@ -50,9 +50,9 @@ func isSameLine(a, b *metapb.Store) bool {
 	return a.Addr == b.Addr && cmp.Or(a.Line, a.Id) == cmp.Or(b.Line, b.Id)
 }
 
-// leftToRebuild counts the shards that have yet to replace their replica on the given store. Repair sometimes removes
-// a lost voter before it adds the new one, and no record then says which store had the lost voter. So any shard with
-// two voters counts.
+// leftToRebuild counts the shards that have yet to replace their replica on the given store. The repair scheduler
+// sometimes removes a lost voter before it adds the replacement, and no record then says which store had the lost
+// voter. So any shard that has two voters and needs a third counts as well.
 func (v *View) leftToRebuild(s *store) (n int) {
 	if isRemoved(s.record) {
 		return len(s.hosts)

@@ -11,11 +11,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A transaction over several shards locks its keys until one shard, its home, has decided it.
-// Routers end the transactions of a dead router after a few seconds, and need the home for that.
+// A transaction over several shards locks its keys until one shard, called its home, has decided the outcome. If a
+// router dies, other routers end its transactions after a few seconds, which requires the home shard to be available.
 // The placement driver takes no part in this. It only explains why a transaction stays open.
 
-// halfTransactions is appended to the description of a loss that may have taken only a part of a transaction.
+// halfTransactions is appended to the description of lost writes, if a transaction may have lost only some of its
+// writes.
 const halfTransactions = "; transactions over several shards may be applied only in part"
 
 // SetTxnSync records the setting txn.sync.
@@ -103,7 +104,7 @@ func (v *View) routersBelow(l level.Level) []string {
 	return addrs
 }
 
-// contention is how often requests meet locks at a shard's leader, per second, smoothed like traffic.
+// contention holds how often per second requests run into locks at a shard's leader, smoothed over about ten seconds.
 type contention struct {
 	leader               uint64 // the replica whose counters were last seen
 	at                   time.Time
@@ -125,5 +126,6 @@ func (c *contention) observe(r *pdpb.ReplicaReport, now time.Time) {
 	c.last = is
 }
 
-// recent reports whether a rate has not yet decayed to nothing. A single event shows for seven seconds.
+// recent reports whether the shard has had conflicts or lock waits lately. A single event keeps the result true for
+// seven seconds.
 func (c *contention) recent() bool { return max(c.conflicts, c.lockWaits) >= 0.05 }

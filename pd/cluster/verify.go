@@ -27,9 +27,10 @@ import (
 //
 // The lock that guards the view also guards its Verifier.
 type Verifier struct {
-	// Interval is the time from the beginning of one pass over a shard to the next.
+	// Interval is the time from the beginning of one verification of a shard to the beginning of the next.
 	Interval time.Duration
-	// Parts and PartBytes give the size of a round. Parts must be at least 4.
+	// Parts is the number of parts into which one round of a verification divides its range of keys. It must be at
+	// least 4. PartBytes is the size of each part.
 	Parts, PartBytes uint32
 
 	view      *View
@@ -37,7 +38,7 @@ type Verifier struct {
 	rounds    map[ident.StoreID]*verifyRound
 	restUntil map[ident.StoreID]time.Time
 	lastID    uint64
-	// unsaved are the shards whose records have changed or are obsolete.
+	// unsaved lists the shards whose verification records must be written to etcd, or deleted there.
 	unsaved map[ident.ShardID]bool
 }
 
@@ -50,22 +51,25 @@ type verification struct {
 	lastID uint64
 	// narrowedBytes is the size of the next round's parts while a difference is narrowed down, and otherwise zero.
 	narrowedBytes uint32
-	// attempts counts the rounds in a row that lacked an answer.
+	// attempts counts the consecutive verification rounds in which some replica did not answer.
 	attempts int
-	// Until requestedUntil, an administrator waits for a pass that began at requestedMs or later.
+	// These fields hold a request for a verification that begins at the time requestedMs or later. The request
+	// expires at the time requestedUntil.
 	requestedMs    int64
 	requestedUntil time.Time
 	// rebuilds are the copies that an administrator wants replaced.
 	rebuilds map[ident.StoreID]rebuildRequest
 }
 
-// NewVerifier continues from the records in etcd, which it takes over.
+// NewVerifier returns a Verifier that continues from the given records from etcd. The Verifier takes ownership of the
+// records.
 func NewVerifier(v *View, records map[ident.ShardID]*pdpb.VerifyRecord) *Verifier {
 	x := &Verifier{
 		Interval: DefaultVerifyInterval, Parts: verifyParts, PartBytes: verifyPartBytes, view: v,
 		shards: map[ident.ShardID]*verification{}, rounds: map[ident.StoreID]*verifyRound{},
 		restUntil: map[ident.StoreID]time.Time{}, unsaved: map[ident.ShardID]bool{},
-		// IDs start from the time, because the number of the term could repeat after etcd was restored.
+		// The IDs of rounds start from the current time. The number of the driver's term would not be unique, because
+		// it could repeat after etcd was restored.
 		lastID: uint64(v.began.UnixNano()),
 	}
 	for id, record := range records {
@@ -126,18 +130,20 @@ func (s *verification) isRequested(now time.Time) bool {
 	return now.Before(s.requestedUntil) && s.record.Last.GetBeganMs() < s.requestedMs
 }
 
-// isDue reports whether the shard needs a round in the background.
+// isDue reports whether the periodic verification of the shard should begin or continue.
 func (s *verification) isDue(interval time.Duration, now time.Time) bool {
 	if s.record.Running != nil {
 		return true
 	}
-	// The absolute value keeps a clock that was far ahead from stopping all passes.
+	// Use the absolute value. Otherwise a time that was recorded by a clock far ahead would stop all verification
+	// until that time.
 	since := func(ms int64) time.Duration { return now.Sub(time.UnixMilli(ms)).Abs() }
 	return since(s.record.GoodMs) >= interval && since(s.record.Last.GetBeganMs()) >= min(interval, verifyRetryAfter)
 }
 
-// mayBeginRound reports whether all stores of the shard are free for a round. It waits a bounded time for an
-// election or a restart. After that, the pass goes on without the missing replicas.
+// mayBeginRound reports whether all stores of the shard are free to verify the next range. During an election or a
+// store's restart it returns false, but only for a bounded time. After that, the verification goes on without the
+// missing replicas.
 func (x *Verifier) mayBeginRound(sh *shard, s *verification, now time.Time) bool {
 	v := x.view
 	if !v.led(sh, now) && now.Sub(sh.lastLed) < v.timing.Disconnected {
@@ -191,7 +197,8 @@ func (x *Verifier) releaseRound(s *verification) {
 	s.round = nil
 }
 
-// ApplyReport takes a store's answer, which may be nil, and reports whether Step has work.
+// ApplyReport records a store's result for a verification round. The report may be nil. ApplyReport returns true if
+// the round is now over, so that Step should run.
 func (x *Verifier) ApplyReport(from Session, report *pdpb.VerifyReport, now time.Time) bool {
 	round := x.rounds[from.store]
 	if round == nil || report == nil {
@@ -207,7 +214,8 @@ func (x *Verifier) ApplyReport(from Session, report *pdpb.VerifyReport, now time
 	return round.isOver(x.view, now)
 }
 
-// Instructions returns what a store has to do besides View.Instructions.
+// Instructions returns a store's instructions for verifying and suspending replicas. They are sent in addition to
+// those of View.Instructions.
 func (x *Verifier) Instructions(to Session, now time.Time) (instructions []*pdpb.Order) {
 	host := x.view.stores[to.store]
 	if host.session != to.number || !host.hasFullReport {
@@ -228,7 +236,8 @@ func (x *Verifier) Instructions(to Session, now time.Time) (instructions []*pdpb
 	return instructions
 }
 
-// Unsaved returns copies of at most limit records that etcd lacks. A nil record is to be deleted.
+// Unsaved returns copies of the verification records that must be written to etcd, up to the given number. A nil
+// value means that the record must be deleted.
 func (x *Verifier) Unsaved(limit int) map[ident.ShardID]*pdpb.VerifyRecord {
 	records := map[ident.ShardID]*pdpb.VerifyRecord{}
 	for id := range x.unsaved {
@@ -243,7 +252,8 @@ func (x *Verifier) Unsaved(limit int) map[ident.ShardID]*pdpb.VerifyRecord {
 	return records
 }
 
-// Saved says that etcd has the result of Unsaved. No Step may come between the two.
+// Saved notes that the records which Unsaved returned are now in etcd. Step must not run between the calls of Unsaved
+// and Saved.
 func (x *Verifier) Saved(records map[ident.ShardID]*pdpb.VerifyRecord) {
 	for id := range records {
 		delete(x.unsaved, id)

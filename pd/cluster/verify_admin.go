@@ -14,15 +14,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// rebuildRequest is an administrator's request to replace one copy. It expires, because the other replicas may
-// fail after it was accepted.
+// rebuildRequest is an administrator's request to replace the data of one replica. The request expires, because the
+// other replicas may fail after the request was accepted.
 type rebuildRequest struct {
 	copy  uint32
 	until time.Time
 }
 
 // Request verifies shards at full speed for the next verifyRequestLife, and returns their progress. The caller
-// repeats the request until they are done, so it is not stored in etcd. Any error is a refusal.
+// repeats the request until the shards are done, so the request need not be stored in etcd. Any error is a refusal.
 func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.VerifyShardsResponse, error) {
 	shards, err := x.requestedShards(req.Shards...)
 	if err != nil {
@@ -47,11 +47,12 @@ func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.
 	return resp, nil
 }
 
-// request asks for a verification pass that begins at sinceMs or later. If an earlier request is pending, it only
-// extends that request's lifetime, so that the running pass is not restarted.
+// request asks for a verification that begins at the given time or later. If an earlier request is pending, only the
+// lifetime of that request is extended, so that the running verification is not restarted.
 func (s *verification) request(sinceMs int64, now time.Time) {
 	for _, pass := range []*pdpb.VerifyPass{s.record.Last, s.record.Running} {
-		// A pass that was dated by a clock which was ahead must not count as having begun after this request.
+		// A start time in the future comes from a clock that was ahead. Clear it, so that the old verification does
+		// not count as having begun after this request.
 		if pass.GetBeganMs() > now.UnixMilli() {
 			pass.BeganMs = 0
 		}

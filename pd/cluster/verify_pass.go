@@ -55,7 +55,8 @@ func (v *View) verifyObstacle(sh *shard, replica *pdpb.ReplicaVerdict, now time.
 	return verdictPending, ""
 }
 
-// endPass gives each present voter a verdict. Those that are still pending have agreed in every range.
+// endPass ends a verification, and gives each current voter a verdict. A replica whose verdict is still pending has
+// agreed with the majority in every range, and so is good.
 func (s *verification) endPass(sh *shard) {
 	pass := s.record.Running
 	setVerdicts(pendingOf(pass), verdictGood, "")
@@ -75,8 +76,8 @@ func (s *verification) endPass(sh *shard) {
 	s.record.Last, s.record.Running = ended, nil
 }
 
-// verdictOn returns the newest verdict on a store's replica, or nil. A difference stands until a pass has
-// compared that copy again.
+// verdictOn returns the newest verdict on a store's replica, or nil. A verdict that the replica differs stays in
+// force until its data has been compared again or replaced.
 func (s *verification) verdictOn(id ident.StoreID) *pdpb.ReplicaVerdict {
 	last, current := verdictIn(s.record.Last, id), verdictIn(s.record.Running, id)
 	if current == nil {
@@ -109,7 +110,8 @@ func setVerdicts(replicas []*pdpb.ReplicaVerdict, verdict pdpb.VerifyVerdict, re
 	}
 }
 
-// voterStores lists the stores of the voters in order, or all allowed stores while no members are known.
+// voterStores lists the stores of the voters, ordered by ID. While no members are known, it lists all stores in the
+// shard's record.
 func (sh *shard) voterStores() (stores []ident.StoreID) {
 	peers := sh.route.GetPeers()
 	for _, id := range sh.record.Stores {

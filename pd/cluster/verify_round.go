@@ -19,7 +19,7 @@ type verifyRound struct {
 	reports map[uint64]*pdpb.VerifyReport // by store
 }
 
-// digest is a replica's complete answer in a round.
+// digest is a replica's complete answer in a verification round: the hashes of one range of its data.
 type digest struct {
 	*pdpb.VerifyReport
 	replica *pdpb.ReplicaVerdict
@@ -29,7 +29,7 @@ type digest struct {
 func (r *verifyRound) isOver(v *View, now time.Time) bool {
 	return !slices.ContainsFunc(r.request.Stores, func(id uint64) bool {
 		s, report := v.stores[ident.StoreID(id)], r.reports[id]
-		timeout := v.timing.Leaderless // for the entry to be applied
+		timeout := v.timing.Leaderless // the time allowed for applying the Verify entry
 		if report != nil && !s.fullReportAt.After(r.began) {
 			timeout = verifyReadTimeout
 		}
@@ -37,7 +37,8 @@ func (r *verifyRound) isOver(v *View, now time.Time) bool {
 	})
 }
 
-// evaluateRound advances the pass by the answers of its round, and reports whether the pass is complete.
+// evaluateRound compares the replicas' answers for one range, and advances the shard's verification. It reports
+// whether the verification is complete.
 func (s *verification) evaluateRound() (complete bool) {
 	pass := s.record.Running
 	digests := largestGroup(s.round.digests(pass), atOneIndex)
@@ -134,7 +135,7 @@ func firstDifference(digests []digest) (key []byte) {
 	return key
 }
 
-// lowerEnd returns the lower of two keys. An empty one stands for the end of the shard.
+// lowerEnd returns the lower of two keys. An empty key stands for the end of the shard.
 func lowerEnd(a, b []byte) []byte {
 	if len(a) == 0 || len(b) > 0 && bytes.Compare(b, a) < 0 {
 		return b

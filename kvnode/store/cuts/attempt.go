@@ -18,16 +18,17 @@ type Host interface {
 	Level() level.Level
 	// HoldHistory makes the shard keep its changes for the next delta of a backup.
 	HoldHistory()
-	// Drain makes the shard refuse to prepare transactions until the returned function is called. It calls done at
-	// most once, possibly before Drain returns. The argument is nil once no prepared transaction remains, or else the
-	// reason why Drain has given up.
+	// Drain makes the shard refuse to prepare transactions until the returned function is called. The callback done
+	// is called at most once, possibly before Drain returns. It receives nil once no prepared transaction remains, or
+	// else the reason why Drain has given up.
 	Drain(done func(why *kvpb.ErrorDetail)) (end func())
 	// PauseWrites keeps new entries out of the log until ResumeWrites.
 	PauseWrites()
 	ResumeWrites()
 	// AppliedAll returns the applied index, and whether the log ends there.
 	AppliedAll() (index uint64, all bool)
-	// TakePin calls Take on the applier, and then done with its result on the worker.
+	// TakePin takes a snapshot of the shard by calling Take on the applier. The callback done then runs on the worker
+	// and receives the result.
 	TakePin(needsHistory bool, done func(*Pin, error))
 }
 
@@ -39,12 +40,13 @@ type Replica struct {
 	row     *metapb.Shard
 	host    Host
 
-	attempt *attempt // nil unless it takes part in a cut
+	attempt *attempt // attempt is nil unless the replica is taking part in a cut, a backup's snapshot of all shards.
 	// notBeforeMs is the time, by Config.Elapsed, before which no further attempt may begin.
 	notBeforeMs uint64
 }
 
-// NewReplica returns the state for a replica that begins to run. row is the placement driver's record of the shard.
+// NewReplica returns this package's state for a replica that begins to run. The argument row is the placement
+// driver's record of the shard.
 func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *Replica {
 	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host}
 }
@@ -80,7 +82,8 @@ const (
 	pinned
 )
 
-// attemptOf returns the replica's attempt if it belongs to the cut. r may be nil.
+// attemptOf returns the replica's current attempt if that attempt has the given cut ID, and otherwise nil. The
+// receiver may be nil.
 func (r *Replica) attemptOf(cut uint64) *attempt {
 	if r == nil || r.attempt == nil || r.attempt.cut != cut {
 		return nil
@@ -88,7 +91,7 @@ func (r *Replica) attemptOf(cut uint64) *attempt {
 	return r.attempt
 }
 
-// begin starts an attempt.
+// begin starts an attempt to take a snapshot for a backup. As its first step, the shard stops preparing transactions.
 func (r *Replica) begin(request Request, ask *kvpb.CutStepRequest, now uint64) {
 	if d := r.admit(ask, now); d != nil {
 		request.Refuse(d)
@@ -162,8 +165,8 @@ func (a *attempt) check(now uint64) *kvpb.ErrorDetail {
 	return nil
 }
 
-// pause keeps new entries out of the log. Its deadline is set one tick early, because the deadline is checked only at
-// ticks.
+// pause keeps new entries out of the log. The deadline of the pause is set one tick early, because deadlines are
+// checked only at ticks.
 func (a *attempt) pause(request Request, now uint64) {
 	c := &a.replica.service.config
 	a.stage, a.waiting = paused, request

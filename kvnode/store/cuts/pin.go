@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Pin is the snapshot of one shard for one cut. Readers may call its methods.
+// Pin is the snapshot of one shard for one cut (a backup's snapshot of all shards). The store's readers may call its
+// methods.
 //
-// It refers to no replica, so it stays readable after the replica has stopped leading, has moved or has
-// split (B4). It lives in memory only, so a restart leaves nothing to clean up.
+// A Pin refers to no replica, so it stays readable after the replica has stopped leading, has moved or has split
+// (B4). A Pin lives in memory only, so a restart leaves nothing to clean up.
 type Pin struct {
 	cut      uint64
 	shard    ident.ShardID
@@ -55,7 +56,8 @@ func (p *Pin) Snapshot() engine.Snapshot { return p.snapshot }
 // Space is the space of the engine that the snapshot was taken of.
 func (p *Pin) Space() engine.Space { return p.space }
 
-// TimeMs is the shard's time in the snapshot. Reads judge expiry by it, so that all pages of a pin agree.
+// TimeMs is the shard's time in the snapshot. Reads use this time to decide which keys have expired, so that all
+// pages of the snapshot agree.
 func (p *Pin) TimeMs() uint64 { return p.timeMs }
 
 // ReadChanged returns a page of the records that were written after the position of an earlier cut (B9). Positions

@@ -24,9 +24,10 @@ const (
 // Config describes the store.
 type Config struct {
 	Store ident.StoreID
-	// MaxWait bounds an attempt until its pause begins, and MaxPause bounds the pause.
+	// MaxWait is how long an attempt to take a snapshot may last before it pauses the shard's writes. MaxPause is how
+	// long that pause may last.
 	MaxWait, MaxPause time.Duration
-	// PinLifetime is how long a pin is kept without being read or renewed.
+	// PinLifetime is how long a shard's snapshot for a backup is kept without being read or renewed.
 	PinLifetime time.Duration
 	// TickEvery is the interval between two calls of Worker.Tick.
 	TickEvery time.Duration
@@ -64,7 +65,7 @@ func (s *Service) response(step *kvpb.CutStepResponse) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_CutStep{CutStep: step}}
 }
 
-// metrics describe cuts.
+// metrics holds the metrics about snapshots for backups.
 type metrics struct {
 	held   prometheus.Gauge
 	lost   *prometheus.CounterVec

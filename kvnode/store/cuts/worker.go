@@ -21,22 +21,22 @@ type Request interface {
 	Refuse(why *kvpb.ErrorDetail)
 }
 
-// Worker holds the attempts and pins of one worker's shards.
+// Worker holds the backup snapshots (pins) of one worker's shards, and the attempts to take new ones.
 type Worker struct {
 	service  *Service
 	release  func(engine.Snapshot)
 	attempts []*attempt
-	pins     []*Pin // only confirmed ones
+	pins     []*Pin // pins has only the snapshots that have passed the confirm step of their cut.
 }
 
-// NewWorker returns the state for one worker of the store. release must release a snapshot on another goroutine,
-// because that may wait for the engine.
+// NewWorker returns the state for one worker of the store. The callback release must release the snapshot on another
+// goroutine, because releasing may wait for the engine.
 func (s *Service) NewWorker(release func(engine.Snapshot)) *Worker {
 	return &Worker{service: s, release: release}
 }
 
-// Step handles a router's request for one step of a cut. r is nil if the shard has no replica here; the shard's
-// snapshots may still exist.
+// Step handles a router's request for one step of a cut. The argument r is nil if this store has no replica of the
+// shard. The shard's snapshots may still exist in that case.
 func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvpb.CutStepRequest) {
 	s, now := w.service, w.service.config.Elapsed()
 	switch step := ask.GetStep(); step {
@@ -72,7 +72,8 @@ func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvp
 	}
 }
 
-// mayContinue reports whether the attempt exists, is at the stage, and is still valid. If not, it refuses the request.
+// mayContinue reports whether the attempt exists, is at the given stage, and is still valid. If not, mayContinue
+// refuses the request.
 func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request Request, now uint64) bool {
 	if a == nil || a.stage != at {
 		request.Refuse(w.service.Lost(shard, "shard %v has stopped waiting for the cut, or has another leader", shard))
@@ -96,7 +97,7 @@ func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorD
 	return p, nil
 }
 
-// renew restarts the lifetime of a pin and returns it, or returns nil if there is none.
+// renew restarts the lifetime of the shard's pin for the given cut. It returns the pin, or nil if there is none.
 func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
 	c := &w.service.config
 	for _, p := range w.pins {
@@ -108,7 +109,7 @@ func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
 	return nil
 }
 
-// keep makes a confirmed pin readable.
+// keep adds a confirmed snapshot to the worker's list, so that a backup can read it.
 func (w *Worker) keep(p *Pin, now uint64) {
 	p.untilMs = now + uint64(w.service.config.PinLifetime.Milliseconds())
 	w.pins = append(w.pins, p)

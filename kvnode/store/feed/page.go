@@ -11,20 +11,21 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Request is a router's call for a page. It ends with one call of Respond, Refuse or Fail, unless the store
-// itself refuses it after Confirm or PassToReader.
+// Request is a router's call for a page of changes. It ends with one call of Respond, Refuse or Fail. The exception
+// is that the store may refuse the request on its own after a call of Confirm or PassToReader.
 type Request interface {
 	Respond(response *kvpb.Response)
 	Refuse(why *kvpb.ErrorDetail)
 	// Fail reports that the history could not be read.
 	Fail(err error)
-	// WaitUntil returns when, by Config.Elapsed, a wait of waitMs from now ends. A deadline shortens the wait.
+	// WaitUntil returns the time, by Config.Elapsed, at which a wait of the given length ends if it starts now. The
+	// request's deadline may shorten the wait.
 	WaitUntil(waitMs uint32) uint64
 	// Late reports whether the deadline has passed.
 	Late() bool
 	// Confirm starts a ReadIndex round, after which the worker calls Page.Confirmed.
 	Confirm()
-	// PassToReader has a reader call Page.Read with a view of the replica's data.
+	// PassToReader hands the request to a reader goroutine, which calls Page.Read with a view of the replica's data.
 	PassToReader()
 }
 
@@ -33,9 +34,10 @@ type Page struct {
 	replica   *Replica
 	request   Request
 	ask       *kvpb.FeedPageRequest
-	untilMs   uint64 // the end of its wait, by Config.Elapsed
+	untilMs   uint64 // untilMs is when the request stops waiting for a change, by Config.Elapsed.
 	confirmed bool   // a ReadIndex round has shown that the replica leads
-	// history is for the reader goroutine: the history that the replica had applied while it was the leader.
+	// history is the history of changes that the replica had applied while it was the leader. The reader goroutine
+	// uses it.
 	history *fsm.History
 }
 
@@ -45,18 +47,18 @@ func (r *Replica) NewPage(request Request, ask *kvpb.FeedPageRequest) *Page {
 	return &Page{replica: r, request: request, ask: ask, untilMs: request.WaitUntil(min(ask.WaitMs, maxPageWaitMs))}
 }
 
-// Serve decides what becomes of the page:
+// Serve answers or refuses a request for changes, or makes it wait:
 //
-//	the shard does not record        FeedSet is proposed, and the page waits for it
-//	it asks for "now"                a ReadIndex round, then the present position
-//	its position is ahead            a ReadIndex round; if it is still ahead, it is not of this shard
-//	its position is lost or trimmed  HISTORY_GONE
-//	it is at the end                 it waits for a change, or for its time to pass
-//	it is near the end               it is answered from memory
-//	otherwise                        a reader reads it
+//	the shard records no changes     FeedSet is proposed, and the request waits for the result
+//	the request has no position      a ReadIndex round, then the shard's present position
+//	the position is in the future    a ReadIndex round, then HISTORY_GONE if that is still so
+//	the position is lost or trimmed  HISTORY_GONE
+//	the position is at the end       the request waits for a change, or until its time is up
+//	the position is near the end     the request is answered from memory
+//	otherwise                        a reader goroutine reads the page
 //
-// The last four cases need no round, because a page from a deposed leader can be late but not wrong. They do not
-// wake the replica either, so a shard that is watched and idle stays quiesced.
+// The last four cases need no ReadIndex round, because a page from a deposed leader can be late but not wrong. They
+// do not wake the replica either, so a shard that is watched and idle stays quiesced.
 func (p *Page) Serve() {
 	r, after := p.replica, p.ask.After
 	if d := p.check(); d != nil {
@@ -127,7 +129,9 @@ func (p *Page) Read(view engine.View, maxBytes int) {
 func (p *Page) query() fsm.PageQuery {
 	row := p.replica.row
 	q := fsm.QueryOf(p.ask, row.Generation)
-	if own := row.GetRange(); own != nil { // the history from before a split also has the sibling's keys (S21)
+	// After a split, the inherited history also has the keys of the other child. Limit the query to this shard's
+	// hashes (S21).
+	if own := row.GetRange(); own != nil {
 		q.Hashes.First = max(q.Hashes.First, partition.Hash(own.First))
 		q.Hashes.Last = min(q.Hashes.Last, partition.Hash(own.Last))
 	}

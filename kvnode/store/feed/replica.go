@@ -26,7 +26,7 @@ type Host interface {
 	Propose(c command.Command, done func(*fsm.Proposal))
 }
 
-// Replica tracks the history of one replica, and the pages that wait for it.
+// Replica tracks one replica's history of changes, and the requests that wait for new changes.
 type Replica struct {
 	service *Service
 	worker  *Worker
@@ -34,22 +34,26 @@ type Replica struct {
 	row     *metapb.Shard
 	host    Host
 
-	history *fsm.History // as applied; nil until the state machine has applied an entry
+	// history is the applied history of changes. It is nil until the state machine has applied an entry.
+	history *fsm.History
 	waiting []*Page
-	listed  bool // in Worker.waiting
+	listed  bool // listed is set while this replica is in Worker.waiting.
 	// askedMs is when a router last asked for a page, by Config.Elapsed. It is also refreshed while the replica is
 	// not the leader.
 	askedMs uint64
-	// switching is set while a FeedSet command is proposed. Pages wait for its result.
+	// switching is set while a FeedSet command, which turns the recording of changes on or off, is in flight.
+	// Requests for pages wait for the command's result.
 	switching bool
 }
 
-// NewReplica returns the state for a replica that begins to run. row is the placement driver's record of the shard.
+// NewReplica returns this package's state for a replica that begins to run. The argument row is the placement
+// driver's record of the shard.
 func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *Replica {
 	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host}
 }
 
-// NoteHistory takes the history after a batch that has changed it, and serves the waiting pages.
+// NoteHistory is called when an applied batch has changed the replica's history. It stores the new history and serves
+// the waiting requests.
 func (r *Replica) NoteHistory(history *fsm.History) {
 	r.history = history
 	r.servePages()
@@ -58,8 +62,8 @@ func (r *Replica) NoteHistory(history *fsm.History) {
 // ForgetHistory makes pages wait for the next NoteHistory, because a snapshot has replaced the replica's data.
 func (r *Replica) ForgetHistory() { r.history = nil }
 
-// Hold makes the shard keep its history for Config.Hold from now on, for the next delta of a backup (B8).
-// It proposes nothing if the present hold lasts almost as long.
+// Hold makes the shard keep its history of changes for the next Config.Hold, so that an incremental backup can read
+// the changes (B8). Nothing is proposed if an earlier hold already lasts almost as long.
 func (r *Replica) Hold() {
 	holdMs := uint64(r.service.config.Hold.Milliseconds())
 	until := r.host.Now() + holdMs
@@ -104,7 +108,7 @@ func (r *Replica) completeSet(set *fsm.Proposal) {
 	}
 }
 
-// holdPage keeps a page until the next servePages.
+// holdPage makes a request for changes wait until the next call of servePages.
 func (r *Replica) holdPage(p *Page) {
 	s := r.service
 	if s.waitingPages.Add(1) > maxWaitingPages {

@@ -49,17 +49,17 @@ type Worker struct {
 	waiting  []*Replica // the replicas that have had waiting pages since the last tick
 	// shardBytes is the current size limit of each history, for the shards that this worker leads.
 	shardBytes uint64
-	// recording and bytes are this worker's present contributions to the store's gauges.
+	// recording and bytes are this worker's present contributions to the store's gauges of the same names.
 	recording, bytes float64
 }
 
-// NewWorker returns the state for one worker of the store. replicas yields the replicas that run on it.
+// NewWorker returns the state for one worker of the store. The argument yields the replicas that run on that worker.
 func (s *Service) NewWorker(replicas iter.Seq[*Replica]) *Worker {
 	return &Worker{service: s, replicas: replicas, shardBytes: s.config.ShardBytes}
 }
 
-// Tick ends waits, and stops recordings that are no longer used. ticks is the worker's count of ticks.
-// A store that is stopping proposes nothing.
+// Tick answers the requests whose wait is over, and stops recording changes in shards whose history is unused. The
+// argument ticks is the worker's tick count. If the store is stopping, Tick proposes nothing.
 func (w *Worker) Tick(ticks uint64, stopping bool) {
 	now := w.service.config.Elapsed()
 	w.checkWaitingPages(now)
@@ -75,7 +75,8 @@ func (w *Worker) Tick(ticks uint64, stopping bool) {
 	}
 }
 
-// checkWaitingPages ends the waits that are over, and those at replicas that no longer lead.
+// checkWaitingPages answers the waiting requests whose time is up, and refuses the requests that wait at a replica
+// which no longer leads.
 func (w *Worker) checkWaitingPages(now uint64) {
 	for _, r := range w.waiting {
 		over := slices.ContainsFunc(r.waiting, func(p *Page) bool { return p.untilMs <= now })
@@ -92,7 +93,8 @@ func (w *Worker) checkWaitingPages(now uint64) {
 	})
 }
 
-// measure divides the worker's part of maxStoreBytes among the recording shards that it leads, and updates the gauges.
+// measure divides the worker's part of maxStoreBytes among the shards that the worker leads and that record changes.
+// It also updates the gauges.
 func (w *Worker) measure() {
 	var led, recording, bytes uint64
 	for r := range w.replicas {

@@ -9,7 +9,7 @@ import (
 // trim is the background task that deletes the oldest records of a history, by age and by size.
 type trim struct {
 	replica *Replica
-	plan    fsm.Trim // the result of the search
+	plan    fsm.Trim // plan says which records to delete. It is the result of the task's last search.
 	// dueMs is the shard's time before which no record is old enough to be trimmed.
 	dueMs uint64
 }

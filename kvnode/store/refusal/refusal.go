@@ -18,7 +18,7 @@ func New(reason kvpb.Reason, shard ident.ShardID, format string, args ...any) *k
 	}
 }
 
-// Busy asks the router to send the request again after retryMs.
+// Busy returns a refusal that asks the router to send the request again after the given number of milliseconds.
 func Busy(shard ident.ShardID, retryMs uint32, format string, args ...any) *kvpb.ErrorDetail {
 	d := New(kvpb.Reason_REASON_BUSY, shard, format, args...)
 	d.RetryAfterMs = retryMs

@@ -5,8 +5,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// count completes the counters of a shard that had data before it had counters (R55). Each Count command
-// advances a replicated cursor over that data. A worker proposes one in each tick, however many shards it leads.
+// count is the task that adds a shard's older keys to its key counters, if the shard had data before it had counters
+// (R55). Each Count command advances a replicated cursor over that data. A worker proposes one Count in each tick,
+// however many shards it leads.
 type count struct {
 	stepBytes  int64
 	incomplete bool

@@ -5,8 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// expiry removes expired records, a bounded batch in each step. Reads do not depend on it: they hide a record
-// as soon as it has expired (R34).
+// expiry is the task that removes expired records, a bounded batch in each step. Reads do not depend on this task,
+// because they hide a record as soon as it has expired (R34).
 type expiry struct {
 	shard Shard
 	found *command.Command // the result of the search; nil if nothing has expired

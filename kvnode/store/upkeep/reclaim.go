@@ -12,10 +12,10 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// reclaim deletes the nodes that no collection refers to any more (C8).
+// reclaim is the task that deletes the tree nodes which no collection refers to any more (C8).
 //
 // A write that drops a subtree only stores a garbage record. The leader searches for such records and proposes
-// Reclaim for the oldest, one command at a time, so that other writes wait for at most one.
+// Reclaim for the oldest. It proposes one command at a time, so that other writes wait for at most one Reclaim.
 type reclaim struct {
 	config *Config
 	shard  Shard
@@ -122,7 +122,8 @@ func (u *Runner) GarbageAge() time.Duration {
 	return time.Duration(u.garbageAgeMs.Load()) * time.Millisecond
 }
 
-// GarbageProblem names a shard whose garbage stays too long, or is nil. Any goroutine may call it.
+// GarbageProblem returns a health problem if a shard has not freed the nodes of deleted collections for too long, and
+// otherwise nil. Any goroutine may call it.
 func (u *Runner) GarbageProblem() *pdpb.StoreProblem {
 	shard := u.stuckShard.Load()
 	if shard == 0 {

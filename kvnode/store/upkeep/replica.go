@@ -25,7 +25,7 @@ type Task interface {
 // Search reads a shard's data to plan a command. It runs on the applier, between two batches.
 type Search func(m *fsm.Machine) error
 
-// Host runs the steps of one replica.
+// Host runs the searches and proposals of one replica's background tasks.
 type Host interface {
 	// Leads reports whether the replica still runs and is the leader.
 	Leads() bool
@@ -33,8 +33,8 @@ type Host interface {
 	Ended() bool
 	// Conditions returns what is wrong with the replica or its store.
 	Conditions() fitness.Conditions
-	// Search runs search on the applier, and then done on the worker. If search fails, the host stops the
-	// replica instead, with an error that says what it was doing.
+	// Search runs the given search on the applier, and then calls the callback done on the worker. If the search
+	// fails, the host stops the replica instead. The argument doing describes the work for the error message.
 	Search(doing string, search Search, done func())
 	// Propose proposes a command, and calls done in a later turn of the worker.
 	Propose(c command.Command, done func(*fsm.Proposal))
@@ -65,7 +65,7 @@ const (
 	kinds
 )
 
-// rules holds every difference in how the kinds of work are guarded.
+// rules says for each kind of background work when it may run, and how its failure is described.
 var rules = [kinds]struct {
 	// doing completes "store 1 cannot ..." when the search fails.
 	doing string
@@ -95,7 +95,8 @@ type Replica struct {
 	count   count
 }
 
-// NewReplica returns the tasks of a replica that begins to run. trim is the task that trims its history.
+// NewReplica returns the tasks of a replica that begins to run. The argument trim is the task that trims the
+// replica's history of changes.
 func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task) *Replica {
 	r := &Replica{
 		runner: u, id: id, host: host,
@@ -107,8 +108,8 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 	return r
 }
 
-// Tick starts the work that follows from writes. The worker calls it only while the replica is awake.
-// Waiting for a tick lets one command clean up after many writes.
+// Tick starts to remove expired records and the nodes of deleted collections. The worker calls it only while the
+// replica is awake. Waiting for a tick lets one command clean up after many writes.
 func (r *Replica) Tick() {
 	r.start(expiring)
 	r.start(reclaiming)
@@ -149,7 +150,8 @@ func (r *Replica) start(k kind) bool {
 	return true
 }
 
-// propose checks the replica again, because it may have changed during the search.
+// propose proposes the command of a task. It first checks again that the replica may do the work, because the
+// replica's state may have changed during the search.
 func (r *Replica) propose(k kind) {
 	c := r.tasks[k].Command()
 	if c == nil || !r.isResponsible() || !r.isFit(k) {

@@ -31,19 +31,19 @@ type Runner struct {
 	config Config
 	// taken marks each kind of work that only one replica may do at a time, while a replica is doing it.
 	taken [kinds]bool
-	// countsDue is false if no replica needs a Count, so that most ticks need not visit them all.
+	// countsDue is false if no replica needs a Count command. Most ticks thus need not visit the replicas.
 	countsDue   bool
-	targetLevel level.Level // as of the last sweep
+	targetLevel level.Level // the last result of Config.TargetLevel
 
 	// These are the results of measureGarbage. Any goroutine may read them.
 	garbageAgeMs atomic.Uint64
-	stuckShard   atomic.Uint64 // zero if there is none
+	stuckShard   atomic.Uint64 // stuckShard is a shard whose garbage is older than garbageStuckAfter, or zero.
 }
 
 // NewRunner returns the runner of a worker.
 func NewRunner(c Config) *Runner { return &Runner{config: c} }
 
-// Tick starts the work that quiesced replicas need too. ticks is the worker's count of ticks.
+// Tick starts the work that quiesced replicas need too. The argument is the worker's tick count.
 func (u *Runner) Tick(ticks uint64) {
 	if ticks%sweepTicks == 0 {
 		u.targetLevel = u.config.TargetLevel()
@@ -56,7 +56,8 @@ func (u *Runner) Tick(ticks uint64) {
 	}
 }
 
-// sweep starts a step at up to limit replicas. It reports whether any replica has such work, started or not.
+// sweep starts one kind of work at the replicas that need it. The argument limit bounds the number of replicas that
+// start. The result says whether any replica has such work, started or not.
 func (u *Runner) sweep(k kind, limit int) (pending bool) {
 	for r := range u.config.Replicas {
 		if !r.pending(k) {

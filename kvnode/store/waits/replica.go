@@ -14,7 +14,8 @@ import (
 type Host interface {
 	// CheckLeader returns a refusal unless the replica leads, as far as it can tell without asking the others.
 	CheckLeader() *kvpb.ErrorDetail
-	// ReadVersion gets a key, without its value, from the applied state. It calls done in a later turn of the worker.
+	// ReadVersion gets a key, without its value, from the applied state. The callback receives the response in a
+	// later turn of the worker.
 	ReadVersion(key []byte, done func(got *kvpb.Response))
 }
 
@@ -22,7 +23,8 @@ type Host interface {
 type Request interface {
 	Respond(response *kvpb.Response)
 	Refuse(why *kvpb.ErrorDetail)
-	// WaitUntil returns when, by Config.Elapsed, a wait of waitMs from now ends. A deadline shortens the wait.
+	// WaitUntil returns the time, by Config.Elapsed, at which a wait of the given length ends if it starts now. The
+	// request's deadline may shorten the wait.
 	WaitUntil(waitMs uint32) uint64
 	// Gone reports whether the router has disconnected.
 	Gone() bool
@@ -35,18 +37,18 @@ type Replica struct {
 	host   Host
 	byKey  map[keySum][]*wait
 	begun  uint64 // counts the Waits, to number them
-	listed bool   // in Worker.replicas
+	listed bool   // listed is set while this replica is in Worker.replicas.
 
 	// count is the number of Waits in byKey. The applier reads it.
 	count atomic.Int32
 }
 
 type wait struct {
-	request Request // nil once it is answered
+	request Request // nil once the Wait is answered
 	ask     *kvpb.WaitRequest
 	key     keySum
-	number  uint64 // in the order of arrival
-	untilMs uint64 // by Config.Elapsed
+	number  uint64 // numbers the Waits in the order of their arrival
+	untilMs uint64 // when the Wait times out, by Config.Elapsed
 	bytes   int64
 }
 
@@ -60,7 +62,8 @@ func (w *Worker) NewReplica(shard ident.ShardID, host Host) *Replica {
 	return &Replica{worker: w, shard: shard, host: host}
 }
 
-// Begin takes a Wait, or the cancellation of one. bytes is the memory of the request.
+// Begin registers a Wait request, or cancels an earlier Wait. The argument bytes is the memory that the request
+// takes.
 func (r *Replica) Begin(request Request, ask *kvpb.WaitRequest, bytes int64) {
 	if ask.Cancel {
 		r.cancel(ask)
@@ -110,8 +113,8 @@ func (r *Replica) compareVersion(w *wait, got *kvpb.Response) {
 	}
 }
 
-// Any reports whether a Wait is registered. The applier must call it after it has committed a batch, and if the
-// result is true, have the worker call Wake.
+// Any reports whether a Wait is registered. The applier must call Any after committing a batch. If the result is
+// true, the applier must have the worker call Wake.
 func (r *Replica) Any() bool { return r.count.Load() > 0 }
 
 // Write is the change of one key. It keeps no reference to the key's bytes.
@@ -125,7 +128,8 @@ func WriteOf(key []byte, version uint64) Write { return Write{sumOf(key), versio
 
 // Wake answers the Waits for the keys of a batch, whose writes are listed oldest first.
 func (r *Replica) Wake(writes []Write) {
-	for _, write := range slices.Backward(writes) { // so that a Wait learns the newest version of its key
+	// Go from the newest write to the oldest, so that a Wait learns the newest version of its key.
+	for _, write := range slices.Backward(writes) {
 		for _, w := range slices.Clone(r.byKey[write.key]) {
 			r.answer(w, response(true, write.version))
 		}
@@ -145,7 +149,8 @@ func (r *Replica) expire(nowMs uint64) {
 	}
 }
 
-// matching lists Waits in the order of their arrival, because the order of a map would make simulations differ.
+// matching lists the Waits for which the callback returns true. They are sorted by arrival, because map order would
+// make simulated runs nondeterministic.
 func (r *Replica) matching(match func(*wait) bool) (found []*wait) {
 	for _, waits := range r.byKey {
 		for _, w := range waits {

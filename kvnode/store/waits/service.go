@@ -48,13 +48,14 @@ func (s *Service) checkRoom(shard ident.ShardID, bytes int64) *kvpb.ErrorDetail 
 // Worker ends the Waits that no write answers, for the replicas of one worker of the store.
 type Worker struct {
 	service  *Service
-	replicas []*Replica // those that have had Waits since the last tick
+	replicas []*Replica // the replicas that have had Waits since the last tick
 }
 
 // NewWorker returns the state for one worker of the store.
 func (s *Service) NewWorker() *Worker { return &Worker{service: s} }
 
-// Tick ends the Waits that are over, and those at replicas that no longer lead. ticks is the worker's count of ticks.
+// Tick answers the Waits that have timed out, and refuses the Waits at replicas that no longer lead. The argument is
+// the worker's tick count.
 func (w *Worker) Tick(ticks uint64) {
 	for _, r := range w.replicas {
 		if d := r.host.CheckLeader(); d != nil {
@@ -66,7 +67,7 @@ func (w *Worker) Tick(ticks uint64) {
 	w.replicas = slices.DeleteFunc(w.replicas, func(r *Replica) bool {
 		r.listed = len(r.byKey) > 0
 		if !r.listed {
-			r.byKey = nil // a map does not shrink
+			r.byKey = nil // free the empty map, because Go maps do not shrink
 		}
 		return !r.listed
 	})

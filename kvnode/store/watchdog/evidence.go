@@ -12,14 +12,15 @@ import (
 // Invariant: the warning is never better than the verdict.
 type diskEvidence struct {
 	verdict, warning fadingState
-	// streak is for how long slow writes have followed each other. It ends when gapLeft reaches zero.
+	// streak counts the checks for which slow writes have followed each other. The field gapLeft counts down after
+	// each slow write, and the streak ends at zero.
 	streak, gapLeft int
 }
 
 // fadingState holds for how much longer a disk counts as slow and as hung.
 type fadingState struct{ slowLeft, hungLeft int }
 
-// add takes the age of the oldest step of each kind at one check.
+// add takes the result of one watchdog check: for each Kind, the age of the oldest step that is still running.
 func (e *diskEvidence) add(ages [kinds]int64) {
 	e.verdict.fade()
 	e.warning.fade()
@@ -42,8 +43,8 @@ func (e *diskEvidence) add(ages [kinds]int64) {
 	if longest >= hungWarningChecks {
 		e.warning = fadingState{slowLeft: slowWarningLasts, hungLeft: max(e.warning.hungLeft, hungWarningLasts)}
 	}
-	// A read may hang because of the request rather than the disk. The retry of that request must not depose the next
-	// leader too.
+	// A read may hang because of the request rather than the disk. So warn the other stores for longer: if the
+	// retried request hangs at the next leader too, that leader must not be deposed as well.
 	if ages[Read] >= hungChecks {
 		e.warning.hungLeft = slowVerdictLasts
 	}

@@ -2,7 +2,7 @@ package watchdog
 
 import "time"
 
-// All values but the interval are numbers of checks.
+// All values except the constant interval are numbers of watchdog checks.
 const (
 	interval = 50 * time.Millisecond
 	// A step counts as hung after hungChecks (2.5 s). That leaves time for a failed leader transfer and an election,
@@ -16,9 +16,10 @@ const (
 	// several disks recover together.
 	hungVerdictLasts, hungWarningLasts = hungChecks + 5, 70
 	slowVerdictLasts, slowWarningLasts = 200, 250
-	// All threads are examined once a second. That is less than the time from warning other stores of a hang to
-	// acting on it.
+	// The watchdog looks for stuck system calls in all threads once a second. That is less than the time between
+	// warning other stores of a hang and acting on the hang.
 	backgroundScanChecks = 20
-	// A background call moves megabytes and delays no client, so it may take twice as long as a step.
+	// A system call of background work moves megabytes and delays no client. It gets this much extra time, so it
+	// counts as hung only after twice as long as a Step.
 	backgroundAllowanceChecks = hungChecks
 )

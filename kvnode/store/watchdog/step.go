@@ -13,7 +13,7 @@ type Step struct {
 // Begin starts a step. It also ends the previous step, if that is still running.
 func (s *Step) Begin() { s.number.Store((s.number.Load() + 2) | 1) }
 
-// Advance shows progress within a long step. s may be nil.
+// Advance shows progress within a long step. The receiver may be nil.
 func (s *Step) Advance() {
 	if s != nil {
 		s.number.Add(2)
@@ -30,9 +30,9 @@ func (s *Step) Hangs() bool { return s.ageChecks.Load() >= hungChecks }
 type Kind int
 
 const (
-	// Mixed steps also compute, so a slow one proves nothing.
+	// Mixed steps use both the CPU and the disk, so a slow step does not prove that the disk is slow.
 	Mixed Kind = iota
-	// Read steps compute too, and usually run only on leaders.
+	// Read steps also use the CPU, like Mixed steps. They usually run only on leaders.
 	Read
 	// BackgroundWrite steps delay no client. If they are slow, the store only warns the other stores.
 	BackgroundWrite

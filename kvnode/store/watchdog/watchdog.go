@@ -44,7 +44,7 @@ type Watchdog struct {
 	longestChecks atomic.Int64
 	hangs         prometheus.Counter
 
-	// Owned by the loop.
+	// The watchdog's goroutine owns the fields below.
 	loops      []watchedLoop
 	background backgroundWatch
 	evidence   diskEvidence
@@ -72,12 +72,14 @@ func New(c Config) *Watchdog {
 	return d
 }
 
-// Watch registers the step of a loop. doing names its work in the health problem, such as "a read".
+// Watch registers the step of a loop. The argument doing names the loop's work in a health problem, for example "a
+// read".
 func (d *Watchdog) Watch(step *Step, kind Kind, doing string) {
 	d.WatchVarying(step, func() Kind { return kind }, doing)
 }
 
-// WatchVarying is Watch for a step whose kind can change. Each check calls kind, which must not block.
+// WatchVarying is like Watch, for a step whose kind can change. Each check calls the given function, which must not
+// block.
 func (d *Watchdog) WatchVarying(step *Step, kind func() Kind, doing string) {
 	d.loops = append(d.loops, watchedLoop{step: step, kind: kind, doing: doing})
 }
@@ -113,7 +115,7 @@ func (d *Watchdog) Run(ctx context.Context) {
 	}
 }
 
-// Check samples all steps once, and updates the verdict and the warning.
+// Check samples all steps once, and updates the results of Verdict and Warning.
 func (d *Watchdog) Check() {
 	before := d.status.Load()
 	next := *before
@@ -170,7 +172,8 @@ func (d *Watchdog) retryCaughtRequests() {
 // RequestRetry makes the next check call Config.RetryRequests.
 func (d *Watchdog) RequestRetry() { d.retryDue.Store(true) }
 
-// SetOutclassed records whether most stores have better disks than this one. It decides which Problem a slow disk is.
+// SetOutclassed records whether most stores have better disks than this store. That determines which kind of problem
+// the method Problem reports for a slow disk.
 func (d *Watchdog) SetOutclassed(outclassed bool) { d.outclassed.Store(outclassed) }
 
 // Warning is the state of the disk that the store announces to the others.
@@ -179,7 +182,7 @@ func (d *Watchdog) Warning() peerpb.DiskState { return d.status.Load().warning }
 // Verdict is the state of the disk on which the store itself acts.
 func (d *Watchdog) Verdict() peerpb.DiskState { return d.status.Load().verdict }
 
-// WorkerIsBlocked reports whether a step of WatchWorker has lasted for a second.
+// WorkerIsBlocked reports whether a step that was registered with WatchWorker has lasted for a second.
 func (d *Watchdog) WorkerIsBlocked() bool {
 	for _, step := range d.workers {
 		if step.ageChecks.Load() >= hungWarningChecks {
@@ -189,7 +192,7 @@ func (d *Watchdog) WorkerIsBlocked() bool {
 	return false
 }
 
-// Problem says that the disk hangs or is slow, or is nil. It never waits.
+// Problem returns a health problem if the disk hangs or is slow, and otherwise nil. It never blocks.
 func (d *Watchdog) Problem() *pdpb.StoreProblem {
 	const todo = "check its disk (dmesg, iostat); the store recovers by itself when the disk does, or else replace it"
 	status := d.status.Load()
