@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// As in Redis 7.2, these commands look at their range only if the key exists.
+// planBitCount plans BITCOUNT. As in Redis 7.2, BITCOUNT and BITPOS check their range only if the key exists.
 
 func planBitCount(p *Planner, args [][]byte) Reply {
 	return p.extract(args[1], func(value []byte, exists bool) collection.Value {
@@ -54,7 +54,8 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// bitRange is [start [end [BYTE | BIT]]]. Both offsets are inclusive, and negative ones count from the end.
+// bitRange holds the arguments [start [end [BYTE | BIT]]] of BITCOUNT or BITPOS. Both offsets are inclusive, and a
+// negative offset counts from the end of the value.
 type bitRange struct {
 	start, end int64
 	hasEnd     bool
@@ -108,8 +109,8 @@ func (s bitSpan) count() (n int64) {
 	return n
 }
 
-// find returns the offset of the span's first 1 bit if set is true, and otherwise of its first 0 bit. It returns
-// -1 if there is none.
+// find returns the offset of the span's first 1 bit if the argument set is true, and otherwise of its first 0 bit. It
+// returns -1 if there is no such bit.
 func (s bitSpan) find(set bool) int64 {
 	for at := s.from; at < s.to; {
 		word, width := s.next(at)

@@ -50,7 +50,8 @@ func writeBitFields(k *composer, key []byte, fields []bitField) (reply collectio
 	if err != nil {
 		return nullValue, err
 	}
-	if !response.GetGet().GetIsReply() { // An invalid key is absent without a read.
+	// An invalid key counts as missing without being read, so the function apply has not been called yet.
+	if !response.GetGet().GetIsReply() {
 		apply(nil, false)
 	}
 	for _, edit := range edits {
@@ -62,8 +63,8 @@ func writeBitFields(k *composer, key []byte, fields []bitField) (reply collectio
 	return reply, nil
 }
 
-// applyBitFields returns the reply of BITFIELD, and SETRANGE writes that have the command's effect. The caller
-// must set the key of those writes. value is not modified.
+// applyBitFields returns the reply of BITFIELD, and SETRANGE writes that have the command's effect. The caller must
+// set the key of those writes. The given value is not modified.
 func applyBitFields(value []byte, fields []bitField) (reply collection.Value, edits []write.Write) {
 	replies := make([]collection.Value, len(fields))
 	edited := map[int64]byte{}
@@ -166,7 +167,8 @@ func (f bitField) writes() bool { return f.verb != "get" }
 // endBytes is the length of the shortest value that holds the field.
 func (f bitField) endBytes() int64 { return (f.offset + f.width + 7) / 8 }
 
-// apply returns the reply for the field. ok is false if it has overflowed under OVERFLOW FAIL.
+// apply runs the field's GET, SET or INCRBY on the value, and returns the number for the reply. The result ok is
+// false if the field has overflowed under OVERFLOW FAIL.
 func (f bitField) apply(value []byte) (n int64, ok bool) {
 	old := f.read(value)
 	switch f.verb {
@@ -186,8 +188,8 @@ func (f bitField) apply(value []byte) (n int64, ok bool) {
 	return old, true
 }
 
-// add returns base plus the operand. A sum that does not fit the field wraps, saturates or fails, as the
-// OVERFLOW option says.
+// add returns base + f.operand. A sum that does not fit the field wraps, saturates or fails, as the OVERFLOW option
+// says.
 func (f bitField) add(base int64) (sum int64, ok bool) {
 	low, high := int64(0), int64(math.MaxInt64>>(64-f.width))
 	if f.signed {
@@ -202,7 +204,8 @@ func (f bitField) add(base int64) (sum int64, ok bool) {
 		return f.truncate(uint64(sum)), true
 	case f.overflow == "fail":
 		return 0, false
-	case f.operand > 0, f.verb == "set" && !f.signed: // Redis takes the operand of such a SET as unsigned
+	// Redis treats a negative operand of a SET on an unsigned field as a large positive number.
+	case f.operand > 0, f.verb == "set" && !f.signed:
 		return high, true
 	}
 	return low, true

@@ -36,8 +36,8 @@ func planBitOp(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// combineBits applies an operator of BITOP to result and value, and stores the outcome in result. A shorter
-// value counts as padded with zeros.
+// combineBits applies an operator of BITOP to two byte strings, and stores the outcome in the first. If the second
+// string is shorter, it counts as padded with zeros.
 func combineBits(operator string, result, value []byte) {
 	switch operator {
 	case "and":

@@ -29,7 +29,8 @@ type Blocking struct {
 	FirstAlone [][]byte
 	// Plan, if set, is used in place of Row.Plan. It may keep state from one try to the next.
 	Plan func(p *Planner, args [][]byte) Reply
-	// NeedsKey makes the command stop waiting if a key gets another type. Without it the command goes on waiting.
+	// NeedsKey makes the command stop waiting if a key changes to another type. By default the command goes on
+	// waiting.
 	NeedsKey bool
 }
 
@@ -76,11 +77,11 @@ func blockToPop(typeName string, keys [][]byte, timeoutArg []byte, firstAlone []
 type QueueID struct {
 	TypeName string
 	group    string // the consumer group of XREADGROUP
-	Alone    bool   // XREAD: each client has a queue of its own, because a read takes nothing away
+	Alone    bool   // Alone gives each client a queue of its own. It is set for XREAD, which removes nothing from the stream.
 	Client   int64  // the connection's ID, if Alone is set
 }
 
-// parseTimeout reads seconds. 0 means for ever.
+// parseTimeout parses the timeout of a blocking command, in seconds. Zero means no timeout.
 func parseTimeout(arg []byte) (timeout time.Duration, errText string) {
 	seconds, ok := parseSeconds(arg)
 	switch ms := math.Ceil(seconds * 1000); {

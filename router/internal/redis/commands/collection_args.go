@@ -26,7 +26,8 @@ func parseInts(args ...[]byte) ([]int64, bool) {
 // parseFloat accepts infinities, but neither NaN nor a number that a double cannot hold.
 func parseFloat(arg []byte) (float64, bool) { return collection.ParseScore(arg) }
 
-// parseAtLeast reads an integer with a lower bound. If text is not empty, it replaces the default error replies.
+// parseAtLeast reads an integer with a lower bound. The argument text, unless empty, replaces the default error
+// replies.
 func parseAtLeast(arg []byte, least int64, text string) (n int64, errText string) {
 	n, ok := wire.ParseInt(arg)
 	switch {
@@ -38,8 +39,8 @@ func parseAtLeast(arg []byte, least int64, text string) (n int64, errText string
 	return n, ""
 }
 
-// parseNumKeys reads the number of keys in args[at]. It returns that many of the following arguments as keys, and the
-// remaining arguments as rest.
+// parseNumKeys parses args[at] as a number of keys. It returns the keys that follow that number, and the arguments
+// after the keys.
 func parseNumKeys(args [][]byte, at int, tooFew, tooMany string) (keys, rest [][]byte, errText string) {
 	n, errText := parseAtLeast(args[at], 1, tooFew)
 	rest = args[at+1:]

@@ -29,7 +29,8 @@ type composer struct {
 	// used holds the keys of this run that count towards quotas, with their database prefix. The value says whether
 	// the key was written.
 	used map[string]bool
-	move guard.Move // see moveTo
+	// move tells the quota checks whether the command only moves data between keys. The method moveTo sets it.
+	move guard.Move
 }
 
 // Job is the current run of the optimistic transaction in which a composed command runs.
@@ -62,11 +63,11 @@ type commandError string
 
 func (e commandError) Error() string { return string(e) }
 
-// compose plans a composed command, which f implements. reads and writes are the keys in the command's
-// arguments, and there must be at least one. Each key becomes a placeholder request that is never sent. The
-// placeholders serve the permission checks, the ordering of a pipeline, and CLIENT TRACKING.
+// compose plans a composed command, which the function f implements. The arguments reads and writes list the keys
+// that the command names, and there must be at least one key. Each key becomes a placeholder request that is never
+// sent. The placeholders serve the permission checks, the ordering of a pipeline, and CLIENT TRACKING.
 //
-// The first response holds the command's reply. It is followed by one response for each key of reads, with the
+// The first response holds the command's reply. One response follows for each key that is listed as read, with the
 // version that the job saw.
 func (p *Planner) compose(reads, writes [][]byte, f func(*composer) (collection.Value, error)) Reply {
 	return p.composeOver(f, namedKeys{p.Database, reads, writes})
@@ -78,7 +79,7 @@ type namedKeys struct {
 	reads, writes [][]byte
 }
 
-// composeOver is compose for a command that may name keys of several databases.
+// composeOver is like compose, but the command may name keys of several databases.
 func (p *Planner) composeOver(f func(*composer) (collection.Value, error), named ...namedKeys) Reply {
 	k := &composer{db: p.Database, name: p.Name}
 	first := len(p.Requests)
@@ -143,7 +144,7 @@ func (k *composer) execute(f func(*composer) (collection.Value, error)) (*kvpb.R
 	return replyResponse(encodeValue(v)), nil
 }
 
-// run runs an op. Its error reply becomes a commandError.
+// run runs an op on a key. If the op replies with an error, the error is returned as a commandError.
 func (k *composer) run(key []byte, op collection.Op) (collection.Value, error) {
 	req, err := opRequest(k.db, key, &op)
 	if isLimit(err) {
@@ -182,7 +183,7 @@ func countValues(r collection.Reply) (n int) {
 	return n
 }
 
-// typeOf returns what a key holds.
+// typeOf returns the type of a key's value, and whether the key exists.
 func (k *composer) typeOf(key []byte) (t collection.Type, exists bool, err error) {
 	response, err := k.plan(func(p *Planner) { p.Head(key) })
 	return collection.Type(response.GetGet().GetType()), response.GetGet().GetFound(), err
@@ -228,7 +229,7 @@ func (k *composer) exceed(text string) error {
 // hold charges working memory to the job until the composed command ends.
 func (k *composer) hold(bytes int) error { return k.job.Hold(bytes) }
 
-// plan calls add, which must plan exactly one request, and runs that request in the job.
+// plan calls the given function, which must plan exactly one request, and runs that request in the job.
 func (k *composer) plan(add func(*Planner)) (*kvpb.Response, error) {
 	p := Planner{Name: k.name, Database: k.db}
 	add(&p)

@@ -44,7 +44,7 @@ func (k *composer) replace(key []byte, store collection.Op) (collection.Value, e
 
 var errResultTooLarge = fmt.Sprintf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", collection.MaxReply)
 
-// resultList holds the strings that a command computes, up to the size of a reply.
+// resultList collects the strings that a command computes. Their total size is limited to collection.MaxReply.
 type resultList struct {
 	composer *composer
 	items    [][]byte
@@ -52,7 +52,8 @@ type resultList struct {
 	err      error
 }
 
-// add returns false, and sets err, if the list has outgrown a limit.
+// add appends items to the list. It returns false, and sets l.err, if the list has outgrown the maximum reply size or
+// the job's memory.
 func (l *resultList) add(items [][]byte) bool {
 	l.items = append(l.items, items...)
 	l.bytes += ArgBytes(items)
@@ -63,7 +64,7 @@ func (l *resultList) add(items [][]byte) bool {
 	return l.err == nil
 }
 
-// bulkList returns an aggregate of strings, in which nil is null.
+// bulkList returns an aggregate reply, such as an array, of bulk strings. A nil item becomes a null.
 func bulkList(kind collection.Kind, items [][]byte) collection.Value {
 	values := make([]collection.Value, len(items))
 	for i, item := range items {

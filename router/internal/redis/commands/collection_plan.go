@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// planOp plans a command whose arguments after the key are those of its op.
+// planOp plans a command that is a single op. The arguments after the key are passed to the op unchanged.
 func planOp(code collection.Code) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		return p.op(args[1], collection.Op{Code: code, Args: args[2:]})

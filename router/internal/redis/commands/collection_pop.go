@@ -91,7 +91,7 @@ func (m multiPop) planBlocking(p *Planner, args [][]byte) Reply {
 	return p.popFirst(keys, pop, keyThenArray)
 }
 
-// parse reads numkeys key [key ...] end [COUNT count], from args[at] on.
+// parse reads the arguments "numkeys key [key ...] direction [COUNT count]", which begin at args[at].
 func (m multiPop) parse(args [][]byte, at int) (keys [][]byte, pop collection.Op, errText string) {
 	keys, rest, errText := parseNumKeys(args, at, errNumKeys, ErrSyntax)
 	switch {
@@ -112,7 +112,8 @@ func (m multiPop) parse(args [][]byte, at int) (keys [][]byte, pop collection.Op
 	return keys, pop, errText
 }
 
-// keyThenArray writes the key and an array of elements. A member and its score are an array in RESP2 too.
+// keyThenArray writes the key and an array of the popped elements. Each member of a sorted set forms a nested array
+// with its score, even in RESP2.
 func keyThenArray(w *wire.Writer, key []byte, popped collection.Reply) {
 	w.Array(2)
 	w.Bulk(key)

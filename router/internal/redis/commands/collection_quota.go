@@ -12,7 +12,8 @@ import (
 // This file lets the consumers of an application's queues keep draining them after a quota on keys or storage has
 // been reached (C24).
 
-// checksConsumer reports whether an op must first pass permitConsumer, and so needs a job.
+// checksConsumer reports whether an op delivers stream entries to a user who has reached a quota. Such an op runs in
+// a job, where permitConsumer checks it first.
 func checksConsumer(caller *guard.Caller, op *collection.Op) bool {
 	return op.Code.Delivers() && caller != nil && caller.AtQuota()
 }
@@ -23,8 +24,8 @@ func (p *Planner) composeOp(key []byte, op collection.Op) Reply {
 	return p.compose(keys, keys, func(k *composer) (collection.Value, error) { return k.run(key, op) })
 }
 
-// permitConsumer checks an op that delivers stream entries while the user is at a quota. If the op would add a
-// consumer to a group that already has maxConsumersAtQuota, it is checked like XGROUP CREATECONSUMER.
+// permitConsumer checks an op that delivers stream entries while the user has reached a quota. If the op would add a
+// consumer to a group that already has maxConsumersAtQuota consumers, the op is checked like XGROUP CREATECONSUMER.
 func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 	names := delivery.Args[:2]
 	consumers, err := k.run(key, collection.Op{Code: collection.XInfoConsumers, Args: names[:1]})
@@ -32,7 +33,8 @@ func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 	if err != nil || len(consumers.Items) < maxConsumersAtQuota || slices.ContainsFunc(consumers.Items, isIt) {
 		return err
 	}
-	create, _ := opRequest(k.db, key, &collection.Op{Code: collection.XCreateConsumer, Args: names}) // the delivery's key and names were valid
+	// opRequest cannot fail here, because it has accepted the same key and names for the delivering op.
+	create, _ := opRequest(k.db, key, &collection.Op{Code: collection.XCreateConsumer, Args: names})
 	if errText := k.job.Permit(k.name, create); errText != "" {
 		return commandError(fmt.Sprintf("%s; until then, a group of %d consumers gets no new one", errText, maxConsumersAtQuota))
 	}
@@ -46,7 +48,8 @@ func (k *composer) moveTo(destination []byte) error {
 	if k.db.Invalid(destination) || !k.job.Caller().AtQuota() {
 		return nil
 	}
-	head, err := k.job.Tx().Do(noWrite(k.db.Key(destination))) // the user needs no right to read it
+	// This read bypasses the permission check, because the user needs no right to read the destination.
+	head, err := k.job.Tx().Do(noWrite(k.db.Key(destination)))
 	if head.GetGet().GetFound() {
 		k.move = guard.MoveToExistingKey
 	}

@@ -34,8 +34,8 @@ func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
 	}
 }
 
-// onOp is like onEncoded, but decodes the reply. Use it only for replies with few values: decoded values take
-// many times their encoded size, and no budget is charged for them.
+// onOp is like onEncoded, but decodes the reply. Use it only for replies with few values: decoded values take many
+// times their encoded size, and count towards no memory limit.
 func onOp(then func(w *wire.Writer, v collection.Value)) Reply {
 	return onEncoded(func(w *wire.Writer, r collection.Reply) { then(w, r.Decode()) })
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// Database translates between the keys that a client sends and the full keys that stores have. It is immutable.
+// Database translates between the keys that a client sends and the full keys that stores hold, which begin with the
+// database's prefix. A Database is immutable.
 //
-// A plan sees only the client's keys, and a request has only full keys. Planner.read, Planner.write and
-// opRequest, which make all requests, translate them. So a plan cannot leave its database, whichever
-// arguments it takes for keys and whichever keys it derives, and the keys in its reply need no translation.
+// A command's plan function sees only the client's keys, and a request has only full keys. Planner.read,
+// Planner.write and opRequest build all requests, and add the prefix. So a plan cannot reach another database,
+// whichever keys it uses or derives, and the keys in its reply need no translation.
 type Database struct {
 	keyspace.Keyspace
 	prefix []byte
@@ -35,8 +36,8 @@ func NewDatabase(k keyspace.Keyspace, hasOthers bool) *Database {
 // HasOthers reports whether, when d was created, the cluster had databases besides database 0 of the root namespace.
 func (d *Database) HasOthers() bool { return d.hasOthers }
 
-// Select returns the database with the given number in d's namespace, or the error reply. caller is nil if the result
-// only serves to check rights.
+// Select returns the database with the given number in d's namespace, or the error reply. The argument caller is nil
+// if the result only serves to check rights.
 func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_ *Database, errText string) {
 	n, ok := wire.ParseInt(number)
 	switch {
@@ -84,11 +85,11 @@ func (d *Database) Keys(keys [][]byte) [][]byte {
 	return full
 }
 
-// Name is the reverse of Key.
+// Name returns the client's key for a full key, by removing the database's prefix.
 func (d *Database) Name(full []byte) []byte { return full[len(d.prefix):] }
 
-// Span returns the range of full keys between two of the client's keys. An empty bound is open. The range may
-// include keys of other databases; see Hides.
+// Span returns the range of full keys between two of the client's keys. An empty bound is open. The range may include
+// keys of other databases, which the method Hides identifies.
 func (d *Database) Span(start, end []byte) guard.Span {
 	s := guard.Span{Start: d.Key(start), End: d.Key(end)}
 	if len(end) == 0 {

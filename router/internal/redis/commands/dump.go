@@ -116,7 +116,8 @@ func planRestore(p *Planner, args [][]byte) Reply {
 
 type restoreOptions struct{ replace, absolute bool }
 
-// parseRestoreOptions only checks IDLETIME and FREQ, because a key stores neither.
+// parseRestoreOptions parses the options of RESTORE. It validates IDLETIME and FREQ but discards their values,
+// because a key stores neither.
 func parseRestoreOptions(args [][]byte) (o restoreOptions, errText string) {
 	hint := "" // IDLETIME or FREQ, which exclude each other
 	for i := 0; i < len(args); i++ {

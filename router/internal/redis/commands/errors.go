@@ -9,10 +9,10 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// ErrMaxClients begins the refusal of a connection, as in Redis.
+// ErrMaxClients is the start of the error reply with which a connection is refused, as in Redis.
 const ErrMaxClients = "ERR max number of clients reached"
 
-// The texts that Redis uses. Clients compare them.
+// These error texts are the same as in Redis, because clients match on them.
 const (
 	errWrongType    = collection.WrongTypeText
 	ErrNoAuth       = "NOAUTH Authentication required."
@@ -26,7 +26,7 @@ const (
 	errNaN          = "ERR increment would produce NaN or Infinity"
 )
 
-// errValueTooBig names a bound that Redis does not have.
+// errValueTooBig is the error reply for a value above MaxValueBytes, a limit that Redis does not have.
 var errValueTooBig = fmt.Sprintf("ERR the value has more than %d bytes, the maximum", MaxValueBytes)
 
 func ErrArity(name string) string {
@@ -49,7 +49,7 @@ func TextOf(d *kvpb.ErrorDetail) string {
 	}
 	text := kvpb.RowOf(d.Reason).Redis
 	if strings.Contains(text, " ") {
-		return text // Redis has a text of its own for it
+		return text // This is Redis's complete error text, not just a prefix.
 	}
 	return text + " " + d.Message
 }
@@ -64,8 +64,8 @@ func Failure(responses []*kvpb.Response) *kvpb.ErrorDetail {
 	return nil
 }
 
-// onSuccess returns a reply that writes the first failure among the responses, and calls r only if
-// there is none. GET and SET check for themselves, which saves them the indirect call.
+// onSuccess returns a Reply that writes the first failure among the responses, and calls the given Reply only if
+// nothing has failed. GET and SET check for failures themselves, to save the indirect call.
 func onSuccess(r Reply) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		if d := Failure(responses); d != nil {

@@ -34,7 +34,8 @@ func expiryCommands() []Row {
 	return rows
 }
 
-// planExpire plans the EXPIRE family. unit is in milliseconds; absolute means Unix time.
+// planExpire plans the EXPIRE family. The argument unit is 1000 if the command takes seconds, and 1 for milliseconds.
+// The argument absolute says that the command takes a Unix time instead of a TTL.
 func planExpire(unit int64, absolute bool) func(*Planner, [][]byte) Reply {
 	return func(p *Planner, args [][]byte) Reply {
 		when, errText := parseWhen(args[3:])
@@ -66,7 +67,7 @@ func parseDeadline(name string, arg []byte, unit int64, absolute bool) (*kvpb.Ex
 	case !absolute && n > 0:
 		return within(n), ""
 	case !absolute:
-		return at(1), "" // long ago
+		return at(1), "" // an expiry time in the distant past
 	}
 	return at(max(n, 1)), ""
 }
@@ -120,8 +121,9 @@ func planExpireTime(unit int64) func(*Planner, [][]byte) Reply {
 	return planMoment(unit, func(r *kvpb.GetResponse) uint64 { return r.ExpiryMs })
 }
 
-// planMoment plans TTL, EXPIRETIME or their millisecond forms. The callback picks the time from the record. The reply
-// is rounded to the nearest unit, as in Redis. unit is in milliseconds.
+// planMoment plans TTL, EXPIRETIME or their millisecond forms. The callback picks the time from the record. The
+// argument unit is 1000 for a reply in seconds, and 1 for milliseconds. The reply is rounded to the nearest unit, as
+// in Redis.
 func planMoment(unit int64, of func(*kvpb.GetResponse) uint64) func(*Planner, [][]byte) Reply {
 	return func(p *Planner, args [][]byte) Reply {
 		p.Head(args[1])

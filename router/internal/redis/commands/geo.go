@@ -61,11 +61,12 @@ func planGeoAdd(p *Planner, args [][]byte) Reply {
 	return p.op(args[1], op)
 }
 
-// planPositions plans a command that writes something about the position of each of its members.
+// planPositions plans GEOPOS or GEOHASH. For each member that the command names, one of the two callbacks writes the
+// reply, depending on whether the member exists.
 func planPositions(found func(*wire.Writer, position), missing func(*wire.Writer)) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		if len(args) == 2 {
-			p.op(args[1], collection.Op{Code: collection.ZCard}) // checks the type
+			p.op(args[1], collection.Op{Code: collection.ZCard}) // only checks that the key holds no other type
 			return onOp(func(w *wire.Writer, _ collection.Value) { w.Array(0) })
 		}
 		p.op(args[1], collection.Op{Code: collection.ZMScore, Args: args[2:]})
@@ -106,7 +107,7 @@ func planGeoDist(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// parsePosition reads the longitude and latitude with which args begin.
+// parsePosition parses the first two arguments as longitude and latitude.
 func parsePosition(args [][]byte) (p position, errText string) {
 	longitude, ok1 := parseFloat(args[0])
 	latitude, ok2 := parseFloat(args[1])

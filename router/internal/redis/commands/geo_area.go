@@ -13,7 +13,7 @@ type geoArea struct {
 	halfWidth, halfHeight float64
 }
 
-// measure returns the distance of a position from the center, and whether it lies in the area.
+// measure returns the distance of a position from the area's center, and whether the position lies in the area.
 func (a geoArea) measure(p position) (meters float64, inside bool) {
 	meters = a.center.metersTo(p)
 	if !a.isBox {
@@ -23,8 +23,8 @@ func (a geoArea) measure(p position) (meters float64, inside bool) {
 	return meters, corner.metersTo(a.center) <= a.halfHeight && p.metersTo(corner) <= a.halfWidth
 }
 
-// cells returns the cell of the center, and those of its eight neighbours into which the area reaches.
-// Their size and order are those of Redis, because they decide the order of an unsorted reply.
+// cells returns the grid cell that contains the area's center, and each of the eight neighbouring cells that the area
+// reaches. The cells have the same size and order as in Redis, because they decide the order of an unsorted reply.
 func (a geoArea) cells() (cells []gridCell) {
 	reach := a.bounds()
 	middle := a.center.cell(a.cellBits())
@@ -63,8 +63,9 @@ func (a geoArea) cellBits() int {
 	if a.isBox {
 		radius = math.Hypot(a.halfWidth, a.halfHeight)
 	}
-	bits := math.Ceil(math.Log2(halfEquatorMeters/math.Abs(radius))) - 1 // a client may send -0
-	switch latitude := math.Abs(a.center.latitude); {                    // cells get narrower towards the poles
+	// math.Abs is needed because a client may send a radius of -0.
+	bits := math.Ceil(math.Log2(halfEquatorMeters/math.Abs(radius))) - 1
+	switch latitude := math.Abs(a.center.latitude); { // cells get narrower towards the poles
 	case latitude > 80:
 		bits -= 2
 	case latitude > 66:

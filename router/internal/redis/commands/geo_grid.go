@@ -83,7 +83,7 @@ func (p position) cell(bits int) gridCell {
 	return gridCell{gridIndex(p.longitude, maxLongitude, bits), gridIndex(p.latitude, maxLatitude, bits), bits}
 }
 
-// gridIndex returns a column or row on an axis from -limit to limit.
+// gridIndex returns the column or row that contains a coordinate. The axis covers [-limit, limit] in 2^bits cells.
 func gridIndex(degrees, limit float64, bits int) uint32 {
 	return uint32(math.Ldexp((degrees+limit)/(2*limit), bits))
 }
@@ -101,7 +101,8 @@ func (c gridCell) scores() (from, to float64) {
 	return float64(number << finer), float64((number + 1) << finer)
 }
 
-// moved returns a neighbour. The grid wraps around in both directions.
+// moved returns the cell that lies the given numbers of cells to the east and north. The grid wraps around in both
+// directions.
 func (c gridCell) moved(east, north int) gridCell {
 	last := uint32(1)<<c.bits - 1
 	if east != 0 {

@@ -12,7 +12,7 @@ const (
 	byRadius, byBox          = "byradius", "bybox"
 )
 
-// geoSyntax is the form of GEOSEARCH or one of its relatives.
+// geoSyntax describes the syntax of a geo search command, such as GEOSEARCH or GEORADIUS.
 type geoSyntax struct {
 	// center is fromPosition or fromMember if the center and a radius directly follow the key, as in GEORADIUS. It is
 	// empty if options give the center and the shape, as in GEOSEARCH.
@@ -24,15 +24,15 @@ type geoSyntax struct {
 type geoQuery struct {
 	syntax geoSyntax
 	key    []byte
-	store  [][]byte // none, or the destination
+	store  [][]byte // the destination key, or nil if the result is not stored
 
-	from, by   string   // the options that have given the center and the shape
+	from, by   string   // the option that gave the center (such as FROMMEMBER), and that of the shape (such as BYBOX)
 	members    [][]byte // members holds the argument of each FROMMEMBER. All must exist, and the last is the center.
 	area       geoArea
 	unitMeters float64
 
 	order     int   // 1 for the nearest first, -1 for the farthest, 0 for none
-	count     int64 // 0 for all
+	count     int64 // the COUNT option; 0 returns all matches
 	takesAny  bool  // ANY: the search ends once it has q.count matches
 	storeDist bool
 
@@ -153,7 +153,8 @@ func (q *geoQuery) setSize(halfWidth, halfHeight float64, unit []byte) (errText 
 	return errText
 }
 
-// validate checks the combination of options. name is that of the command as the client wrote it.
+// validate checks the combination of options. It takes the command's name as the client wrote it, for the error
+// reply.
 func (q *geoQuery) validate(name string) (errText string) {
 	const incompatible = " is not compatible with WITHDIST, WITHHASH and WITHCOORD options"
 	switch storesDetails := q.store != nil && q.details() > 0; {

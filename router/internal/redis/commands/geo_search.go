@@ -12,7 +12,7 @@ import (
 // geoMatch is a member within the area of a search.
 type geoMatch struct {
 	scoredMember
-	meters float64 // from the center
+	meters float64 // the member's distance from the center of the search
 }
 
 func (s geoSyntax) plan(p *Planner, args [][]byte) Reply {
@@ -112,8 +112,8 @@ func (q *geoQuery) search(k *composer) (matches []geoMatch, err error) {
 	return q.best(matches), nil
 }
 
-// locate returns the area of the search, and looks up its center if a member gives it. It reports errors in the
-// same order as Redis.
+// locate returns the area of the search. If the center is given as a member, locate looks up the member's position.
+// It reports errors in the same order as Redis.
 func (q *geoQuery) locate(k *composer) (area geoArea, exists bool, err error) {
 	size, err := k.run(q.key, collection.Op{Code: collection.ZCard})
 	if err != nil {
@@ -159,7 +159,8 @@ func (q *geoQuery) readPage(k *composer, area geoArea, cell gridCell, offset int
 	return matches, len(members) == geoPageMembers, err
 }
 
-// best sorts matches if the query has an order, and drops those beyond its count.
+// best sorts the matches by distance if the query asks for an order. With COUNT it keeps only the first q.count
+// matches.
 func (q *geoQuery) best(matches []geoMatch) []geoMatch {
 	if q.order != 0 {
 		slices.SortStableFunc(matches, func(a, b geoMatch) int { return q.order * cmp.Compare(a.meters, b.meters) })

@@ -58,8 +58,8 @@ func one(pattern []byte, c byte) (rest []byte, ok bool) {
 	return pattern[1:], pattern[0] == c
 }
 
-// class matches a byte with what follows a "[". A class that is not
-// closed ends with the pattern.
+// class matches the byte c against a character class, and returns the pattern after the class. The argument p is the
+// pattern after the "[". A class without "]" extends to the end of the pattern.
 func class(p []byte, c byte) (rest []byte, ok bool) {
 	negated := len(p) > 0 && p[0] == '^'
 	if negated {

@@ -64,8 +64,8 @@ func planHIncrByFloat(p *Planner, args [][]byte) Reply {
 	return p.op(args[1], collection.Op{Code: collection.HIncrByFloat, Args: args[2:]})
 }
 
-// planDrawPairs plans HRANDFIELD or ZRANDMEMBER. If the client gives the option, such as WITHVALUES, the op gets
-// the flag.
+// planDrawPairs plans HRANDFIELD or ZRANDMEMBER. If the client sends the given option, such as WITHVALUES, the given
+// flag is set on the op.
 func planDrawPairs(code collection.Code, option string, flag uint32) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		op := collection.Op{Code: code}
@@ -102,8 +102,8 @@ func parseDrawCount(arg []byte) (count int64, errText string) {
 	return count, ""
 }
 
-// planMemberScan plans HSCAN, SSCAN or ZSCAN. width is the number of values per element, such as 2 for a field and
-// its value.
+// planMemberScan plans HSCAN, SSCAN or ZSCAN. The argument width is the number of values per element, such as 2 for a
+// field and its value.
 func planMemberScan(scan, length collection.Code, width int) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		o, errText := parseScanOptions(args[2:], scan == collection.HScan)

@@ -32,7 +32,7 @@ type hsetEx struct {
 	keyTest       string // "nx", "xx" or ""
 	fieldTest     string // "fnx", "fxx" or ""
 	keepTTL       bool
-	expire        *collection.Op // nil without a time
+	expire        *collection.Op // the op that sets the fields' expiry; nil if the command gives no expiry time
 }
 
 func planHSetEx(p *Planner, args [][]byte) Reply {
@@ -43,7 +43,7 @@ func planHSetEx(p *Planner, args [][]byte) Reply {
 	case h.keyTest != "" || h.fieldTest != "" || h.keepTTL:
 		return p.compose(args[1:2], args[1:2], h.run)
 	case h.expire != nil:
-		return p.compose(nil, args[1:2], h.run) // the user needs no right to read
+		return p.compose(nil, args[1:2], h.run) // No key is listed as read, so the user needs no right to read the hash.
 	}
 	p.op(h.key, collection.Op{Code: collection.HSet, Args: h.pairs})
 	return onOp(func(w *wire.Writer, _ collection.Value) { w.Int(1) })
@@ -105,8 +105,8 @@ func (h *hsetEx) run(k *composer) (collection.Value, error) {
 	return intValue(1), err
 }
 
-// failsFieldTest reports whether a field violates FNX or FXX. expiry is the field's reply to HPExpiresAt, which
-// shows whether it exists.
+// failsFieldTest reports whether a field violates FNX or FXX. The argument is the reply of the op HPExpiresAt for
+// that field, which shows whether the field exists.
 func (h *hsetEx) failsFieldTest(expiry collection.Value) bool {
 	exists := expiry.Int != collection.NoSuchField
 	return h.fieldTest != "" && exists != (h.fieldTest == "fxx")
@@ -155,8 +155,8 @@ func planHGetEx(p *Planner, args [][]byte) Reply {
 		}
 		results, err := k.run(key, *change)
 		for i, result := range results.Items {
-			// This also covers a field that is listed twice, and that an expiry in the past has deleted the first
-			// time.
+			// A missing field gets a null. That includes the second mention of a field, if an expiry in the past has
+			// deleted the field at its first mention.
 			if result.Int == collection.NoSuchField {
 				values.Items[i] = nullValue
 			}
@@ -191,9 +191,9 @@ func planHGetDel(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// cutAtFields splits arguments at the word FIELDS. The second result holds the count after that word, and the fields.
-// The first result holds the other arguments. Both are empty if FIELDS is missing or is the last argument. width is
-// the number of arguments per field.
+// cutAtFields splits a command's arguments at the word FIELDS. The second result holds the count after that word, and
+// the fields. The first result holds the other arguments. Both are empty if FIELDS is missing or is the last
+// argument. The parameter width is the number of arguments per field.
 func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 	at := slices.IndexFunc(args[:len(args)-1], func(arg []byte) bool { return len(arg) == len("fields") && wire.Lower(arg) == "fields" })
 	if at < 0 {
@@ -205,8 +205,8 @@ func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 
 var fieldOptions = []string{"nx", "xx", "gt", "lt", "fnx", "fxx", "ex", "px", "exat", "pxat", "keepttl", "persist"}
 
-// cutTrailingOptions splits off the options that follow the list of fields, where Redis 8 accepts them too. If a word
-// there is not an option, the client's count of fields is wrong.
+// cutTrailingOptions splits off the options that follow the list of fields, where Redis 8 accepts them too. If the
+// first word after the fields is not an option, the client has miscounted the fields, and nothing is split off.
 func cutTrailingOptions(args [][]byte, width int) (counted, options [][]byte) {
 	n, ok := wire.ParseInt(args[0])
 	if !ok || n < 1 || n > int64((len(args)-2)/width) {
@@ -219,7 +219,8 @@ func cutTrailingOptions(args [][]byte, width int) (counted, options [][]byte) {
 	return args[:end], args[end:]
 }
 
-// parseCounted reads a count of fields, followed by that many fields. width is the number of arguments per field.
+// parseCounted reads a count of fields, followed by that many fields. The parameter width is the number of arguments
+// per field.
 func parseCounted(args [][]byte, width int) (rest [][]byte, errText string) {
 	if len(args) == 0 {
 		return nil, errNumFields

@@ -26,7 +26,8 @@ func fieldExpiryCommands() []Row {
 
 var fieldConditions = map[string]uint32{"nx": collection.ExpireNX, "xx": collection.ExpireXX, "gt": collection.ExpireGT, "lt": collection.ExpireLT}
 
-// planHExpire plans the HEXPIRE family. unit is in milliseconds.
+// planHExpire plans the HEXPIRE family. The argument unit is 1000 if the command takes seconds, and 1 for
+// milliseconds.
 func planHExpire(unit int64, flags uint32) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		latest := int64(collection.MaxFieldExpiry)
@@ -58,7 +59,8 @@ func planHExpire(unit int64, flags uint32) planFunc {
 	}
 }
 
-// planOnFields plans an op that takes only fields. Its times are rounded up to the unit, as Redis does.
+// planOnFields plans a command, such as HTTL, that takes only a key and a list of fields. The argument unit is 1000
+// for a reply in seconds, and 1 for milliseconds. The times in the reply are rounded up, as in Redis.
 func planOnFields(code collection.Code, unit int64) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		fields, errText := parseFields(args[2:], "ERR Number of fields must be a positive integer")

@@ -14,7 +14,8 @@ const (
 	errCorruptSketch = "INVALIDOBJ Corrupted HLL object detected"
 )
 
-// hyperLogLogCommands work on strings in the format of Redis.
+// hyperLogLogCommands returns the HyperLogLog commands. They store a HyperLogLog as a string, in the same format as
+// Redis.
 func hyperLogLogCommands() []Row {
 	row := rowsOf("hyperloglog")
 	return []Row{

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// keyCommands are those of Redis's generic group that name their keys.
+// keyCommands returns the basic commands of Redis's generic group that take keys as arguments, such as DEL and
+// EXISTS.
 func keyCommands() []Row {
 	return []Row{
 		{

@@ -10,9 +10,9 @@ import (
 // keySpec says which arguments are keys. First, Last and Step give a fixed range of positions. The other fields
 // describe keys whose positions depend on the arguments, such as those after a count.
 type keySpec struct {
-	First, Last, Step int  // a negative last counts from the end
-	CountAt           int  // the argument that says how many keys follow it
-	CountsPairs       bool // a value follows each of those keys
+	First, Last, Step int  // a negative Last counts from the end of the arguments
+	CountAt           int  // the index of the argument that holds the number of keys, or 0 if there is none
+	CountsPairs       bool // each of the counted keys is followed by a value
 	// GeoStoreFrom, if not zero, is the argument at which the search for STORE or STOREDIST begins. A key follows the
 	// last such option.
 	GeoStoreFrom int
@@ -40,7 +40,7 @@ func NumKeysAt(index int) keySpec { return keySpec{CountAt: index} }
 
 func keyAndGeoStore(from int) keySpec { return keySpec{First: 1, Last: 1, Step: 1, GeoStoreFrom: from} }
 
-// CountedStep is the distance between the keys that follow CountAt.
+// CountedStep returns the distance, in arguments, between the keys that follow a key count (at index k.CountAt).
 func (k keySpec) CountedStep() int {
 	if k.CountsPairs {
 		return 2
@@ -74,8 +74,8 @@ func (k keySpec) InRange(args [][]byte) [][]byte {
 	return keys
 }
 
-// Located returns the keys whose positions depend on the arguments, and not those from First to Last. It returns none
-// if the arguments are malformed.
+// Located returns the keys whose positions depend on the arguments. It leaves out the keys at the fixed positions
+// from k.First to k.Last. It returns no keys if the arguments are malformed.
 func (k keySpec) Located(args [][]byte) [][]byte {
 	if k.AfterStreams {
 		return keysAfterStreams(args)

@@ -6,7 +6,7 @@ const (
 	// The stores set these limits.
 	MaxKeyBytes   = shardcmd.MaxKey
 	MaxValueBytes = shardcmd.MaxValue
-	// redisValueBytes is the size of Redis's largest string. An offset beyond it is an error there too.
+	// redisValueBytes is the size of the largest string that Redis allows. Redis refuses a larger offset too.
 	redisValueBytes = 512 << 20
 
 	// defaultScanCount and maxScanCount are the default and the maximum COUNT of SCAN, HSCAN, SSCAN and ZSCAN.
@@ -15,9 +15,10 @@ const (
 	defaultScanCount = 100
 	maxScanCount     = 10_000
 
-	// maxKeptRequests is the most requests for which a planner keeps room between commands.
+	// maxKeptRequests is the largest capacity of Planner.Requests that is kept for reuse by the next command.
 	maxKeptRequests = 256
-	// queuedCommandOverhead is roughly what a command that runs later takes beside its arguments.
+	// queuedCommandOverhead is roughly the memory that a command takes while it waits to run, not counting its
+	// arguments.
 	queuedCommandOverhead = 256
 )
 
@@ -27,11 +28,12 @@ const (
 	sortKeysPerRead = 1024
 	// geoPageMembers is how many members a geo search reads at once. They must fit into the reply of one op.
 	geoPageMembers = 1024
-	// maxLCSPairs bounds the product of the lengths in LCS, as in Redis.
+	// maxLCSPairs bounds the product of the lengths of the two strings that LCS compares, as in Redis.
 	maxLCSPairs = redisValueBytes / 4
-	// lcsPairsPerPace is how many pairs of bytes LCS compares for the cost of about one request.
+	// lcsPairsPerPace is how many pairs of bytes LCS compares before it checks its time limit and may let other jobs
+	// run. That much work costs about as much as one request.
 	lcsPairsPerPace = 8192
-	// defaultTrimLimit bounds trimming with "~", as in Redis.
+	// defaultTrimLimit is the default LIMIT of XADD and XTRIM for approximate trimming ("~"), as in Redis.
 	defaultTrimLimit = 10_000
 	// Redis's defaults for the COUNT of XAUTOCLAIM and XINFO STREAM.
 	defaultAutoClaims = 100
@@ -41,13 +43,13 @@ const (
 	maxConsumersAtQuota = 128
 )
 
-// The memory that composed commands are charged.
+// These estimates serve to charge a job for the working memory of composed commands, such as SORT.
 const (
-	// decodedValueBytes is about what a collection.Value takes.
+	// decodedValueBytes is roughly the size of a collection.Value in memory.
 	decodedValueBytes = 96
 	// resultOverhead is roughly the memory overhead of each string that a command collects for its reply or for an
 	// op.
 	resultOverhead = 160
-	// scoredMemberBytes is about what a member takes in a growing slice or map, beside its own bytes.
+	// scoredMemberBytes is roughly the memory overhead of a sorted set's member in a growing slice or map.
 	scoredMemberBytes = 72
 )

@@ -62,7 +62,7 @@ func planListPop(code collection.Code) planFunc {
 
 func parsePopCount(arg []byte) (int64, string) { return parseAtLeast(arg, 0, errNotPositive) }
 
-// planIndexRange plans CMD key first last.
+// planIndexRange plans a list command of the form "CMD key first last", such as LRANGE.
 func planIndexRange(code collection.Code) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		indexes, ok := parseInts(args[2:]...)
@@ -73,7 +73,8 @@ func planIndexRange(code collection.Code) planFunc {
 	}
 }
 
-// planAtIndex plans CMD key index [value]. Redis looks at the index only if the key exists.
+// planAtIndex plans a list command of the form "CMD key index [value]". As in Redis, a malformed index is reported
+// only if the key exists.
 func planAtIndex(code collection.Code, ifAbsent func(*wire.Writer)) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		if index, ok := parseInts(args[2]); ok {
@@ -167,7 +168,8 @@ func planRPopLPush(p *Planner, args [][]byte) Reply {
 	return p.moveElement(args[1:3], listTail, listHead, args[3:])
 }
 
-// moveElement plans a move from the first key to the second. Only a blocking form has a timeout.
+// moveElement plans the move of one list element from the first key to the second. The argument timeout is empty
+// unless the command is a blocking one.
 func (p *Planner) moveElement(keys [][]byte, from, to listEnd, timeout [][]byte) Reply {
 	if len(timeout) > 0 {
 		if _, errText := parseTimeout(timeout[0]); errText != "" {

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// memoryCommand has only USAGE, with which asynq and some browsers show the size of keys.
+// memoryCommand returns MEMORY, whose only subcommands are USAGE and HELP. The task queue asynq and some key browsers
+// use it to show the size of keys.
 func memoryCommand() Row {
 	usage := Row{
 		Name: "memory|usage", Arity: -3, Flags: "readonly", Keys: secondKey, Group: "server", Since: "4.0.0",
@@ -46,9 +47,9 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 	}
 }
 
-// planUsageOfOlderStores plans MEMORY USAGE for a cluster that has no databases yet, and whose stores may
-// therefore lack collection.Footprint. It reads the key both as a string and as a collection. A job could ask
-// for the type first, but two concurrent reads are several times faster in a pipeline.
+// planUsageOfOlderStores plans MEMORY USAGE for a cluster that does not support multiple databases yet. The stores of
+// such a cluster may be too old for the op collection.Footprint, so the key is read both as a string and as a
+// collection. A job could ask for the type first, but two concurrent reads are several times faster in a pipeline.
 func planUsageOfOlderStores(p *Planner, key []byte) Reply {
 	p.Head(key)
 	p.op(key, collection.Op{Code: collection.Usage})
@@ -64,7 +65,7 @@ func planUsageOfOlderStores(p *Planner, key []byte) Reply {
 			w.Int(int64(len(key)) + int64(head.Length))
 		case d == nil:
 			w.Int(int64(len(key)) + elements.Decode().Int)
-		case d.WrongType: // it has become a string between the reads
+		case d.WrongType: // the key has become a string between the two reads
 			w.Int(int64(len(key)))
 		default:
 			w.Fail(TextOf(d))

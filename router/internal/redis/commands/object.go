@@ -9,7 +9,8 @@ import (
 const errNoFrequency = "ERR An LFU maxmemory policy is not selected, access frequency not tracked. " +
 	"Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust."
 
-// encodings has Redis's name for a large value of each type. Here a type has one encoding at every size.
+// encodings holds the reply of OBJECT ENCODING for each type: the encoding that Redis uses for a large value. Unlike
+// in Redis, the reply does not depend on the size.
 var encodings = map[collection.Type]string{
 	collection.String: "raw", collection.Hash: "hashtable", collection.Set: "hashtable",
 	collection.List: "quicklist", collection.SortedSet: "skiplist", collection.Stream: "stream",

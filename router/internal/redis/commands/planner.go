@@ -15,12 +15,12 @@ type Planner struct {
 	Caller   *guard.Caller // nil if the plan only serves to check rights
 	Database *Database     // the database of the command's keys
 	Requests []KeyRequest
-	// Refusal is set if a write is invalid.
+	// Refusal is the error reply if a request could not be planned, such as an invalid write.
 	Refusal string
-	// OverLimit says that the Refusal is due to a limit which Redis does not have (X31).
+	// OverLimit says that the field Refusal is due to a limit which Redis does not have (X31).
 	OverLimit bool
-	// NeedsJob is set if the command must run as an optimistic transaction, because it is composed or its requests
-	// are too large for a store.
+	// NeedsJob is set if the command must run as an optimistic transaction. Either the command is composed of several
+	// dependent requests, or its requests are too large for a store.
 	NeedsJob bool
 }
 
@@ -36,23 +36,31 @@ func (p *Planner) Reset() {
 
 // KeyRequest is one request for one full key.
 type KeyRequest struct {
-	Request       *kvpb.Request
-	Key           []byte
-	Write         bool
-	Ops           bool           // it is an op on a collection, or holds one
-	Level         level.Level    // the feature level that the write or op needs
-	Bytes         int            // the size of a write or op
-	HasPrevious   bool           // the response to the write may hold the previous record, or elements
-	ShowsPrevious bool           // the reply includes that record
-	WholeTag      bool           // WholeTag is set for a transaction or job. A pipeline orders those by hash tag instead of by key.
-	AnyKeys       bool           // a transaction or atomic batch that an ordinary request cannot hold
-	DerivesKeys   bool           // Derive may use keys that the command does not name
-	MayExceed     bool           // a store may refuse it for a limit, depending on what the key holds
-	Move          guard.Move     // see composer.moveTo
-	Known         *kvpb.Response // the response, if no store is needed to know it
+	Request *kvpb.Request
+	Key     []byte
+	Write   bool
+	Ops     bool        // the request is an op on a collection, or contains such an op
+	Level   level.Level // the feature level that the write or op needs
+	Bytes   int         // the size of a write or op
+	// HasPrevious is set if the response to the write may hold the key's previous record, or elements of a
+	// collection.
+	HasPrevious   bool
+	ShowsPrevious bool // the command's reply includes the key's previous record
+	// WholeTag is set for a transaction or job. A pipeline orders such a request by hash tag instead of by key.
+	WholeTag bool
+	// AnyKeys is set for a transaction or atomic batch that cannot be sent as an ordinary request, for example
+	// because its keys have several partition hashes.
+	AnyKeys     bool
+	DerivesKeys bool // the function Derive may use keys that the command does not name
+	// MayExceed is set if a store may refuse the request for exceeding a limit, depending on what the key holds.
+	MayExceed bool
+	// Move tells the quota checks whether the write only moves data from another key (composer.moveTo).
+	Move  guard.Move
+	Known *kvpb.Response // the response, if no store is needed to know it
 	// Extract is set for a get whose command needs only a part of the string.
 	Extract Extract
-	// Derive, if set, runs in a job in place of Request, which then serves only to check permissions.
+	// Derive, if set, runs in a job and computes the response. The field Request is then not sent, and serves only to
+	// check permissions.
 	Derive func(Job) (*kvpb.Response, error)
 }
 
@@ -75,7 +83,7 @@ func OKUnless(errText string) Reply {
 	return ReplyOK
 }
 
-// get reads a key.
+// get plans a read of a key.
 func (p *Planner) get(key []byte) { p.read(&kvpb.GetRequest{Key: key}) }
 
 // Head plans a read of a key's metadata, without its value.
@@ -137,9 +145,10 @@ func TxnRequest(key []byte, txn *kvpb.TxnRequest) KeyRequest {
 	return KeyRequest{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, Key: key, WholeTag: true}
 }
 
-// AppendKeys appends the keys of a planned request that reach a store.
+// AppendKeys appends the keys of a planned request to a slice. It skips a request whose response is known without
+// asking a store.
 func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
-	if batch := req.Request.GetBatchWrite(); batch != nil { // MSETNX
+	if batch := req.Request.GetBatchWrite(); batch != nil { // an atomic batch, as MSETNX plans it
 		for _, w := range batch.Writes {
 			keys = append(keys, write.Of(w).Key)
 		}
@@ -151,8 +160,9 @@ func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
 	return append(keys, req.Key)
 }
 
-// Authorize checks the permissions and quotas for all requests of the named command, and returns the error
-// reply or "". guard.Part explains margin and wait.
+// Authorize checks the permissions and quotas for all requests of the named command, and returns the error reply or
+// "". The argument margin lets the writes exceed the quotas of keys and storage. The last argument says how to wait
+// if a quota's usage must be counted first.
 func Authorize(caller *guard.Caller, name string, requests []KeyRequest, margin bool, wait *guard.Wait) string {
 	for i := range requests {
 		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {

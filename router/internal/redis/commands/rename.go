@@ -103,7 +103,8 @@ func planMove(p *Planner, args [][]byte) Reply {
 	}, namedKeys{p.Database, keys, keys}, namedKeys{target, keys, keys})
 }
 
-// refuseDatabase is the plan of a command whose target Database.Select has refused.
+// refuseDatabase returns the error reply of a command whose destination database cannot be selected. If Redis would
+// accept that database number, the refusal is recorded as caused by a limit.
 func (p *Planner) refuseDatabase(number []byte, errText string) Reply {
 	if IsDatabase(number) {
 		return p.exceed(errText)
@@ -125,8 +126,9 @@ func truthValue(yes bool) collection.Value {
 	return intValue(0)
 }
 
-// copyKey copies the value and the expiry of one key to another. into is the composer for the destination's
-// database. If into.moveTo was called, a collection may be renamed instead, which also removes the source.
+// copyKey copies the value and the expiry of one key to another. The second argument is the composer for the
+// destination's database. If moveTo was called on that composer, a collection may be renamed instead of copied, which
+// also removes the source.
 func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
 	if into.db.Invalid(to) {
 		return false, false, k.exceed(into.db.errInvalid(to))
@@ -170,7 +172,7 @@ func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 
 // movesHead reports whether a collection can be renamed in place, without copying its elements (C28). The command
 // must move the key rather than copy it, both keys must have the same partition hash, and the cluster's feature level
-// must support renaming. A cluster that has databases is known to have that level.
+// must support renaming. A cluster that supports multiple databases is known to have that level.
 func (k *composer) movesHead(from, to []byte) bool {
 	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
 }
@@ -206,8 +208,8 @@ func (k *composer) copyCollection(from []byte, into *composer, to []byte) error 
 	}
 }
 
-// errTooLargeToCopy returns the error for a collection that does not fit into one commit. It ends the whole job,
-// and not only this command.
+// errTooLargeToCopy returns the error for a collection that does not fit into one commit. The error ends the whole
+// job, and not only this command.
 func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	remedy := "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
 	switch {
@@ -221,9 +223,10 @@ func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
 }
 
-// noWrite returns a read of a key's metadata. key includes the database's prefix. A command that ends up writing
-// nothing makes this read, so that its destination is still part of the transaction. Below level.Transactions, a
-// source and a destination with different tags are thus always refused, whatever they hold.
+// noWrite returns a request that reads the metadata of a key, which must include its database's prefix. A command
+// that ends up writing nothing makes this read, so that its destination is still part of the transaction. A cluster
+// below level.Transactions then always refuses a source and a destination with different hash tags, whatever the keys
+// hold.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// Row describes a command. COMMAND reads the same rows, so its output matches what is served.
+// Row describes a Redis command in the command table. The reply of COMMAND is built from the same table, so it
+// matches the commands that the router serves.
 type Row struct {
 	Name  string // lower case; "client|id" for a subcommand
 	Arity int    // the number of arguments, including the command's name; -n means at least n
@@ -21,14 +22,18 @@ type Row struct {
 	Complexity  string
 	Summary     string
 	Subcommands []Row
-	// Help is set for the subcommand HELP. Its lines alternate between a form and what it does.
+	// Help holds the text of a HELP subcommand. The lines alternate between the syntax of a subcommand and its
+	// description.
 	Help []string
 
-	// Plan sees only its arguments and has no effect but on the planner. So the same function serves
-	// pipelines, MULTI, scripts and the check of rights, and may be called more than once for one command.
-	Plan     planFunc
-	Solo     bool // the plan shares its batch with no other command
-	ReadsTTL bool // the reply depends on the clock, which a script's transaction must know
+	// Plan turns the command's arguments into requests. It depends only on its arguments, and changes nothing except
+	// the Planner. So the same function serves pipelines, MULTI, scripts and permission checks, and may be called
+	// more than once for one command.
+	Plan planFunc
+	Solo bool // the command is not batched with other commands of its pipeline
+	// ReadsTTL is set if the reply is a remaining TTL. A script's transaction must be told of such a read, because
+	// the reply depends on the clock.
+	ReadsTTL bool
 
 	// Blocks is set for a blocking command. It returns what a call with these arguments waits for.
 	Blocks func(args [][]byte) *Blocking
@@ -46,7 +51,7 @@ func Rows() []Row {
 	)
 }
 
-// planFunc turns the arguments of a command into requests, and returns what writes its reply.
+// planFunc turns the arguments of a command into requests, and returns the function that writes the command's reply.
 type planFunc = func(p *Planner, args [][]byte) Reply
 
 // rowsOf returns the constructor for the rows of one of Redis's command groups. Each command has one key by default;
@@ -69,7 +74,7 @@ func (c Row) on(keys keySpec) Row {
 	return c
 }
 
-// blocking returns the row of a command that waits until its plan finds something.
+// blocking returns a copy of the row as a blocking command. The given function says what a call waits for.
 func (c Row) blocking(blocks func(args [][]byte) *Blocking) Row {
 	c.Blocks = blocks
 	return c
@@ -112,7 +117,7 @@ func tipsOf(name string) string {
 	return ""
 }
 
-// HasFlag reports whether flags contains the flag.
+// HasFlag reports whether the command has the given flag.
 func (c *Row) HasFlag(flag string) bool {
 	for f := range strings.FieldsSeq(c.Flags) {
 		if f == flag {

@@ -13,7 +13,7 @@ import (
 // same cursor as different positions in a collection, and skip elements.
 func RoundCursor(cursor uint64) uint64 { return cursor - cursor%100 }
 
-// luaCursor is how Lua writes a number of 15 or 16 digits.
+// luaCursor matches the exponent notation in which Lua prints a number of 15 or 16 digits.
 var luaCursor = regexp.MustCompile(`^\d(\.\d{1,13})?e\+1[45]$`)
 
 // parseCursor reads a cursor as C's strtoul does, except that it allows no blanks. It also accepts Lua's

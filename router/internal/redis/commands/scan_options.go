@@ -9,7 +9,7 @@ type ScanOptions struct {
 	Cursor   uint64
 	Count    int
 	Match    Glob
-	TypeName *string // of TYPE; an unknown one matches no key
+	TypeName *string // the argument of the TYPE option, or nil; an unknown type matches no key
 	noValues bool
 }
 

@@ -44,7 +44,7 @@ func planSRandMember(p *Planner, args [][]byte) Reply {
 	return planDraw(p, args, collection.SRandMember, parseDrawCount)
 }
 
-// planDraw plans CMD key [count].
+// planDraw plans SPOP or SRANDMEMBER, which have the form "CMD key [count]".
 func planDraw(p *Planner, args [][]byte, code collection.Code, parseCount func([]byte) (int64, string)) Reply {
 	if len(args) == 2 {
 		return p.op(args[1], collection.Op{Code: code})

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// setAlgebra computes a set from others. It passes the members of the result to emit in chunks,
-// until emit returns false.
+// setAlgebra computes the union, intersection or difference of sets. It passes the members of the result to the
+// callback in chunks, until the callback returns false.
 type setAlgebra func(k *composer, keys [][]byte, emit func(members [][]byte) bool) error
 
 func planSetResult(algebra setAlgebra) planFunc {
@@ -63,7 +63,8 @@ func (algebra setAlgebra) collect(k *composer, keys [][]byte) ([][]byte, error) 
 	return result.items, cmp.Or(err, result.err)
 }
 
-// intersectSets reads only the smallest set whole.
+// intersectSets computes an intersection. It reads the smallest set completely, and only looks up those members in
+// the other sets.
 func intersectSets(k *composer, keys [][]byte, emit func([][]byte) bool) error {
 	sets, err := measureSets(k, keys)
 	if err != nil {
@@ -73,7 +74,8 @@ func intersectSets(k *composer, keys [][]byte, emit func([][]byte) bool) error {
 	return filterSet(k, sets[0], sets[1:], true, emit)
 }
 
-// subtractSets reads only the first set whole.
+// subtractSets computes a difference. It reads the first set completely, and only looks up those members in the other
+// sets.
 func subtractSets(k *composer, keys [][]byte, emit func([][]byte) bool) error {
 	sets, err := measureSets(k, keys)
 	if err != nil {
@@ -127,8 +129,8 @@ func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
 	return sets, nil
 }
 
-// filterSet emits the members of a set that are in all of the other sets if inOthers is true. Otherwise it emits the
-// members that are in none of them.
+// filterSet emits the members of a set that are in all of the other sets, if the argument inOthers is true. Otherwise
+// it emits the members that are in none of the other sets.
 func filterSet(k *composer, set sizedSet, others []sizedSet, inOthers bool, emit func([][]byte) bool) error {
 	for members, err := range k.members(set.key, 0) {
 		for i := 0; i < len(others) && len(members) > 0 && err == nil; i++ {

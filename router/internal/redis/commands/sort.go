@@ -28,13 +28,13 @@ func sortCommands() []Row {
 // sorting holds the arguments of SORT.
 type sorting struct {
 	key           []byte
-	store         [][]byte // none, or the destination
+	store         [][]byte // the destination key of STORE, or nil
 	by            sortPattern
 	gets          []sortPattern
-	offset, count int64 // a negative count means all
+	offset, count int64 // the arguments of LIMIT; a negative count means all elements
 	descending    bool
 	alpha         bool
-	unsorted      bool // a pattern of BY has no star
+	unsorted      bool // a BY pattern has no "*", which turns sorting off
 }
 
 func planSort(mayStore bool) planFunc {
@@ -202,7 +202,7 @@ func (s sorting) sort(k *composer, elements [][]byte) error {
 	return nil
 }
 
-// lookUpGets returns for each element the value of each GET.
+// lookUpGets looks up each GET pattern of SORT for each element, and returns the values element by element.
 func (s sorting) lookUpGets(k *composer, elements [][]byte) ([][]byte, error) {
 	columns := resultList{composer: k}
 	for _, pattern := range s.gets {
@@ -236,7 +236,8 @@ func parseSortPattern(text []byte) sortPattern {
 	return p
 }
 
-// lookUp returns a value for each element, or nil if it is missing. The composer checks the right to read each key (C24).
+// lookUp returns the value that the pattern names for each element, with nil for a missing value. The composer checks
+// the user's right to read each key (C24).
 func (p sortPattern) lookUp(k *composer, elements [][]byte) ([][]byte, error) {
 	switch {
 	case p.self:

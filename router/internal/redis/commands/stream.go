@@ -34,7 +34,7 @@ type trimming struct {
 	threshold collection.StreamID // with the flag XMaxLen, threshold.Ms holds the maximum length
 	limit     int64
 	hasLimit  bool
-	exact     bool // the threshold follows "="
+	exact     bool // the client wrote "=" before the threshold, which asks for exact trimming
 }
 
 // parseOption reads the option at the start of args, and returns how many arguments it has consumed. That is zero for
@@ -78,8 +78,8 @@ func (t *trimming) parseThreshold(kind uint32, args [][]byte) (used int, errText
 
 func (t *trimming) trims() bool { return t.flags&(collection.XMaxLen|collection.XMinID) != 0 }
 
-// check validates the combination of options, and sets the default limit. required is true for XTRIM, which must
-// have a trimming strategy.
+// check validates the combination of options, and sets the default limit. The argument is true for XTRIM, which
+// requires MAXLEN or MINID.
 func (t *trimming) check(required bool) (errText string) {
 	switch roughly := t.flags&collection.XRoughly != 0; {
 	case t.limit > 0 && !t.trims():
@@ -236,7 +236,8 @@ func planXRange(flags uint32) planFunc {
 	}
 }
 
-// parseIDRange returns the first and the last ID of a range, as the Ints of an op.
+// parseIDRange parses the bounds of a range of stream IDs. It returns the first and the last ID, encoded for the
+// field Op.Ints.
 func parseIDRange(from, to []byte) (ints []int64, errText string) {
 	first, errText := parseFirstID(from)
 	if errText != "" {
@@ -250,8 +251,8 @@ func parseFirstID(arg []byte) (collection.StreamID, string) {
 	return parseBound(arg, 0, collection.StreamID.Next, "ERR invalid start ID for the interval")
 }
 
-// parseBound reads one end of a range of IDs. For an exclusive bound, which begins with "(", step returns the
-// next ID inside the range. ifNoStep is the error reply if there is none.
+// parseBound reads one end of a range of stream IDs. For an exclusive bound, which begins with "(", it calls the
+// function step to get the next ID inside the range. If there is no such ID, the last argument is the error reply.
 func parseBound(arg []byte, missingSeq uint64, step func(collection.StreamID) (collection.StreamID, bool), ifNoStep string) (collection.StreamID, string) {
 	text, excluded := bytes.CutPrefix(arg, []byte("("))
 	parse := collection.ParseStreamBound

@@ -53,8 +53,8 @@ func streamGroupCommands() []Row {
 	}
 }
 
-// onGroupOp returns a Reply that writes the error of an op, and otherwise calls r. The first argument is the error
-// text for an absent key or group.
+// onGroupOp returns a Reply that writes the error of an op on a consumer group, or calls the given Reply if there is
+// no error. The first argument is the error text for a missing key or group.
 func onGroupOp(missing string, r Reply) Reply { return onMissing(missing, missing, r) }
 
 func onMissing(noStream, noGroup string, r Reply) Reply {
@@ -95,7 +95,7 @@ func hasGroup(name []byte) collection.Op {
 	return collection.Op{Code: collection.XHasGroup, Args: [][]byte{name}}
 }
 
-// planGroupOp plans CMD SUB key [group ...].
+// planGroupOp plans a stream subcommand of the form "COMMAND SUBCOMMAND key [group ...]".
 func planGroupOp(code collection.Code, noStream string) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		op := collection.Op{Code: code, Args: args[3:]}
@@ -170,7 +170,7 @@ func planXPending(p *Planner, args [][]byte) Reply {
 	return onGroupOp(errNoKeyOrGroup(args[1], args[2]), p.op(args[1], op))
 }
 
-// parseXPendingRange reads [IDLE ms] first last count [consumer].
+// parseXPendingRange reads the arguments "[IDLE ms] first last count [consumer]" of XPENDING.
 func parseXPendingRange(group []byte, args [][]byte) (op collection.Op, errText string) {
 	if len(args) < 3 || len(args) > 6 {
 		return op, ErrSyntax
@@ -207,7 +207,7 @@ func planXClaim(p *Planner, args [][]byte) Reply {
 	return onGroupOp(missing, p.op(args[1], op))
 }
 
-// The places of the options of XCLAIM in the Ints of its op.
+// These are the indexes in Op.Ints at which the op of XCLAIM holds its options and IDs.
 const (
 	claimMinIdle = iota
 	claimTime
@@ -287,7 +287,8 @@ func planXAutoClaim(p *Planner, args [][]byte) Reply {
 			op.Flags |= collection.XJustID
 		case option == "count" && len(rest) > 1:
 			rest = rest[1:]
-			if count, ok = wire.ParseInt(rest[0]); !ok || count < 1 || count > math.MaxInt64/16 { // the bound of Redis
+			// Redis has the same upper bound for the count.
+			if count, ok = wire.ParseInt(rest[0]); !ok || count < 1 || count > math.MaxInt64/16 {
 				return Fails("ERR COUNT must be > 0")
 			}
 		default:

@@ -20,13 +20,13 @@ const (
 // streamReader is a parsed XREAD or XREADGROUP.
 type streamReader struct {
 	grouped bool
-	names   [][]byte // the group and the consumer
+	names   [][]byte // the names of the group and of the consumer
 	flags   uint32
 	count   int64
 	blocks  bool
 	timeout time.Duration
 	keys    [][]byte
-	ids     [][]byte // one for each key
+	ids     [][]byte // the stream ID that is given for each key
 }
 
 func planXRead(p *Planner, args [][]byte) Reply {
@@ -37,8 +37,8 @@ func planXRead(p *Planner, args [][]byte) Reply {
 	return r.plan(p, args)
 }
 
-// blockOnStreams is Row.Blocks for XREAD and XREADGROUP. All tries share one streamReader, which remembers the
-// IDs that the first try has seen.
+// blockOnStreams is Row.Blocks for XREAD and XREADGROUP. All attempts of one blocked command share a streamReader,
+// which remembers the stream IDs that the first attempt has seen.
 func blockOnStreams(args [][]byte) *Blocking {
 	r, errText := parseXRead(args)
 	if errText != "" || !r.blocks {
@@ -67,7 +67,8 @@ func parseXRead(args [][]byte) (r *streamReader, errText string) {
 	return r, ""
 }
 
-// parseOption reads the option with which args begin. STREAMS takes all the rest.
+// parseOption reads the first option in the arguments, and returns how many arguments it has consumed. STREAMS
+// consumes all remaining arguments.
 func (r *streamReader) parseOption(args [][]byte) (used int, errText string) {
 	if len(args) == 0 {
 		return 0, ErrSyntax
@@ -156,7 +157,7 @@ func (r *streamReader) op(nth int) (op collection.Op, errText string) {
 	return op, ""
 }
 
-// lastEntryOp is XREVRANGE + - COUNT 1.
+// lastEntryOp returns the op that reads the last entry of a stream, like XREVRANGE key + - COUNT 1.
 func lastEntryOp() collection.Op {
 	first, last := collection.StreamID{}, collection.MaxStreamID()
 	return collection.Op{Code: collection.XRange, Flags: collection.XReverse, Ints: append(last.AppendInts(first.AppendInts(nil)), 1)}
@@ -249,7 +250,8 @@ func (r *streamReader) prepareRetry(replies []collection.Reply) {
 	for nth, reply := range replies {
 		v, _ := reply.Next()
 		r.ids[nth] = bytes.Clone(v.Bytes)
-		if v.Kind == collection.KindArray { // "+" has found the stream empty, so every entry will be new
+		// A read with the ID "+" has found the stream empty, so the next attempt reads from the start.
+		if v.Kind == collection.KindArray {
 			r.ids[nth] = []byte("0")
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// stringCommands are those of Redis's string group that set and get values.
+// stringCommands returns the commands of Redis's string group that set and get values.
 func stringCommands() []Row {
 	return []Row{
 		{
@@ -200,7 +200,7 @@ func planGetEx(p *Planner, args [][]byte) Reply {
 		p.Head(args[1])
 		return onString(func(w *wire.Writer, responses []*kvpb.Response) {
 			if !responses[0].GetGet().GetFound() {
-				w.Null() // Redis looks for the key before it looks at the time
+				w.Null() // Redis reports a missing key before an invalid expiry time
 				return
 			}
 			w.Fail(o.badExpiry)

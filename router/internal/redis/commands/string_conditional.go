@@ -64,7 +64,7 @@ func (p *Planner) writeUnless(change *write.Write, value *kvpb.Condition, r Repl
 	skipped := write.Result{Op: change.Op, Existed: true, Previous: &kvpb.Record{Value: value.GetValue()}}
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		switch result := responses[0].GetTxn(); {
-		case result == nil: // an error
+		case result == nil: // the response is an error, and is passed on unchanged
 		case result.Succeeded:
 			responses[0] = skipped.Response()
 		default:

@@ -21,7 +21,8 @@ func (p *Planner) extract(key []byte, f Extract) Reply {
 			return
 		}
 		v := f(got.GetValue(), got.GetFound())
-		if v.Kind == collection.KindBulk { // writeValue would make a copy that is not charged.
+		// Write the string directly. writeValue would make a copy that counts towards no memory limit.
+		if v.Kind == collection.KindBulk {
 			w.Bulk(v.Bytes)
 			return
 		}
@@ -29,8 +30,8 @@ func (p *Planner) extract(key []byte, f Extract) Reply {
 	})
 }
 
-// ReplaceValue replaces the string in the response to a get with the encoded reply. It leaves an error response
-// unchanged.
+// ReplaceValue computes the command's reply from the string in the response to a get, and stores the encoded reply in
+// place of that string. It leaves an error response unchanged.
 func (f Extract) ReplaceValue(response *kvpb.Response) {
 	if got := response.GetGet(); got != nil {
 		got.Value, got.IsReply = encodeValue(f(got.Value, got.Found)), true

@@ -29,12 +29,12 @@ func planLCS(p *Planner, args [][]byte) Reply {
 				return nullValue, err
 			}
 		}
-		if errText != "" { // Redis checks the types first
+		if errText != "" { // Redis reports a wrong type before an invalid option
 			return nullValue, commandError(errText)
 		}
 		runs, err := commonRuns(k, values[0], values[1])
 		if err == nil && o.indexes {
-			err = k.hold(len(runs) * 8 * decodedValueBytes) // three arrays and five numbers
+			err = k.hold(len(runs) * 8 * decodedValueBytes) // each match in the reply takes three arrays and five numbers
 		}
 		if err != nil {
 			return nullValue, err

@@ -14,7 +14,7 @@ type setOptions struct {
 	condition *kvpb.Condition
 	test      string // the option that gave the condition, such as "nx"
 	get       bool
-	expiry    *kvpb.Expiry // nil: none was given
+	expiry    *kvpb.Expiry // nil if the command has no expiry option
 	// badExpiry is the error reply if the given time is invalid.
 	badExpiry string
 
@@ -80,8 +80,8 @@ func takeGetExOptions(args [][]byte) (o setOptions, ok bool) {
 	return o, true
 }
 
-// takeExpiry consumes an expiry option and returns its number of arguments, or -1 if it is not
-// allowed here. As in Redis, the last of a repeated option wins.
+// takeExpiry consumes an expiry option and returns the option's number of arguments, or -1 if the option is not
+// allowed here. If an option is repeated, the last value wins, as in Redis.
 func (o *setOptions) takeExpiry(option string, rest [][]byte, bare string) int {
 	if o.option != "" && o.option != option {
 		return -1
@@ -100,7 +100,7 @@ func (o *setOptions) takeExpiry(option string, rest [][]byte, bare string) int {
 	return -1
 }
 
-// readExpiry sets expiry or badExpiry from the option that takeExpiry has consumed.
+// readExpiry parses the option that takeExpiry has consumed. It sets o.expiry, or o.badExpiry if the time is invalid.
 func (o *setOptions) readExpiry(name string) {
 	switch o.option {
 	case "keepttl":
@@ -128,8 +128,8 @@ func within(ms int64) *kvpb.Expiry {
 	return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(min(ms, shardcmd.MaxTime))}}
 }
 
-// parseTTL parses a TTL; unit is in milliseconds. The expiry must fit in int64 Unix
-// milliseconds.
+// parseTTL parses a TTL. The argument unit is 1000 for seconds, and 1 for milliseconds. The resulting expiry time, in
+// Unix milliseconds, must fit in an int64.
 func parseTTL(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	ms, errText := parsePositive(name, arg, unit)
 	if errText == "" && ms > math.MaxInt64-time.Now().UnixMilli() {
@@ -138,7 +138,7 @@ func parseTTL(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	return within(ms), errText
 }
 
-// parseTime parses a Unix time. unit is in milliseconds.
+// parseTime parses a Unix time. The argument unit is 1000 for seconds, and 1 for milliseconds.
 func parseTime(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	ms, errText := parsePositive(name, arg, unit)
 	return at(ms), errText

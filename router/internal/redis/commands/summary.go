@@ -32,7 +32,7 @@ func (s *Summary) Add(responses []*kvpb.Response) {
 	for _, a := range responses {
 		got := a.GetGet()
 		if d := a.GetError(); d.GetWrongType() {
-			got = &kvpb.GetResponse{} // MGET of a collection
+			got = &kvpb.GetResponse{} // MGET treats a collection as a missing key
 		} else if d != nil {
 			s.addFailure(d)
 		} else if got.GetFound() || write.ResultOf(a).Existed {
@@ -77,7 +77,7 @@ func (s *Summary) writeFailure() string {
 	return fmt.Sprintf("UNKNOWN %d of %d keys were written, for the others: %s", s.keys-s.Failed, s.keys, TextOf(cmp.Or(s.unknown, s.First)))
 }
 
-// Lookups counts the reads that have found their key, and those that have not, for INFO.
+// Lookups counts the keyspace hits and misses that INFO reports.
 type Lookups struct{ Hits, Misses int64 }
 
 // Count counts the reads in a response. It ignores errors, and the responses to writes.
@@ -88,14 +88,14 @@ func (l *Lookups) Count(r *kvpb.Response) {
 	}
 }
 
-// CountWrite counts a write that returns the previous value, as that of GETEX does.
+// CountWrite counts a hit or a miss for a write that returns the key's previous value, such as GETEX.
 func (l *Lookups) CountWrite(call write.Call, r *kvpb.Response) {
 	if write.Of(call).ReturnPrevious && r.GetError() == nil {
 		l.countGet(&kvpb.GetResponse{Found: write.ResultOf(r).Previous != nil})
 	}
 }
 
-// CountWrites is CountWrite for a planned request, which may be a Txn.
+// CountWrites is like CountWrite, but takes a planned request, which may be a Txn with several writes.
 func (l *Lookups) CountWrites(req *KeyRequest, r *kvpb.Response) {
 	txn, answers := req.Request.GetTxn(), r.GetTxn().GetAnswers()
 	switch {

@@ -13,11 +13,11 @@ import (
 
 // scoredAlgebra is the union, the intersection or the difference of sorted sets and sets.
 //
-// It reads its inputs in pages, so they may be larger than the reply of one op. An intersection reads only its
+// The inputs are read in pages, so an input may be larger than the reply of one op. An intersection reads only its
 // smallest input completely, and a difference only its first input. Both then look up those members in the other
 // inputs.
 type scoredAlgebra struct {
-	// compute passes the members of the result to emit in chunks, until emit returns false.
+	// compute passes the members of the result to the callback in chunks, until the callback returns false.
 	compute func(q *scoredQuery, k *composer, emit func([]scoredMember) bool) error
 	store   collection.Code
 	// options lists the options that the command takes besides WITHSCORES.
@@ -119,7 +119,8 @@ type scoredQuery struct {
 	combine    func(total, score float64) float64
 	withScores bool
 	limit      int64
-	// badOptions is an error reply. Redis gives it only if no key has a wrong type.
+	// badOptions is the error reply for invalid options. It is deferred, because Redis first reports a key of the
+	// wrong type.
 	badOptions string
 }
 
@@ -148,7 +149,8 @@ func zeroIfNaN(f float64) float64 {
 	return f
 }
 
-// parseScoredQuery reads numkeys key [key ...] and the allowed options, from args[at] on.
+// parseScoredQuery reads the arguments "numkeys key [key ...]", which begin at args[at], and the allowed options
+// after them.
 func parseScoredQuery(name string, args [][]byte, at int, allowed []string) (q *scoredQuery, errText string) {
 	if _, ok := wire.ParseInt(args[at]); !ok {
 		return nil, ErrNotInteger
@@ -188,7 +190,7 @@ func (q *scoredQuery) parseOption(option string, args [][]byte) (rest [][]byte, 
 	return nil, ErrSyntax
 }
 
-// scoredInput is a sorted set or a set.
+// scoredInput is one input of a command such as ZUNION: a sorted set or a plain set.
 type scoredInput struct {
 	key    []byte
 	weight float64

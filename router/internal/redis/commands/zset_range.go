@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// planOnRange plans CMD key min max.
+// planOnRange plans a sorted-set command of the form "CMD key min max", such as ZCOUNT.
 func planOnRange(code collection.Code, flags uint32) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		op := collection.Op{Code: code, Flags: flags}
@@ -19,7 +19,8 @@ func planOnRange(code collection.Code, flags uint32) planFunc {
 	}
 }
 
-// parseRangeEnds reads ranks, scores or members, as the flags of the op say.
+// parseRangeEnds parses the two bounds of a range into the op. The op's flags say whether the bounds are ranks,
+// scores or members.
 func parseRangeEnds(op *collection.Op, low, high []byte) (errText string) {
 	switch {
 	case op.Has(collection.ZByLex):
@@ -50,11 +51,11 @@ func appendScoreEnd(op *collection.Op, arg []byte, openFlag uint32) bool {
 	return ok
 }
 
-// rangeSyntax is the form of ZRANGE or one of its relatives.
+// rangeSyntax describes the syntax of ZRANGE or a similar command, such as ZRANGEBYSCORE.
 type rangeSyntax struct {
 	flags   uint32 // the op's flags that the command's name implies
-	choices bool   // it takes BYSCORE, BYLEX and REV
-	stores  bool   // it stores its result, and so takes no WITHSCORES
+	choices bool   // the command takes the options BYSCORE, BYLEX and REV
+	stores  bool   // the command stores its result, and so takes no WITHSCORES
 }
 
 func (s rangeSyntax) plan(p *Planner, args [][]byte) Reply {
@@ -65,7 +66,7 @@ func (s rangeSyntax) plan(p *Planner, args [][]byte) Reply {
 	return p.op(args[1], op)
 }
 
-// parse reads the two ends and the options after them.
+// parse reads the two bounds of the range, and the options after them.
 func (s rangeSyntax) parse(args [][]byte) (op collection.Op, errText string) {
 	op = collection.Op{Code: collection.ZRange, Flags: s.flags}
 	limit, errText := s.parseOptions(&op, args[2:])
@@ -143,7 +144,7 @@ func scoredMembersOf(pairs collection.Value) []scoredMember {
 	return members
 }
 
-// storeScored replaces a key with a sorted set, and returns its size.
+// storeScored overwrites a key with a sorted set of the given members, and returns the number of members.
 func (k *composer) storeScored(key []byte, code collection.Code, members []scoredMember) (collection.Value, error) {
 	op := collection.Op{Code: code, Ints: make([]int64, len(members)), Args: make([][]byte, len(members))}
 	for i, m := range members {

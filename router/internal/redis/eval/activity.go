@@ -12,16 +12,17 @@ import (
 type Activity struct {
 	// Calls has one entry for each command that the run's scripts have called.
 	Calls []CallCounts
-	// inlineCalls backs Calls at first. Most scripts use few commands, and so need no allocation for them.
+	// inlineCalls is the initial backing array of the field Calls. Most scripts use few commands, and so need no
+	// allocation.
 	inlineCalls [4]CallCounts
 	// Lookups counts the hits and misses of the run's reads.
 	Lookups commands.Lookups
 
 	// Lines has the run's commands for MONITOR. It is empty unless a client is running MONITOR.
 	Lines []MonitorLine
-	// lineBytes is the memory of Lines, which is charged to Config.Buffers.
+	// lineBytes is the memory that the field Lines takes. It is charged to Config.Buffers.
 	lineBytes int
-	// SkippedLines counts the commands after the last of Lines, for which there was no memory.
+	// SkippedLines counts the run's last commands, whose lines for MONITOR were dropped for lack of memory.
 	SkippedLines int
 }
 
@@ -79,7 +80,7 @@ func (j *Job) keepMonitorLine(db *commands.Database, in Invocation, inScript boo
 	a.lineBytes += line.Bytes()
 }
 
-// reset forgets the last run, and releases the memory of its lines.
+// reset forgets the activity of the last run, and releases the memory of its lines for MONITOR.
 func (a *Activity) reset(buffers *budget.Budget) {
 	if a.lineBytes > 0 {
 		buffers.Release(a.lineBytes)

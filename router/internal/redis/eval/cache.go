@@ -9,11 +9,11 @@ import (
 
 // scriptCache holds the scripts of one router. It is safe for concurrent use.
 //
-// Compiling a script or fetching it from another router takes long, so no lock is held meanwhile. A caller
-// takes a copy of the entry with get, completes it, and stores it with put. If a SCRIPT FLUSH has come
-// between the two, put drops the entry, so that a flushed script cannot return.
+// Compiling a script or fetching it from another router takes long, so no lock is held meanwhile. A caller takes a
+// copy of the entry with the method get, completes the copy, and stores it with the method put. If a SCRIPT FLUSH has
+// come between the two calls, the entry is dropped, so that a flushed script cannot return.
 type scriptCache struct {
-	// maxBytes bounds each of the two lists.
+	// maxBytes bounds the size of the scripts from SCRIPT LOAD, and separately the size of all other scripts.
 	maxBytes int
 
 	mu    sync.Mutex
@@ -23,8 +23,8 @@ type scriptCache struct {
 	loaded, others fairlru.List[cachedScript]
 	// flushes counts how often the cache has been emptied.
 	flushes uint64
-	// flushingUntil lies in the future while a flush is under way. Other routers may then still have the
-	// flushed scripts, so this one must not fetch any.
+	// flushingUntil lies in the future while a SCRIPT FLUSH is under way. Other routers may then still have the
+	// flushed scripts, so this router must not fetch scripts from them.
 	flushingUntil time.Time
 }
 
@@ -38,7 +38,7 @@ type cachedScript struct {
 	compiled *Script
 	// loaded is set if the script has come from SCRIPT LOAD.
 	loaded bool
-	// flushes is the value that scriptCache.flushes had when get returned this entry.
+	// flushes is the value that scriptCache.flushes had when scriptCache.get returned this entry.
 	flushes uint64
 }
 
@@ -49,8 +49,8 @@ func (s *cachedScript) bytes() int {
 	return cacheEntryBytes + len(s.source) + s.compiled.Size
 }
 
-// get returns a copy of a script's entry, and marks the script as recently used. After a miss it returns an
-// entry without a source. In both cases the caller may complete the entry and pass it to put.
+// get returns a copy of a script's entry, and marks the script as recently used. After a miss it returns an entry
+// without a source. In both cases the caller may complete the entry and store it with c.put.
 func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,8 +62,8 @@ func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
 	return item.Value, true
 }
 
-// put stores an entry, and evicts others to make space. It does nothing if the cache was flushed since get
-// returned the entry. A script that was loaded stays loaded, and keeps its owner.
+// put stores an entry, and evicts other entries to make space. It does nothing if the cache was flushed since c.get
+// returned the entry. A script that came from SCRIPT LOAD keeps that status and its owner.
 func (c *scriptCache) put(s cachedScript) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +96,8 @@ func (c *scriptCache) remove(item *fairlru.Item[cachedScript]) {
 	c.listOf(&item.Value).Remove(item)
 }
 
-// beginFlush empties the cache. The flush is under way until endFlush is called or limit has passed.
+// beginFlush empties the cache. The flush counts as under way until endFlush is called or the given duration has
+// passed.
 func (c *scriptCache) beginFlush(limit time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -28,7 +28,7 @@ func newSharedScripts(mesh *pubsub.Mesh, maxBytes int) *sharedScripts {
 	}
 }
 
-// add returns the compiled form of a source, and caches it. If load is set, it also sends the source to all routers.
+// add compiles and caches a script. If the argument load is true, it also sends the source to all routers.
 func (c *sharedScripts) add(owner string, source []byte, load bool) (*Script, error) {
 	s, found := c.get(script.SHA(source))
 	if !found {
@@ -41,8 +41,8 @@ func (c *sharedScripts) add(owner string, source []byte, load bool) (*Script, er
 	return compiled, err
 }
 
-// find returns the script with a SHA-1, and fetches it if necessary. It returns nil if none of the routers
-// that answer has the script.
+// find returns the script with the given SHA-1, and fetches it from another router if necessary. It returns nil if
+// none of the routers that answer has the script.
 func (c *sharedScripts) find(owner, sha string) (*Script, error) {
 	s, found := c.get(sha)
 	if !found && c.exists(sha) {
@@ -68,7 +68,7 @@ func (c *sharedScripts) compile(s cachedScript) (*Script, error) {
 	return s.compiled, nil
 }
 
-// exists reports whether any router has a script. During a flush it does not ask the others.
+// exists reports whether any router has a script. During a SCRIPT FLUSH it checks only this router's cache.
 func (c *sharedScripts) exists(sha string) bool {
 	_, found := c.get(sha)
 	return found || !c.flushing() && c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_HAS_SCRIPT, Name: []byte(sha)}).Count > 0

@@ -29,8 +29,8 @@ type Request struct {
 // Call is one call of a script with its keys and arguments. It is a whole job, or one step of a transaction.
 //
 // Each run of the job runs the script from its start. The script's commands go to the job's transaction
-// (call_command.go), and its return value is kept as an encoded reply. Messages that it publishes are kept
-// too. After the commit, reply publishes the messages of the last run and writes its return value.
+// (call_command.go). The Call keeps the script's encoded return value, and the messages that the script publishes.
+// After the commit, the method reply publishes the messages of the last run and writes that run's return value.
 //
 // A Call belongs to the goroutine that owns its job.
 type Call struct {
@@ -44,7 +44,8 @@ type Call struct {
 	database *commands.Database
 	// proto is the version of RESP in which the script's return value is encoded.
 	proto int
-	// readOnly forbids writes and messages. The command or the script's flag no-writes sets it.
+	// readOnly forbids the script to write or publish. It is set for EVAL_RO and EVALSHA_RO, and for a script with
+	// the flag no-writes.
 	readOnly bool
 	// tracker is nil unless the client has turned on CLIENT TRACKING.
 	tracker Tracker
@@ -53,15 +54,16 @@ type Call struct {
 
 	// selected is the database that the running script uses now. SELECT changes it until the run ends.
 	selected *commands.Database
-	// bufferedBytes is the size of the run's largest reply to redis.call, which is charged to the memory budget.
+	// bufferedBytes is the size of the run's largest reply to redis.call. That much memory is charged to
+	// Config.Budget.
 	bufferedBytes int
-	// usedKeys has the keys that the run has used, each of which costs one request of the user's quota. It is
-	// nil if the user has no such quota.
+	// usedKeys has the keys that the run has used. Each key counts as one request towards the user's rate quota. The
+	// map is nil if the user has no such quota.
 	usedKeys map[string]bool
 
 	// output is the encoded return value of the last run.
 	output []byte
-	// afterCommit has the Publishing commands of the last run, which take effect once it has committed.
+	// afterCommit holds the last run's commands that publish messages. They are executed once that run has committed.
 	afterCommit []Invocation
 	// wrote is set if the transaction had writes when the script's last run ended.
 	wrote bool

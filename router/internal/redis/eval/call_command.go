@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// callCommand is redis.call and redis.pcall. It writes the command's reply, which may be an error reply, to
-// the scratch's writer for the script to read. It returns an error only to end the whole run.
+// callCommand implements redis.call and redis.pcall. It writes the command's reply, which may be an error reply, to
+// scratch.writer, from where the script reads it. A returned error ends the whole run.
 func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 	w := &scratch.writer
 	cmd, errText := c.find(args)
@@ -71,8 +71,8 @@ func errUnknownInScript(name string) string {
 	return "ERR Unknown Redis command called from script: " + strconv.Quote(name)
 }
 
-// permit checks the user's permissions for a command, and returns the error reply or "". It leaves the keys
-// of a Planned command to executePlanned, so that the command is planned only once.
+// permit checks the user's permissions for a command, and returns the error reply or "". For a command of the kind
+// Planned it does not check the keys. executePlanned checks them later, so that the command is planned only once.
 func (c *Call) permit(in Invocation) string {
 	if in.Command.Kind == Planned {
 		return c.session.conn.PermitCommand(in.Command)
@@ -100,7 +100,7 @@ func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (refusal str
 	return "", nil
 }
 
-// executePlanned runs a command on data in the job's transaction.
+// executePlanned runs a data command, such as GET, in the job's transaction.
 func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (refusal string, err error) {
 	step := scratch.plan(j.Caller(), c.selected, in)
 	if errText := j.permit(in.Command.Name, step.Requests); errText != "" {
@@ -139,7 +139,8 @@ func (c *Call) recordUsedKeys(j *Job, requests []commands.KeyRequest) {
 	}
 }
 
-// recordUsedKey adds a key to usedKeys. Once that is full, each use of a further key is charged as a request.
+// recordUsedKey adds a key to c.usedKeys. Once that map is full, each use of a key outside it counts as one request
+// towards the user's quota.
 func (c *Call) recordUsedKey(j *Job, key []byte) {
 	switch {
 	case c.usedKeys[string(key)]:
@@ -165,7 +166,7 @@ func (c *Call) chargeReply(j *Job, size int) error {
 func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
 	db, errText := c.selected.Select(j.Caller(), "select", number)
 	if errText != "" {
-		if commands.IsDatabase(number) { // Redis would have accepted it.
+		if commands.IsDatabase(number) { // Redis would have accepted this database number.
 			j.NoteLimit(errText)
 		}
 		w.Fail(errText)
@@ -175,8 +176,9 @@ func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
 	w.OK()
 }
 
-// list runs a command on a whole database, such as SCAN. Such a command may see keys of any partition hash, so list
-// first checks that this cannot break the order of the client's pipeline. A one-shard namespace needs no check.
+// list runs a command on a whole database, such as SCAN. Such a command may see keys of any partition hash, so the
+// method first checks that this cannot break the order of the client's pipeline. A one-shard namespace needs no
+// check.
 func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 	if !c.selected.Namespace.OneShard() {
 		if err := j.enterAllHashes(); err != nil {
@@ -191,8 +193,8 @@ func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 	return c.chargeReply(j, len(w.Buf))
 }
 
-// publishAfterCommit gives the script the reply that a Publishing command would have now, and keeps the
-// command until the run has committed.
+// publishAfterCommit handles a command such as PUBLISH in a script. The script gets the reply that the command would
+// have now, but the message is published only after the run has committed.
 func (c *Call) publishAfterCommit(j *Job, w *wire.Writer, in Invocation) error {
 	c.session.conn.Preview(w, in)
 	c.afterCommit = append(c.afterCommit, in)
@@ -211,7 +213,8 @@ type callScratch struct {
 
 var callScratches = sync.Pool{New: func() any { return &callScratch{} }}
 
-// plan is PlanStep in reused memory. The step is valid until the next call of plan.
+// plan plans a command like PlanStep, but reuses the memory of the callScratch. The returned step is valid until the
+// next call of this method.
 func (s *callScratch) plan(caller *guard.Caller, db *commands.Database, in Invocation) *Step {
 	s.reset()
 	s.planner.Caller, s.planner.Database = caller, db

@@ -13,8 +13,9 @@ import (
 // AnnounceClaim asks all routers to hold back their writes to some keys and hashes, so that a job which keeps losing
 // conflicts can commit.
 //
-// The op's Payload begins with the fingerprints of the keys, and its Cursor field holds their number. A router of an
-// older release reads each fingerprint as two more hashes, which at worst delays a write needlessly.
+// The message's field Payload holds the fingerprints of the keys, followed by hashes. The field Cursor holds the
+// number of fingerprints. A router of an older release reads each fingerprint as two more hashes, which at worst
+// delays a write needlessly.
 func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	op := &relaypb.Op{
 		Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]),

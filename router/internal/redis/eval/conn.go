@@ -29,8 +29,9 @@ type CommandTable interface {
 	Run(w *wire.Writer, in Invocation)
 	// Preview writes the reply of a Publishing command, but publishes nothing.
 	Preview(w *wire.Writer, in Invocation)
-	// List runs a Listing command, such as SCAN, inside the job's transaction. If the command is not allowed, List
-	// writes the error reply and also returns it as refusal. A non-nil err ends the run.
+	// List runs a command on a whole database, such as SCAN, inside the job's transaction. If the command is not
+	// allowed, List writes the error reply and also returns it as the first result. A non-nil error ends the job's
+	// run.
 	List(j *Job, db *commands.Database, w *wire.Writer, in Invocation) (refusal string, err error)
 }
 
@@ -38,9 +39,11 @@ type CommandTable interface {
 // partition hash of the job's declared keys. If a method returns an error, the job must not use the hashes that it
 // asked for.
 type Pipeline interface {
-	// EnterHash reserves another hash for the job. It fails if another command of the pipeline uses that hash.
+	// EnterHash reserves a further partition hash for the job. It fails if another command of the pipeline uses that
+	// hash.
 	EnterHash(home, hash partition.Hash) error
-	// EnterAllHashes fails if a command of the pipeline has declared any hash other than home.
+	// EnterAllHashes asks whether the job may use all partition hashes. It fails if a command of the pipeline has
+	// declared any hash other than the given one, which is the hash of the job's declared keys.
 	EnterAllHashes(home partition.Hash) error
 }
 
@@ -48,7 +51,8 @@ type Pipeline interface {
 type Observer interface {
 	// Monitored reports whether a client is running MONITOR and would be shown this command.
 	Monitored(cmd *Command) bool
-	// MonitorLine formats a command for MONITOR. inScript is false for a command of a transaction.
+	// MonitorLine formats a command for MONITOR. The argument inScript is true if a script called the command, and
+	// false if MULTI queued it.
 	MonitorLine(db *commands.Database, in Invocation, inScript bool) MonitorLine
 	// Report receives the activity of a job's last run, on the connection's goroutine. If the job was
 	// discarded, its commands still count in INFO, but monitors must not see them.

@@ -23,9 +23,10 @@ type Config struct {
 	Budget *budget.Budget
 	// Buffers is charged for the lines that jobs keep for MONITOR. A line that does not fit is skipped.
 	Buffers *budget.Budget
-	// Account puts the running scripts under the router's memory ceiling. It may be nil.
+	// Account counts the memory of running scripts towards the router's overall memory limit. It may be nil.
 	Account *budget.Account
-	// CacheBytes bounds the cached scripts of SCRIPT LOAD, and separately all others.
+	// CacheBytes bounds the size of the cached scripts from SCRIPT LOAD. The same bound applies separately to all
+	// other cached scripts.
 	CacheBytes int
 	// MaxMonitorBytes bounds the lines that one job keeps for MONITOR.
 	MaxMonitorBytes int
@@ -38,7 +39,8 @@ type Config struct {
 	// Sample reports a request of a job to the statistics of the load.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
 	// LimitErrors lists the error replies that a command of the kind Local gives when it hits a limit of the router.
-	// Unlike an ordinary error, such a reply aborts and rolls back a script that writes or publishes; see runLimits.
+	// Unlike an ordinary error, such a reply aborts and rolls back a script that writes or publishes. The type
+	// runLimits explains why.
 	LimitErrors []string
 	// Log receives what scripts write with redis.log.
 	Log *slog.Logger
@@ -52,7 +54,8 @@ type Evaluator struct {
 	scripts *sharedScripts
 }
 
-// New returns an Evaluator with an empty cache. The caller must pass it the Mesh's operations; see Serve.
+// New returns an Evaluator with an empty script cache. The caller must pass the operations that arrive from
+// Config.Mesh to the method Serve.
 func New(c Config) *Evaluator {
 	return &Evaluator{
 		config:  c,

@@ -44,7 +44,7 @@ type Job struct {
 	session *Session
 	// user is the name that the connection's user had when the job was created.
 	user string
-	// keys are the full keys that the job has declared. It may use others too.
+	// keys are the keys that the job has declared, with their database's prefix. The job may use other keys too.
 	keys [][]byte
 	// body executes the job's commands once.
 	body func(*Job) error
@@ -67,13 +67,15 @@ type Job struct {
 
 	ctx context.Context
 	tx  *optimistic.Tx
-	// script is the script that is running, or that ran last. It is nil before the first one.
+	// script is the script that is running, or that ran last. It is nil until the job has started a script.
 	script *Script
-	// heldBytes is the memory of the replies that the run keeps; see Hold.
+	// heldBytes is the memory that the run has charged with the method Hold, for example for the replies that it
+	// keeps.
 	heldBytes int
 	// trafficBytes counts the bytes that the run has read and written, for the user's quota of bytes.
 	trafficBytes int
-	// extraRequests counts the requests beyond those that the user's quota was charged for at admission.
+	// extraRequests counts the run's requests that must still be charged to the user's quota, in addition to the
+	// charge when the job was admitted.
 	extraRequests int
 	// found collects the keys that the run has seen to exist. It is nil unless RecordFoundKeys was called.
 	found map[string]bool
@@ -81,7 +83,8 @@ type Job struct {
 	unpacedBytes int
 	limits       runLimits
 	storage      storageCharge
-	// quotaWait says how the run waits when the usage of a quota must be counted first.
+	// quotaWait holds the deadline and context with which the run waits if a quota check must first count the user's
+	// usage.
 	quotaWait guard.Wait
 	activity  Activity
 	// err is the error with which the job has ended, or nil after its commit.
@@ -100,7 +103,8 @@ func (s *Session) CommandJob(keys [][]byte, step Step) (*Job, commands.Reply) {
 	return s.newJob(keys, []Step{step}, body, committed)
 }
 
-// newJob returns a job whose body runs these steps. The last argument writes the reply if the job succeeds.
+// newJob returns a job that consists of the given steps, and the function that writes its reply. The argument body
+// executes the steps. The last argument writes the reply if the job succeeds.
 func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, committed commands.Reply) (*Job, commands.Reply) {
 	j := &Job{session: s, user: s.caller.Name(), keys: keys, body: body}
 	j.classify(steps)
@@ -133,10 +137,12 @@ func (j *Job) SetCommandBytes(n int) { j.commandBytes = n }
 // on a key that was missing at the time.
 func (j *Job) RecordFoundKeys() { j.found = map[string]bool{} }
 
-// FoundKeys returns the full keys that the last run has seen to exist; see RecordFoundKeys.
+// FoundKeys returns the full keys that the last run has seen to exist. It returns nil unless RecordFoundKeys was
+// called.
 func (j *Job) FoundKeys() map[string]bool { return j.found }
 
-// Prepare returns what the runner needs to start the job now. respond is called once, when the job has ended.
+// Prepare returns the job in the form that the runner takes, with a deadline that counts from now. The callback is
+// called once, when the job has ended.
 func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 	s := &j.submission
 	s.User, s.Keys = j.user, j.keys
@@ -148,8 +154,8 @@ func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 		j.ctx = nil
 		j.tx = nil
 		j.quotaWait = guard.Wait{}
-		// Drop the references to the arguments. The runner may keep the job after the reply, when their memory is no
-		// longer charged to the budget.
+		// Drop the references to the command's arguments. The runner may keep the job after the reply, but by then
+		// the arguments no longer count towards the router's memory budget.
 		j.body, j.keys, s.Keys, s.Call = nil, nil, nil, nil
 		j.storage.settle()
 		j.err = err
@@ -160,7 +166,7 @@ func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 
 func (j *Job) config() *Config { return &j.session.evaluator.config }
 
-// run drops the results of the previous run, and calls the body.
+// run drops the results of the previous run, and executes the job's commands once.
 func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 	j.release()
 	clear(j.found)
@@ -177,7 +183,8 @@ func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 	return j.storage.reserve(j.Caller(), &j.quotaWait)
 }
 
-// reply does what must happen once for a job that has ended, and writes its reply.
+// reply writes the reply of a job that has ended. It also reports the job to INFO and MONITOR and charges the user's
+// rate quotas, which must happen only once.
 func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
 	defer j.release()
 	j.session.conn.Report(&j.activity, j.discarded())

@@ -27,7 +27,8 @@ import (
 type runLimits struct {
 	// refusal is the first error reply that a limit has caused in this run, or "".
 	refusal string
-	// publishes is set if the run has a message to publish after its commit, which counts as an effect.
+	// publishes is set if the run has a message to publish after its commit. checkLimits treats such a message like a
+	// write.
 	publishes bool
 	// mayExceedQuota lets the running script write up to twice the quotas of keys and storage. As in Redis, a script
 	// may finish once it has called a command that writes. Otherwise an application at its quota could not run the
@@ -38,8 +39,9 @@ type runLimits struct {
 // NoteLimit records that a limit has refused a command with this error reply. It ignores "".
 func (j *Job) NoteLimit(errText string) { j.limits.refusal = cmp.Or(j.limits.refusal, errText) }
 
-// noteLocalReply records the reply of a Local command if a limit has caused it. Such a command does not
-// know that it runs in a job, so it cannot call NoteLimit itself.
+// noteLocalReply checks the reply of a command that the router answers without a store, and calls NoteLimit if a
+// limit has refused the command. Such a command does not know that it runs in a job, so it cannot call NoteLimit
+// itself.
 func (j *Job) noteLocalReply(reply []byte) {
 	for _, refusal := range j.config().LimitErrors {
 		if bytes.HasPrefix(reply, []byte("-"+refusal)) {
@@ -48,9 +50,9 @@ func (j *Job) noteLocalReply(reply []byte) {
 	}
 }
 
-// noteDenial records that the check of permissions and quotas has refused a command. It ignores "". Two
-// refusals stay ordinary errors, because Redis has them too: a missing permission, and a full quota at a
-// script's first write.
+// noteDenial records a refusal by the check of permissions and quotas as a limit, so that the run commits nothing. It
+// ignores "". Two refusals stay ordinary errors, because Redis has them too: a missing permission, and a full quota
+// at a script's first write.
 func (j *Job) noteDenial(errText string) {
 	switch code, _, _ := strings.Cut(errText, " "); {
 	case code == "NOPERM":
@@ -60,21 +62,21 @@ func (j *Job) noteDenial(errText string) {
 	}
 }
 
-// noteResponse records the response to a request if it says that a limit on sizes has refused the request.
+// noteResponse calls NoteLimit if a response says that its request was refused for exceeding a size limit.
 func (j *Job) noteResponse(req *commands.KeyRequest, response *kvpb.Response) {
 	switch d := response.GetError(); {
 	case d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
 		j.NoteLimit(commands.TextOf(d))
 	case d == nil && req.Ops && j.tx.OpRefusal().IsLimit():
-		reply, _ := write.ReplyOf(response) // It fails only for a response with an error.
+		reply, _ := write.ReplyOf(response) // ReplyOf fails only for an error response, which this is not.
 		j.NoteLimit(string(reply.Decode().Bytes))
 	}
 }
 
 func (j *Job) hasEffects() bool { return j.limits.publishes || j.tx.Wrote() }
 
-// checkLimits returns an error that ends the run if a limit has refused one of its commands, and the run also writes
-// or publishes. Otherwise it returns nil.
+// checkLimits returns an error that ends the run if a limit has refused one of the run's commands, and the run also
+// writes or publishes. Otherwise it returns nil.
 func (j *Job) checkLimits() error {
 	if j.limits.refusal == "" || !j.hasEffects() {
 		return nil
@@ -102,13 +104,13 @@ func (c *Call) checkQuotaAtStart(j *Job) error {
 	return nil
 }
 
-// storageCharge charges the writes of a job to the user's quotas of keys and storage. The commit is not charged to
-// the user, because it is sent under the router's identity. The job reserves its growth at the end of each run,
-// before the commit, so a refusal leaves nothing half done.
+// storageCharge charges the writes of a job to the user's quotas of keys and storage. The job must do this itself,
+// because its commit is sent under the router's identity and not the user's. The job reserves quota for its writes at
+// the end of each run, before the commit, so a refusal leaves nothing half done.
 type storageCharge struct {
 	// growth is how many keys and bytes the writes of the current run may add.
 	growth guard.Growth
-	// reservation keeps that growth counted against the quotas until the run is committed or dropped.
+	// reservation counts the run's new keys and bytes against the quotas until the run is committed or dropped.
 	reservation *guard.Reservation
 }
 
@@ -120,7 +122,8 @@ func (s *storageCharge) add(caller *guard.Caller, req *commands.KeyRequest, resp
 	}
 }
 
-// reserve reserves the growth of a finished run, or returns the error reply of the quota that has no space for it.
+// reserve reserves quota for the keys and bytes that a finished run may add. If they do not fit, it returns the
+// quota's error reply.
 func (s *storageCharge) reserve(caller *guard.Caller, wait *guard.Wait) error {
 	var d *kvpb.ErrorDetail
 	s.reservation, d = caller.Reserve("commit", &s.growth, wait)

@@ -25,22 +25,24 @@ type Script struct {
 	*script.Script
 	// scope is scopeUnknown, scopeOneHash or scopeAnyHash. It never goes back to a lower value.
 	scope atomic.Uint32
-	// writingRuns counts how many of the latest runs in a row have written. It stops at trustedRuns.
+	// writingRuns counts how many of the script's latest runs in a row have written. The count is capped at
+	// trustedRuns.
 	writingRuns atomic.Uint32
 	// hasWritten is set once a run that wrote has committed, which proves that the cluster's feature level allows
-	// transactions. Until then no call may commit as a conditional put. A cluster without transactions would accept
-	// such a put. A script could then take an application's lock, while the script that releases the lock would be
-	// refused.
+	// transactions. Until then the router must not simplify the script's commit to a conditional put, which even a
+	// cluster without transactions would accept. On such a cluster a script could then take an application's lock,
+	// while the script that releases the lock would be refused.
 	hasWritten atomic.Bool
 }
 
 // The scope of a script says which keys its calls have used on this router.
 const (
-	// scopeUnknown means that no call which declared one hash has finished a run yet.
+	// scopeUnknown means that the router has not yet seen a finished call whose declared keys share one hash.
 	scopeUnknown = iota
 	// scopeOneHash means that each call which declared keys of one hash has used only keys of that hash.
 	scopeOneHash
-	// scopeAnyHash means that a call has used another hash, or has listed keys.
+	// scopeAnyHash means that a call has used a key outside the hash of its declared keys, or has run a command such
+	// as SCAN.
 	scopeAnyHash
 )
 
@@ -49,7 +51,8 @@ func (s *Script) usuallyWrites() bool {
 	return s.hasWritten.Load() && s.writingRuns.Load() >= trustedRuns
 }
 
-// noteRun learns from a run of the script that has finished without an error.
+// noteRun records that a run of the script has finished without an error. It updates what the router expects of later
+// calls: which hashes they use, and whether they write.
 func (s *Script) noteRun(j *Job) {
 	if j.oneHash && s.scope.Load() == scopeUnknown {
 		s.scope.CompareAndSwap(scopeUnknown, scopeOneHash)
@@ -101,10 +104,11 @@ func (j *Job) UnclassifiedScript() *Script { return j.unclassified }
 // User returns the name of the job's user. The runner keeps jobs in order only if they have the same user.
 func (j *Job) User() string { return j.user }
 
-// RunAfter makes the job take effect after another one, which must be submitted first.
+// RunAfter makes this job take effect after the given job, which must be submitted first.
 func (j *Job) RunAfter(earlier *Job) { j.submission.After = &earlier.submission }
 
-// enterHash is called by the runner before the job uses a hash that it has not declared. An error forbids that.
+// enterHash is called by the runner before the job uses a partition hash that it has not declared. If the method
+// returns an error, the job must not use the hash.
 func (j *Job) enterHash(hash partition.Hash) error {
 	if j.script != nil {
 		j.script.scope.Store(scopeAnyHash)
@@ -115,7 +119,8 @@ func (j *Job) enterHash(hash partition.Hash) error {
 	return j.session.conn.EnterHash(partition.Of(j.keys[0]), hash)
 }
 
-// enterAllHashes is enterHash for every hash. It is called before the running script lists keys.
+// enterAllHashes checks that the job may use all partition hashes without breaking the order of its pipeline. It is
+// called before the running script runs a command such as SCAN.
 func (j *Job) enterAllHashes() error {
 	j.script.scope.Store(scopeAnyHash)
 	if j.exclusive {

@@ -43,7 +43,8 @@ func (j *Job) runStep(s *Step) error {
 	return j.Hold(size)
 }
 
-// execute runs the requests of a step, stores their responses in it, and returns the size of these.
+// execute runs the requests of a step, and stores the responses in s.Responses. It returns the total size of the
+// responses.
 func (j *Job) execute(s *Step) (size int, err error) {
 	j.NoteLimit(s.OverLimit)
 	if err := j.prefetch(s.Requests); err != nil {
@@ -77,8 +78,8 @@ func (j *Job) errRepliesTooLarge() error {
 		j.submission.Name, maxJobReplyBytes))
 }
 
-// prefetch reads all keys of a command with several keys in one round trip. It leaves out those that the
-// command only overwrites, as MSET does.
+// prefetch reads the keys of a multi-key command in one round trip. It leaves out the keys that the command only
+// overwrites, as MSET does.
 func (j *Job) prefetch(requests []commands.KeyRequest) error {
 	if len(requests) == 0 || len(requests) == 1 && requests[0].Request.GetBatchWrite() == nil {
 		return nil
@@ -135,7 +136,7 @@ func (j *Job) Permit(name string, req commands.KeyRequest) string {
 	return j.permit(name, []commands.KeyRequest{req})
 }
 
-// permit is Permit for all requests of a command.
+// permit checks the permissions and quotas for all requests of the named command. It returns the error reply or "".
 func (j *Job) permit(name string, requests []commands.KeyRequest) string {
 	errText := commands.Authorize(j.Caller(), name, requests, j.limits.mayExceedQuota, &j.quotaWait)
 	j.noteDenial(errText)

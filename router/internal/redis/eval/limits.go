@@ -11,25 +11,26 @@ const (
 	freeJobBytes = 1 << 10
 	// paceBytes is how much work a composed command does before it lets other jobs use the CPU.
 	paceBytes = 64 << 10
-	// opBytes is how much work one request counts for towards paceBytes, in addition to its response.
+	// opBytes is the fixed cost of one request when Job.Pace measures work in bytes. The size of the response is
+	// added to it.
 	opBytes = 4 << 10
 )
 
-// Calls of scripts.
+// Limits and settings for calls of scripts.
 const (
 	// maxScratchBytes is the largest reply buffer with which a callScratch returns to its pool.
 	maxScratchBytes = 4 << 10
 	// maxScratchResponses is the largest slice of responses that a callScratch keeps for the next command.
 	maxScratchResponses = 256
-	// trustedRuns is how many runs of a script must have written in a row before the router expects the next
-	// one to write (X23). A wrong expectation costs a log entry, and a right one saves a round of reads.
+	// trustedRuns is how many runs of a script must have written in a row before the router expects the next run to
+	// write (X23). A wrong expectation costs a Raft log entry, and a right one saves a round of reads.
 	trustedRuns = 8
 	// killAfter is how long a script must have run before SCRIPT KILL stops it. The delay spares the ordinary
 	// scripts that run beside a stuck one.
 	killAfter = 100 * time.Millisecond
 )
 
-// The script cache.
+// Sizes and limits of the script cache.
 const (
 	// shaLength is the length of a script's name, which is the SHA-1 of its source in hexadecimal.
 	shaLength = 40

@@ -16,7 +16,7 @@ const AbortedBecause = "EXECABORT Transaction discarded because of: "
 // Transaction is the planned form of the commands between MULTI and EXEC. The connection sends most
 // transactions to the stores as requests. It turns the others into a job with Session.TransactionJob.
 type Transaction struct {
-	// Watched has one comparison for each key of WATCH. The steps run only if all of them hold.
+	// Watched has one comparison for each key of WATCH. The steps run only if all comparisons hold.
 	Watched []*kvpb.Compare
 	// Steps has one step for each queued command.
 	Steps []Step
@@ -118,15 +118,15 @@ func (t *Transaction) RereadsString() bool {
 // Step is one planned command of a transaction or a script. At most one of the fields Requests, script and listing is
 // set. If none is set, the step does its work in Reply, which runs once, after the commit.
 type Step struct {
-	// Requests are those of a command on data.
+	// Requests holds the planned requests if the step is a data command, such as GET.
 	Requests []commands.KeyRequest
 	// script is set for an EVAL or EVALSHA.
 	script *Call
-	// listing is set for a Listing command.
+	// listing is set for a command on a whole database, such as SCAN.
 	listing *queuedListing
 	// Responses has one response for each request once the step has run.
 	Responses []*kvpb.Response
-	// Reply writes the command's reply from the Responses.
+	// Reply writes the command's reply, given the responses to its requests.
 	Reply commands.Reply
 	// OverLimit is the command's error reply if a limit refused it when it was planned, and otherwise "".
 	OverLimit string
@@ -144,7 +144,8 @@ func PlanStep(p *commands.Planner, in Invocation) Step {
 	return Step{Requests: p.Requests, Reply: reply}
 }
 
-// RefusedStep returns a step that only replies with an error. overLimit says that a limit is the cause.
+// RefusedStep returns a step that only replies with an error. The argument overLimit says that a limit has caused the
+// error.
 func RefusedStep(errText string, overLimit bool) Step {
 	s := Step{Reply: commands.Fails(errText)}
 	if overLimit {
@@ -156,8 +157,8 @@ func RefusedStep(errText string, overLimit bool) Step {
 // ScriptStep returns the step of an EVAL or EVALSHA. Its transaction must run as a job.
 func ScriptStep(call *Call) Step { return Step{script: call, Reply: call.reply} }
 
-// ListingStep returns the step of a Listing command, whose reply has this version of RESP. Its transaction
-// must run as a job.
+// ListingStep returns the step of a command on a whole database, such as SCAN. The argument proto is the RESP version
+// of the reply. A transaction with such a step must run as a job.
 func ListingStep(in Invocation, db *commands.Database, proto int) Step {
 	listing := &queuedListing{invocation: in, database: db, proto: proto}
 	return Step{listing: listing, Reply: listing.reply}
@@ -171,7 +172,7 @@ func (s *Step) mayExceedLimits() bool {
 	return s.OverLimit != "" || slices.ContainsFunc(s.Requests, func(req commands.KeyRequest) bool { return req.MayExceed })
 }
 
-// queuedListing is a Listing command in a transaction.
+// queuedListing is a command on a whole database, such as SCAN, that was queued by MULTI.
 type queuedListing struct {
 	invocation Invocation
 	database   *commands.Database

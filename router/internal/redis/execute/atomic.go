@@ -30,14 +30,14 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 	if len(txn.ThenOps) > optimistic.MaxKeys {
 		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
 	}
-	// A shard stores a Txn's result to answer retries, but only if it is small (T4). A large MSET therefore asks for
-	// no results. The outcome of its puts is known without them.
+	// A shard stores a Txn's result to answer retries, but only if the result is small (T4). A large MSET therefore
+	// asks for no per-key answers. It needs none, because all its puts apply if the Txn succeeds.
 	x.quiet = len(txn.ThenOps) > command.MaxBatch && requests[0].Request.GetPut() != nil
 	x.start(false)
 }
 
-// respondToEach gives each request its answer from the response to their Txn. If the Txn has failed, all get its error.
-// quiet says that the Txn consists of puts and has returned no answers.
+// respondToEach gives each request its answer from the response to the Txn that combined them. If the Txn has failed,
+// every request gets the error. The argument quiet says that the Txn consists of puts and has returned no answers.
 func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	answers := response.GetTxn().GetAnswers()
 	if quiet && response.GetError() == nil {

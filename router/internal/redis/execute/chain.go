@@ -19,8 +19,8 @@ import (
 // A chain is a sequence of pipelined commands that run as jobs and share commits (see RunChain). A request that
 // exceeds one of these limits leaves its chain, and runs by itself.
 const (
-	// maxChainedRuns bounds how often a request runs as a job of a chain. The value allows two attempts under a
-	// claim. After that the request is sent by itself, and so cannot conflict.
+	// maxChainedRuns bounds how often a request runs as a job in RunChain. The value allows two attempts under a
+	// claim. After that the request is sent directly to its shard, where it cannot conflict.
 	maxChainedRuns = 4
 	// maxChainedBytes bounds the responses to one command, which are kept until the chain has ended.
 	maxChainedBytes = 256 << 10
@@ -28,16 +28,17 @@ const (
 	maxEditedBytes = 4 << 10
 )
 
-// Link is one command in the sequence that RunChain runs. It has a Function, Requests that take effect together, or
-// neither.
+// Link is one command in the sequence that RunChain runs. At most one of the fields Function and Requests is set. The
+// requests of one link take effect together.
 type Link struct {
 	Function *optimistic.Job
 	Requests []Request
 
-	// Ran is true if RunChain has passed an outcome to the Function's Done or to each Respond. Otherwise the
-	// command has had no effect, and the caller must still start it.
+	// Ran is true if RunChain has delivered the command's outcome, by calling Function.Done or each request's
+	// Respond. Otherwise the command has had no effect, and the caller must still start it.
 	Ran bool
-	// HeldBytes is what RunChain has charged to the budget for the responses. The caller must release it.
+	// HeldBytes is the memory that RunChain has charged for the responses, to the budget that it was given. The
+	// caller must release that memory.
 	HeldBytes int
 }
 
@@ -59,8 +60,8 @@ type chain struct {
 
 // RunChain runs commands in order as jobs of one queue, so that they share commits, and waits for all of them (X28).
 //
-// A refusal or an unknown outcome breaks the chain: no later link runs from then on. The runner finishes a job before
-// it commits a later one of the same client, so the caller can start the remaining commands in their order.
+// Once a command is refused or has an unknown outcome, no later command runs. The runner finishes a job before it
+// commits a later job of the same client, so the caller can start the remaining commands in their order.
 func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	ch := &chain{executor: e, client: c, budget: b, brokenAt: len(links)}
 	var jobs []*optimistic.Job
@@ -80,7 +81,7 @@ func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	anyKey := jobs[first].Keys[:1]
 	ch.pending.Add(len(jobs))
 	for i, j := range jobs {
-		if len(j.Keys) == 0 { // Only a job with a key can wait in a queue. It need not read that key.
+		if len(j.Keys) == 0 { // A job needs a key to wait in a queue, even if the job never reads that key.
 			j.Keys, j.Overwrites = anyKey, true
 		}
 		if i > 0 {
@@ -105,7 +106,7 @@ func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()
 	j.Done = func(err error) {
 		defer ch.pending.Done()
 		ended()
-		d := kvpb.DetailOf(err) // It is nil for the error of a script, which is an ordinary reply.
+		d := kvpb.DetailOf(err) // The result is nil for the error of a script, which is an ordinary reply.
 		if d != nil || err != nil && l.Function == nil {
 			ch.breakAt(index)
 		}
@@ -113,7 +114,8 @@ func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()
 		if l.Ran {
 			original.Done(err)
 		}
-		j.Run, j.Done, j.Keys, j.Call = nil, nil, nil, nil // The runner may keep the job.
+		// Drop these references, because the runner may keep the job after it has ended.
+		j.Run, j.Done, j.Keys, j.Call = nil, nil, nil, nil
 	}
 	return j
 }
@@ -130,8 +132,8 @@ func (ch *chain) breakAt(index int) {
 	ch.brokenAt = min(ch.brokenAt, index)
 }
 
-// chainedRequests runs the requests of one link as a job. The runner commits under the router's identity, so the job
-// itself charges the caller's quotas.
+// chainedRequests runs the requests of one command of RunChain as a job. The runner commits under the router's
+// identity and not the user's, so the job itself must charge the user's quotas.
 type chainedRequests struct {
 	chain    *chain
 	link     *Link
@@ -139,7 +141,7 @@ type chainedRequests struct {
 	// read holds the keys that the job must read: all keys of the requests, except those that are only overwritten.
 	read [][]byte
 	runs int
-	// responses and reservation belong to the last run.
+	// responses holds the results of the job's last run. The next field holds the quota that this run has reserved.
 	responses   []*kvpb.Response
 	reservation *guard.Reservation
 }
@@ -227,7 +229,8 @@ func EditsString(op *kvpb.TxnOp) bool {
 	return kind != command.Put && kind != command.Delete && kind != command.Expire && kind != command.Collection
 }
 
-// hold makes sure that the link has been charged for responses of this size.
+// hold raises the memory that is charged for the command's responses to at least the given size. It returns false if
+// the size exceeds maxChainedBytes or the memory is not available.
 func (r *chainedRequests) hold(size int) bool {
 	missing := max(0, size-r.link.HeldBytes)
 	if size > maxChainedBytes || !r.chain.budget.TryAcquire(missing) {

@@ -7,12 +7,13 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A store copies a string for each SETBIT, SETRANGE or APPEND, and refuses a request whose copies are too large. A job
-// copies the string once, but it must read and send all of it, and its commit is one change for watches. So a request
-// with many such edits becomes a job only if its offsets, or a store's refusal, show that its strings are large.
+// A store copies a string for each SETBIT, SETRANGE or APPEND, and refuses a request whose copies are too large in
+// total. A job copies the string only once, but has two drawbacks: the job must read and send the whole string, and
+// watches see all its edits as one change. So a request with many such edits becomes a job only if the strings are
+// known to be large, from the offsets or from a store's refusal.
 
-// repeatedEdits reports whether a batch or a Txn edits a string several times. If so, it also returns how many bytes a
-// store would copy for the repetitions, as far as their offsets show.
+// repeatedEdits reports whether a batch or a Txn edits a string several times. If so, it also estimates, from the
+// offsets of the edits, how many bytes a store would copy for the repeated edits.
 func repeatedEdits(r *kvpb.Request) (copiedBytes int, repeats bool) {
 	batch, ops := r.GetBatchWrite().GetWrites(), r.GetTxn().GetThenOps()
 	if len(batch)+len(ops) < minEditsForJob {

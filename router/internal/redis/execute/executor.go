@@ -13,15 +13,16 @@ import (
 
 // Store sends requests to the shards.
 type Store interface {
-	// Start executes r and calls respond exactly once, possibly before returning. respond must not
-	// block, and r must not be modified afterwards.
+	// Start executes a request and calls the callback exactly once, possibly before returning. The callback must not
+	// block, and the request must not be modified afterwards.
 	Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response))
-	// Timeout returns how long Start retries a request. A command that needs several requests has the same time for all
-	// of them.
+	// Timeout returns how long Start retries a request. If a command needs several requests, they share one such
+	// timeout.
 	Timeout() time.Duration
 	// StartUntil is like Start, but gives up at an earlier deadline.
 	StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
-	// StartTxn is like Start, but for a Txn or an atomic batch over any keys, within the limits of X16 and X30.
+	// StartTxn is like Start, but for a Txn or an atomic batch whose keys may lie in any shards. Rules X16 and X30
+	// limit its size.
 	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
 }
 
@@ -31,7 +32,7 @@ type Config struct {
 	// Runner runs the commands that become jobs.
 	Runner *optimistic.Runner
 	// Sample reports a request to the router's load statistics. It is called for requests that have run as jobs,
-	// because Store does not see those.
+	// because such requests do not pass through Config.Store.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
 	// RetryTime bounds how long a transaction that keeps conflicting may alternate between running as a job and taking
 	// locks.
@@ -68,28 +69,29 @@ type Client struct {
 	Abandoned func() bool
 }
 
-// Command describes what a client wants done. Exactly one of Request, Atomic and Function is set.
+// Command describes what a client wants done. Exactly one of the fields Request, Atomic and Function is set.
 type Command struct {
 	Request
 	// Atomic holds requests of one key each that should take effect together. They are all reads, or all the same kind
 	// of write. They run separately only if they are too large or the cluster's feature level is too low (X15).
 	Atomic []Request
-	// Function is a job whose writes depend on what it reads, such as a script (T8). Start sets its Context, Client,
-	// Namespace, Payer and Abandoned.
+	// Function is a job whose writes depend on what it reads, such as a script (T8). Executor.Start sets the job's
+	// fields Context, Client, Namespace, Payer and Abandoned.
 	Function *optimistic.Job
 
-	// AnyKeys is true if Request is a Txn or an atomic batch whose keys have several hashes.
+	// AnyKeys is true if the request is a Txn or an atomic batch whose keys have several hashes.
 	AnyKeys bool
-	// WritesOps is true if Request writes and contains an op on a collection.
+	// WritesOps is true if the request writes and contains an op on a collection.
 	WritesOps bool
-	// NeedsVersions is true if the response to a request with WritesOps should have versions, which WATCH needs.
+	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. It matters
+	// for a request that could run as a job, such as one with the field WritesOps.
 	NeedsVersions bool
-	// KeepsEachWrite is true if Request writes one key several times for different commands, so that watches and
-	// keyspace events must see each write (X25). It must then not become a job, which would commit only the last write.
-	// Many edits of a large string are the exception (edits.go).
+	// KeepsEachWrite is true if the request writes one key several times for different commands, and watches and
+	// keyspace events must see each write (X25). Such a request must not become a job, which would commit only the
+	// last write. The exception is a request with many edits of a large string (edits.go).
 	KeepsEachWrite bool
-	// SharedRead is true if Request is a Txn that joins the reads of several commands. If those are ops on one key, use
-	// NthRead to get their responses.
+	// SharedRead is true if the request is a Txn that joins the reads of several commands. If the reads are ops on
+	// one key, use NthRead to get their responses.
 	SharedRead bool
 }
 
@@ -102,8 +104,8 @@ type Request struct {
 	Respond func(*kvpb.Response)
 }
 
-// Start chooses the first strategy of a command and starts it. The outcome goes to the Respond of each request, or to
-// the Done of the job.
+// Start chooses the first strategy of a command and starts the command. The outcome goes to the callback Respond of
+// each request, or to the job's callback Done.
 func (e *Executor) Start(c *Client, cmd Command) {
 	if copiedBytes, repeats := repeatedEdits(cmd.Request.Request); repeats && cmd.Known == nil {
 		e.startEdits(c, cmd, copiedBytes)

@@ -5,12 +5,12 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// A connection asks the questions in this file before it plans a command, because the answers decide which kind of
-// Command it builds.
+// A connection calls the functions in this file before it plans a command. Their results decide which kind of Command
+// the connection builds.
 
 // CanBeAtomic reports whether the requests of a command with several keys, such as MSET, belong in Command.Atomic.
-// Otherwise each key must be a Command of its own. fits says whether the router's memory can hold all the requests, and
-// oneShard whether the command works in a one-shard namespace.
+// Otherwise each key must be a Command of its own. The argument fits says whether the router's memory can hold all
+// the requests. The argument oneShard says whether the command works in a one-shard namespace.
 func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
 	maxKeys := optimistic.MaxKeys
 	if oneShard {
@@ -30,11 +30,12 @@ func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
 type ExecForm uint8
 
 const (
-	// TxnPerHash runs one Txn for each hash. There are several hashes only with Config.SplitMulti.
+	// TxnPerHash runs one Txn for each partition hash. Unless Config.SplitMulti is set, this form is chosen only if
+	// all keys have the same hash.
 	TxnPerHash ExecForm = iota
-	// TxnOverAnyKeys runs one Txn with Command.AnyKeys.
+	// TxnOverAnyKeys runs one Txn whose keys may lie in several shards (Command.AnyKeys).
 	TxnOverAnyKeys
-	// Function runs the commands as a Command.Function. Unlike a Txn, that can conflict and then runs again.
+	// Function runs the commands as a job (Command.Function). Unlike a Txn, a job can conflict and then runs again.
 	Function
 )
 

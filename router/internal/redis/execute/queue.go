@@ -12,15 +12,16 @@ import (
 )
 
 // Once a transaction has become a job, its partition hashes are assigned to that job's queue. Until the queue has
-// drained, further transactions that write to those hashes become jobs in it at once. Transactions on hashes that a
-// round of any router has claimed become jobs too. So does a write to a collection with such a hash, because it would
-// otherwise make the scripts in the queue conflict (C17).
+// drained, further transactions that write to those hashes join the queue as jobs at once. A transaction also becomes
+// a job if a round of any router has claimed one of its hashes. The same rules apply to a write to a collection,
+// which would otherwise make the scripts in the queue conflict (C17).
 
 // errTooManyConflicts ends the job of a transaction that has run maxQueuedRuns times without committing.
 var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
 
-// writesQueuedKeys reports whether the request writes and uses a hash that a queue or a claim holds, so that it should
-// become a job at once. It is false for a request on strings of one hash, which takes no locks.
+// writesQueuedKeys reports whether the request should become a job at once. That is so if the request writes, and
+// uses a hash that queued jobs have declared or that a claim covers. The result is false for a request on strings of
+// one hash, because such a request takes no locks.
 func (x *execution) writesQueuedKeys() bool {
 	runner, txn := x.executor.config.Runner, x.request.GetTxn()
 	if runner.Jobs() == 0 && !runner.HasClaims() || txn != nil && !write.TxnWrites(txn) {
@@ -60,8 +61,8 @@ func keysOf(r *kvpb.Request) (all, read [][]byte) {
 	return all, read
 }
 
-// enqueue runs the request as a job. The runner commits under the router's identity, so enqueue itself charges the
-// caller's quotas for the storage and the response.
+// enqueue runs the request as a job. The runner commits under the router's identity and not the user's, so this
+// method must itself charge the user's quotas for the storage and the response.
 func (x *execution) enqueue() {
 	e, caller := x.executor, x.client.Caller
 	if x.queuedAt.IsZero() {

@@ -12,16 +12,18 @@ import (
 type strategy uint8
 
 const (
-	// noStrategy ends the command with the result that it has.
+	// noStrategy means that no further strategy is tried, so the command's current result is final.
 	noStrategy strategy = iota
-	// direct sends the request to the stores. A transaction over shards gives up at the first lock that aborts it.
+	// direct sends the request to the stores. A transaction over several shards gives up the first time that another
+	// transaction's lock aborts it.
 	direct
 	// queued runs the request as a job, which shares its commit with other jobs on the same keys (queue.go).
 	queued
-	// onlyQueued is like queued, for a request whose result is too large for a shard to keep for retries. Such a
-	// request must never be sent to the stores directly (C12).
+	// onlyQueued runs the request as a job, with no fallback. It is for a request whose result is too large for a
+	// shard to keep for retries. Such a request must never be sent to the stores directly (C12).
 	onlyQueued
-	// persistent is like direct, but a transaction retries after lock conflicts until its deadline.
+	// persistent sends the request to the stores. Unlike under the strategy direct, a transaction retries after lock
+	// conflicts until its deadline.
 	persistent
 	// sharedRead runs the reads of several commands as one read-only Txn (atomic.go).
 	sharedRead
@@ -30,15 +32,17 @@ const (
 	// joined runs several commands of an ordered pipeline as one Txn (X28). Package resp chooses it. The Txn itself
 	// goes through the strategies above, and nextStrategies[joined] applies to its final result.
 	joined
-	// perCommand runs the commands of a refused joined Txn one after the other. Package resp carries that out.
+	// perCommand runs the commands of a pipeline one after the other, after the Txn that joined them was refused.
+	// Package resp implements this strategy.
 	perCommand
 )
 
 // nextStrategies maps a strategy and the refusal that has ended it to the next strategy (X15). It has no entry for
 // transact.NotRefused, because nothing may run again after a success or an unknown outcome (X10).
 var nextStrategies = map[strategy]map[transact.Refusal]strategy{
-	// Transactions over shards that want the same keys abort each other, and under heavy contention hardly any commits.
-	// Jobs share a commit instead. A job also computes its result in the router, so no shard needs to keep it (C12).
+	// Cross-shard transactions that need the same keys abort each other, and under heavy contention hardly any of
+	// them succeeds. Jobs avoid that by sharing a commit. A job also computes its result in the router, so no shard
+	// needs to keep the result for retries (C12).
 	direct: {
 		transact.LockedOut: queued, transact.ResultNotKept: queued,
 		transact.Unavailable: perKey, transact.Unimplemented: perKey, transact.TooLarge: perKey,
@@ -70,10 +74,11 @@ func RunsPerCommand(response *kvpb.Response) bool {
 	return joined.after(transact.Result{Response: response}) == perCommand
 }
 
-// execution is a command that may change its strategy: a transaction over any keys, or a write with ops on collections.
+// execution is a command that may change its strategy: a transaction over any keys, or a write with ops on
+// collections.
 //
-// start chooses the first strategy, and run carries it out. Its result goes to handle, which either responds to the
-// client or picks the next strategy from nextStrategies and calls run again.
+// The method start chooses the first strategy, and the method run carries it out. The result goes to the method
+// handle, which either responds to the client or runs the next strategy from nextStrategies.
 //
 // Invariants:
 //
@@ -81,8 +86,8 @@ func RunsPerCommand(response *kvpb.Response) bool {
 //     result, so it needs no lock.
 //   - A further strategy starts only after a refusal, so the command takes effect at most once (X10).
 //   - All strategies share one deadline.
-//   - The only cycles are direct and queued following each other, and onlyQueued following itself. Config.RetryTime
-//     bounds both.
+//   - There are only two cycles: the strategies direct and queued can alternate, and onlyQueued can repeat.
+//     Config.RetryTime bounds both cycles.
 type execution struct {
 	executor *Executor
 	client   *Client
@@ -92,7 +97,7 @@ type execution struct {
 	respond  func(*kvpb.Response)
 	deadline time.Time
 
-	// atomic holds the original requests if request is a Txn that was built from Command.Atomic.
+	// atomic holds the original requests if the field request is a Txn that was built from Command.Atomic.
 	atomic []Request
 	// quiet is true if the stores need not return the results of the writes; see transact.Options.
 	quiet bool
@@ -117,7 +122,7 @@ func (e *Executor) newExecution(c *Client, r Request) *execution {
 	}
 }
 
-// start chooses the first strategy and runs it. withoutJob forbids running the command as a job.
+// start chooses the first strategy and runs it. If the argument is true, the command must not run as a job.
 func (x *execution) start(withoutJob bool) {
 	switch needsJob := write.ResultCannotBeKept(x.request); {
 	case needsJob && withoutJob:
@@ -181,7 +186,7 @@ func (x *execution) handle(result transact.Result) {
 		x.run()
 		return
 	}
-	// Sending may block, and so may a storage quota.
+	// Use a new goroutine, because sending a request or checking a storage quota may block.
 	go x.run()
 }
 

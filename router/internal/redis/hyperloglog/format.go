@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// A value is a header and the registers. The header has the magic word, the encoding, three unused
-// bytes, and a cached count (little-endian) whose highest bit says that it is stale.
+// An encoded HyperLogLog consists of a header and the registers. The header has the magic word, the encoding, three
+// unused bytes, and a cached count (little-endian). If the count's highest bit is set, the count is stale.
 //
-// The dense encoding packs six bits per register, lowest bit first. The sparse one is a list of runs:
+// The dense encoding packs six bits per register, lowest bit first. The sparse encoding is a list of runs:
 //
 //	00nnnnnn            n+1 empty registers
 //	01nnnnnn nnnnnnnn   n+1 empty registers
@@ -39,7 +39,7 @@ var (
 	ErrCorrupt = errors.New("the HyperLogLog is corrupt")
 )
 
-// Merge adds the elements of an encoded sketch. After an error the sketch is unusable.
+// Merge adds the elements of an encoded sketch to s. After an error, s is unusable.
 func (s *Sketch) Merge(value []byte) error {
 	if !isSketch(value) {
 		return ErrNotSketch
@@ -92,7 +92,7 @@ func (s *Sketch) mergeSparse(runs []byte) error {
 	return nil
 }
 
-// mergeDense takes four registers from every three bytes.
+// mergeDense merges registers in the dense encoding, which packs four registers into three bytes.
 func (s *Sketch) mergeDense(packed []byte) {
 	for index := 0; index < registers; packed = packed[3:] {
 		word := uint32(packed[0]) | uint32(packed[1])<<8 | uint32(packed[2])<<16
@@ -104,7 +104,8 @@ func (s *Sketch) mergeDense(packed []byte) {
 	}
 }
 
-// CachedCount returns the count that Redis has left in a value, if it is current.
+// CachedCount returns the count that Redis has cached in the header of an encoded sketch. The second result is false
+// if the count is stale, or the value is not a sketch.
 func CachedCount(value []byte) (count int64, ok bool) {
 	if !isSketch(value) {
 		return 0, false
@@ -113,7 +114,8 @@ func CachedCount(value []byte) (count int64, ok bool) {
 	return count, count >= 0
 }
 
-// Encode returns the sketch as a value without a cached count. A small one is sparse.
+// Encode returns the sketch in Redis's format, without a cached count. It uses the sparse encoding if the sketch fits
+// into that and has never been dense.
 func (s *Sketch) Encode() []byte {
 	if !s.dense {
 		if value, fits := s.encodeSparse(); fits {

@@ -14,7 +14,7 @@ import (
 const (
 	indexBits = 14
 	registers = 1 << indexBits
-	// rankBits are the bits of a hash that remain after the index.
+	// rankBits is how many bits of an element's hash remain after the bits that select the register.
 	rankBits = 64 - indexBits
 )
 
@@ -24,10 +24,10 @@ const (
 // A register holds the highest rank that it has seen.
 type Sketch struct {
 	ranks [registers]uint8
-	dense bool // a sketch that was stored dense stays so
+	dense bool // a dense value was merged in, so Encode uses the dense encoding too
 }
 
-// Add reports whether the element has changed the sketch.
+// Add adds an element, and reports whether the sketch has changed.
 func (s *Sketch) Add(element []byte) bool {
 	hash := murmur64A(element)
 	index := hash % registers
@@ -54,13 +54,14 @@ func (s *Sketch) Count() int64 {
 	z += float64(registers * sigma(histogram[0]/registers))
 	const alpha = 1 / (2 * math.Ln2)
 	estimate := math.Round(alpha * registers * registers / z)
-	if estimate >= math.MaxInt64 { // only with registers that Add cannot produce
+	if estimate >= math.MaxInt64 { // This happens only with register values that Sketch.Add cannot produce.
 		return math.MaxInt64
 	}
 	return int64(estimate)
 }
 
-// sigma corrects for the share x of registers that are empty.
+// sigma is the estimator's correction for empty registers. The argument is the fraction of the registers that are
+// empty.
 func sigma(x float64) float64 {
 	if x == 1 {
 		return math.Inf(1)
@@ -74,7 +75,8 @@ func sigma(x float64) float64 {
 	return sum
 }
 
-// tau corrects for the share 1-x of registers that have the highest rank.
+// tau is the estimator's correction for registers that have the highest rank. The argument is the fraction of all
+// other registers.
 func tau(x float64) float64 {
 	if x == 0 || x == 1 {
 		return 0

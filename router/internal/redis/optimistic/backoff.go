@@ -2,13 +2,14 @@ package optimistic
 
 import "time"
 
-// A round backs off if it keeps conflicting even under a claim (X32). Its keys then change in ways that no claim stops:
-// they expire, or a router that has not heard of the claim writes them. Further attempts would only block the round's
-// queue and all writers that respect its claim. In a one-shard namespace, that could be every other client.
+// A round backs off if it keeps conflicting even under a claim (X32). Its keys then change in ways that no claim
+// stops: they expire, or a router that has not heard of the claim writes them. Further attempts would only block the
+// round's queue and all writers that respect its claim. In a one-shard namespace, that could be every other client.
 //
-// The round therefore ends, and releases its claim. Its contested jobs are parked for as long as their attempts took
-// (parked.go). All other jobs continue in the next round. No new job shares their commit, because it could be contested
-// too. No attempt has had an effect, so no job takes effect twice or out of order.
+// The round therefore ends, and releases its claim. The jobs that read the changing keys are called contested. They
+// are parked for as long as their attempts took (parked.go). All other jobs continue in the next round. They share
+// that commit with no new job, because a new job could be contested too. No attempt has had an effect, so no job
+// takes effect twice or out of order.
 
 // contention finds the jobs of a round that cause its conflicts. A failed commit names only a partition hash, and not
 // the key that changed. The changed keys are found by comparing the versions that consecutive attempts have read.
@@ -40,17 +41,17 @@ func (c *contention) compareReads(tx *Tx) {
 	c.versions = versions
 }
 
-// noteRead marks a job as contested if the key that it reads has changed between two attempts.
+// noteRead records a job as a cause of conflicts if the key that the job reads has changed between two attempts.
 func (c *contention) noteRead(j *Job, key []byte) {
 	if c.keys[string(key)] {
 		c.jobs[j] = true
 	}
 }
 
-// backOff removes all jobs from a round that has had too many conflicts. c is the last conflict. A job is contested
-// if it reads a key that keeps changing. Contested jobs are parked, or fail if their time for retries is over. The
-// other jobs move to the next round. If no job is known to be contested, as after conflicts with locks, all jobs that
-// use c.hash count as contested.
+// backOff removes all jobs from a round that has had too many conflicts. The argument c is the last conflict. A job
+// is contested if it reads a key that keeps changing. Contested jobs are parked, or fail if their time for retries is
+// over. The other jobs move to the next round. If no job is known to be contested, as after conflicts with locks, all
+// jobs that use c.hash count as contested.
 func (r *round) backOff(contention *contention, c *conflict, conflicts int) {
 	usesHash := func(j *Job) bool { return j.usesHash(c.hash) }
 	for _, j := range r.jobs {

@@ -15,13 +15,14 @@ import (
 type change struct {
 	// newValue is true if the job has deleted or overwritten the key's previous value.
 	newValue bool
-	// ownsValue is true if only this entry refers to its value, so that the job may edit it in place (strings.go).
+	// ownsValue is true if nothing else refers to the entry's value, so that the job may edit the value in place
+	// (strings.go).
 	ownsValue bool
-	// expiry is the expiry that the job has set, or nil if it has kept the previous one.
+	// expiry is the expiry that the job has set, or nil if the job has not changed the key's expiry.
 	expiry *kvpb.Expiry
 	// ops are the job's ops on the key's collection, since the job last deleted or overwrote the key.
 	ops []sentOp
-	// opBytes is the size of ops in the commit.
+	// opBytes is the size that the job's ops on this key take in the commit.
 	opBytes int
 }
 
@@ -37,7 +38,8 @@ type changes struct {
 	renames bool
 	// opWork is the work (C11) that the ops on collections will cause in the stores.
 	opWork int
-	// conditional is true if a write requires its key to exist; see conditionAfter.
+	// conditional is true if a write has the condition that its key exists. The function conditionAfter adds that
+	// condition.
 	conditional bool
 }
 
@@ -64,9 +66,10 @@ func (tx *Tx) accept() {
 	tx.job.commitCost = tx.commitCost
 }
 
-// conditionAfter returns the condition that a change needs if it builds on the key's previous state, or nil. If an
-// earlier job has set an absolute expiry, that time can pass before the commit. The earlier write then deletes the key,
-// and this write must fail instead of creating the key again.
+// conditionAfter returns the condition "the key exists" if a change needs it, and otherwise nil. A change needs it if
+// the change builds on the key's previous state, and an earlier job of the round has set an absolute expiry. That
+// time can pass before the commit. The earlier write then deletes the key, and this write must fail instead of
+// creating the key again.
 func conditionAfter(before *entry, c *change) *kvpb.Condition {
 	if replacesAll := c.newValue && (c.expiry != nil || len(c.ops) > 0); replacesAll || before.newExpiry.GetAtMs() == 0 {
 		return nil
@@ -74,7 +77,7 @@ func conditionAfter(before *entry, c *change) *kvpb.Condition {
 	return ifPresent
 }
 
-// add appends the writes for the current job's change of an entry. condition may be nil.
+// add appends the writes for the current job's change of an entry. The condition may be nil.
 func (all *changes) add(e *entry, condition *kvpb.Condition) {
 	all.conditional = all.conditional || condition != nil
 	if len(e.ops) > 0 {

@@ -34,8 +34,8 @@ type commitCost struct {
 	openEnded int
 }
 
-// add counts the work of a command. A command that has changed no collection adds nothing, because the commit does not
-// repeat its ops.
+// add adds the work of one command to the cost. A command that has changed no collection adds nothing, because the
+// commit does not send that command's ops to the stores.
 func (c *commitCost) add(work int, ops changedBy) {
 	if ops != noOps {
 		c.work += work
@@ -60,7 +60,7 @@ const (
 	openEndedOps
 )
 
-// with returns the class of a command after it has also run the given encoded op.
+// with returns the classification of a command that has also run the given encoded op. The most expensive op decides.
 func (c changedBy) with(op []byte) changedBy {
 	if collection.IsOpenEnded(op) {
 		return openEndedOps
@@ -97,8 +97,8 @@ func (j *Job) chargeWork(work int) {
 	}
 }
 
-// commitOptions returns the options for the round's commit. For a costly job, which is alone in its round, they name
-// the user whose throttle applies.
+// commitOptions returns the options for the round's commit. A job with expensive ops commits alone. For such a job,
+// the options name the user whose throttle on expensive writes applies.
 func (r *round) commitOptions(tx *Tx) transact.Options {
 	o := tx.options()
 	if len(r.jobs) == 1 && r.jobs[0].commitCost.costly() {

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// ticketMark begins the ID of a claim. It makes the ID sort after the purely random IDs that routers of release
-	// 0.2 use.
+	// ticketMark is the first character of a claim's ID. It makes the ID sort after the purely random IDs that
+	// routers of release 0.2 use.
 	ticketMark = "~"
 	// ticketDigits is the number of hexadecimal digits of the ticket, a counter that orders claims. In a claim's ID
 	// the ticket follows ticketMark.
@@ -52,13 +52,15 @@ type Claim struct {
 // cryptographic hash. With a mere checksum, a collision could let a claim stop writes to another tenant's key.
 type Fingerprint uint64
 
-// fingerprint returns the fingerprint of a key. That of a one-shard namespace is the fingerprint of its hash tag.
+// fingerprint returns the fingerprint of a key. To get the fingerprint of a whole one-shard namespace, pass the
+// namespace's hash tag.
 func fingerprint(key []byte) Fingerprint {
 	sum := sha256.Sum256(key)
 	return Fingerprint(binary.LittleEndian.Uint64(sum[:]))
 }
 
-// fingerprintsOver returns the fingerprints by which a claim can cover a key.
+// fingerprintsOver returns the fingerprints by which a claim can cover a key: the key's own fingerprint, and that of
+// its namespace if the namespace has one shard.
 func fingerprintsOver(key []byte) []Fingerprint {
 	if !keyspace.InOneShard(key) {
 		return []Fingerprint{fingerprint(key)}
@@ -85,7 +87,7 @@ type heldClaim struct {
 	keys   []Fingerprint
 	// ended is closed when the claim ends.
 	ended chan struct{}
-	// expiry ends the claim unless it is renewed in time.
+	// expiry is the timer that ends the claim if the claim is not renewed in time.
 	expiry *time.Timer
 }
 
@@ -111,7 +113,7 @@ func (all *Claims) Accept(c Claim) {
 	}
 }
 
-// extend adds the hashes and keys of c to a claim. The caller holds all.mu.
+// extend adds the hashes and keys of a new announcement to a claim that is already recorded. The caller holds all.mu.
 func (all *Claims) extend(held *heldClaim, c Claim) {
 	held.hashes = append(held.hashes, all.byHash.add(held, c.Hashes)...)
 	held.keys = append(held.keys, all.byKey.add(held, c.Keys)...)
@@ -126,13 +128,14 @@ func (all *Claims) remove(held *heldClaim) {
 	all.byKey.remove(held, held.keys)
 }
 
-// HasKeys reports whether any claim covers a key. It costs one atomic load.
+// HasKeys reports whether any claim lists keys, and not only hashes. It costs one atomic load.
 func (all *Claims) HasKeys() bool { return all.byKey.size.Load() > 0 }
 
 // OnKey returns a channel for each claim that covers a key. The channel is closed when that claim ends.
 func (all *Claims) OnKey(key []byte) []chan struct{} { return all.earlierOnKey("", key) }
 
-// earlierOnKey is like earlierThan, but for the claims on a key.
+// earlierOnKey returns a channel for each claim that covers a key and goes before the claim with the given ID. The
+// channel is closed when its claim ends. An empty ID selects all claims on the key.
 func (all *Claims) earlierOnKey(id string, key []byte) []chan struct{} {
 	if !all.HasKeys() {
 		return nil
@@ -143,8 +146,8 @@ func (all *Claims) earlierOnKey(id string, key []byte) []chan struct{} {
 	return all.byKey.earlierThan(id, fingerprints)
 }
 
-// earlierThan returns a channel for each claim on the hashes that goes before the claim with the given ID. The channel
-// is closed when that claim ends. With an empty ID it returns all claims on the hashes.
+// earlierThan returns a channel for each claim that covers one of the hashes and goes before the claim with the given
+// ID. The channel is closed when its claim ends. An empty ID selects all claims on the hashes.
 func (all *Claims) earlierThan(id string, hashes ...partition.Hash) []chan struct{} {
 	if all.byHash.size.Load() == 0 {
 		return nil
@@ -171,8 +174,8 @@ func (all *Claims) coverAny(jobs []*Job) bool {
 	return false
 }
 
-// newID returns an ID that sorts after every claim that this router has seen. Its ticket is a counter and not a time,
-// so that a router with a slow clock cannot always go first.
+// newID returns a claim ID that sorts after every ID that this router has seen. IDs are ordered by a counter and not
+// by time, so that a router with a slow clock cannot always go first.
 func (all *Claims) newID() string {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -180,7 +183,8 @@ func (all *Claims) newID() string {
 	return fmt.Sprintf("%s%0*x%s", ticketMark, ticketDigits, all.ticket, rand.Text())
 }
 
-// ticketOf returns the ticket in the ID of a claim, or zero if the ID has none.
+// ticketOf extracts the ticket, the counter that orders claims, from a claim's ID. It returns zero if the ID has no
+// ticket.
 func ticketOf(id string) uint64 {
 	digits, marked := strings.CutPrefix(id, ticketMark)
 	if !marked || len(digits) < ticketDigits {
@@ -190,7 +194,8 @@ func ticketOf(id string) uint64 {
 	return ticket
 }
 
-// HasClaims reports whether any router holds a claim. If not, Yield returns at once. It costs one atomic load.
+// HasClaims reports whether any router holds a claim. It costs one atomic load. While it is false, Runner.Yield
+// returns at once.
 func (r *Runner) HasClaims() bool { return r.claims.byHash.size.Load() > 0 }
 
 // Yield briefly delays plain writes of some keys while their hashes are claimed. The delay lets a quick round commit
@@ -218,7 +223,8 @@ func awaitAll(ends []chan struct{}, deadline time.Time) bool {
 
 // claimIndex finds the claims that cover an item, which is a hash or a fingerprint.
 type claimIndex[T comparable] struct {
-	// size counts the items of all claims. It lets writers skip the lock while there are none.
+	// size counts the hashes or fingerprints of all claims. Writers read it to skip the lock while the index is
+	// empty.
 	size   atomic.Int64
 	claims map[T][]*heldClaim
 }

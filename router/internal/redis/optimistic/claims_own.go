@@ -20,7 +20,8 @@ type ownClaim struct {
 	first partition.Hash
 	// keys is the set of fingerprints that the claim covers. It is nil until a conflict makes the round claim keys.
 	keys map[Fingerprint]bool
-	// stopRefreshing is nil until the first call of renew. When it returns, no refresh is in progress or will follow.
+	// stopRefreshing stops the goroutine that keeps announcing the claim. Once the function has returned, that
+	// goroutine sends no more announcements. The field is nil until the first call of ownClaim.renew.
 	stopRefreshing func()
 }
 
@@ -82,8 +83,8 @@ func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint)
 }
 
 // renew is called after a conflict. It claims the hash of that conflict and the hashes of the jobs, until the round
-// ends (X18). attemptTime is only a first estimate of how long the claim is needed, because the conflict may have cut
-// the last attempt short.
+// ends (X18). The argument attemptTime is only a first estimate of how long the claim is needed, because the conflict
+// may have cut the last attempt short.
 func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
 	if c.id == "" {
 		c.begin(contested)
@@ -132,7 +133,8 @@ func (c *ownClaim) add(jobs []*Job) {
 	}
 }
 
-// announce sends the claim to all routers, and returns it. It lasts for the minimum duration of a claim, plus extra.
+// announce sends the claim to all routers, and returns the announcement. The claim lasts for the minimum duration
+// plus the given extra time, up to the maximum duration of an announcement.
 func (c *ownClaim) announce(extra time.Duration) Claim {
 	config := &c.runner.config
 	hashes := slices.AppendSeq([]partition.Hash{c.first}, maps.Keys(c.hashes))

@@ -25,7 +25,8 @@ type clock struct {
 	routerMs uint64
 	// firstHash is the first hash whose shard's time has become known. Most rounds see only one, and so need no map.
 	firstHash partition.Hash
-	// firstMs is the time of the shard of firstHash, or zero if no shard's time is known.
+	// firstMs is the Unix time of the shard that holds the hash in the field firstHash. It is zero if no shard's time
+	// is known.
 	firstMs uint64
 	// othersMs holds the shard's time for each further hash.
 	othersMs map[partition.Hash]uint64
@@ -33,8 +34,8 @@ type clock struct {
 
 func newClock() clock { return clock{routerMs: uint64(time.Now().UnixMilli())} }
 
-// learn derives the time of a hash's shard from a record, unless it is known already. Only a record with an expiry is
-// used for that.
+// learn derives the time of a hash's shard from a record's expiry time and remaining TTL. It does nothing if the
+// record has no expiry, or if the shard's time is known already.
 func (c *clock) learn(hash partition.Hash, r *kvpb.GetResponse) {
 	if r.ExpiryMs != 0 && c.shardMs(hash) == 0 {
 		c.set(hash, r.ExpiryMs-r.TtlMs)

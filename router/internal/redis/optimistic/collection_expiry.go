@@ -79,16 +79,16 @@ func firstFieldExpiry(r *kvpb.GetResponse) uint64 {
 	return collection.FirstFieldExpiry(r.Value)
 }
 
-// compares reports whether the commit compares a key, which it does if a job has read the key before any job overwrote
-// it.
+// compares reports whether the commit checks that a key is unchanged. It does so if a job has read the key before any
+// job overwrote the key.
 func (tx *Tx) compares(key string) bool {
 	e, used := tx.entries[key]
 	return used && !e.blind
 }
 
 // lastReadMs returns an upper bound for the shard's time at the attempt's last read. Scans and speculative reads do
-// not report the shard's time. For those, the bound is the time at which e was read, plus the time that has passed on
-// the router.
+// not report the shard's time. For such reads, the bound is the time at which the given entry was read, plus the time
+// that has passed on the router.
 func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	readMs := cmp.Or(tx.reads[string(e.key)].GetNowMs(), tx.clock.nowMs(e.hash))
 	boundAt := func(t time.Time) uint64 { return readMs + uint64(t.UnixMilli()) + 1 - tx.clock.routerMs }

@@ -28,7 +28,7 @@ type nodes struct {
 	undo nodeUndo
 	// sweeps holds the read-ahead state of each collection for which the current job has had to fetch a node.
 	sweeps map[string]*readahead.Sweep
-	// bytes is the memory of the nodes in the two maps, fetched and changed.
+	// bytes is the memory that all fetched and changed nodes take.
 	bytes int
 	// created counts the collections that the attempt has created.
 	created int
@@ -38,7 +38,8 @@ type nodes struct {
 type treeID struct {
 	// storedAt is the key under which the shard stores the collection.
 	storedAt string
-	// created numbers a collection that the attempt has created. All nodes of such a collection are in the Tx.
+	// created is the serial number of a collection that the attempt has created. All nodes of such a collection are
+	// in the Tx.
 	created int
 }
 
@@ -72,8 +73,8 @@ func (n *nodes) find(id nodeID) []byte {
 	return n.fetched[id]
 }
 
-// apply stores the nodes that an op has written, and drops those that it has freed. It records their previous contents
-// for the job's rollback, and in savepoint unless that is nil.
+// apply stores the nodes that an op has written, and drops the nodes that the op has freed. It records their previous
+// contents for the job's rollback, and also in the given savepoint, which may be nil.
 func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	if len(c.Written)+len(c.Freed) == 0 {
 		return
@@ -96,14 +97,14 @@ func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	}
 }
 
-// save records the previous content of a node, unless an earlier one is recorded already or u is nil.
+// save records the previous content of a node. It does nothing if the map already has that node, or is nil.
 func (u nodeUndo) save(id nodeID, data []byte) {
 	if _, saved := u[id]; !saved && u != nil {
 		u[id] = data
 	}
 }
 
-// set replaces the changed content of a node. Nil removes it.
+// set stores the new content of a node in n.changed. Nil data removes the node from that map.
 func (n *nodes) set(id nodeID, data []byte) {
 	if old := n.changed[id]; old != nil {
 		n.bytes -= nodeOverhead + len(old)

@@ -38,7 +38,8 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 		op.Time = s.Now()
 	}
 	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum(), c.Op.Work}
-	// Appending in place is safe, because a saved copy of the entry that shares the array has a shorter slice.
+	// Appending in place is safe. A copy of the entry that was saved for a rollback may share the array, but its
+	// slice ends before the new element.
 	e.ops = append(e.ops, sent)
 	e.opBytes += len(e.key) + len(sent.encoded)
 	e.exists = !c.Deleted
@@ -104,8 +105,8 @@ func (c *commit) checkWork() error {
 		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit)}
 }
 
-// refusesOps reports whether an error is a refusal that one job's ops may have caused, so that the other jobs could
-// succeed without it.
+// refusesOps reports whether an error is a refusal that the ops of a single job may have caused. The other jobs of
+// the round could then succeed without that job.
 func refusesOps(d *kvpb.ErrorDetail) bool {
 	switch d.GetReason() {
 	case kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_CROSS_SHARD, kvpb.Reason_REASON_INVALID_ARGUMENT:

@@ -14,7 +14,7 @@ import (
 type rename struct {
 	// writes holds the job's earlier ops on the source key, followed by the rename op.
 	writes []*kvpb.TxnOp
-	// bytes is the size of writes in the commit.
+	// bytes is the size that the rename's writes take in the commit.
 	bytes int
 }
 
@@ -28,8 +28,8 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	}
 	e.exists, e.typ, e.value, e.tree = true, source.typ, source.value, source.treeID()
 	e.expiryMs, e.newExpiry = source.expiryMs, source.newExpiry
-	// If the job has given the source a new expiry, the commit sets it on the target instead. On the source it could
-	// delete the key before the rename.
+	// If the job has given the source a new expiry, the commit sets that expiry on the target instead. Set on the
+	// source, the expiry could delete the key before the rename.
 	e.change = change{expiry: source.expiry}
 
 	r := rename{bytes: source.opBytes + len(source.key) + len(e.key) + len(c.Op.Encoded)}

@@ -16,31 +16,33 @@ import (
 // LargeTxn of a wide job.
 type commit struct {
 	txn *kvpb.TxnRequest
-	// put, if set, is sent instead of txn; see commitAsPut.
+	// put, if set, is a conditional put that is sent instead of the Txn. commitAsPut builds it.
 	put *kvpb.Request
 	// hash is the partition hash of one of the keys. A conflict is attributed to this hash, unless the response names
 	// another.
 	hash partition.Hash
-	// oneHash is true if all keys of txn have the same hash.
+	// oneHash is true if all keys of the commit have the same hash.
 	oneHash bool
-	// small is true if txn has one hash and so few keys that it is sent as one ordinary request (T1).
+	// small is true if the commit has one hash and so few keys that it is sent as one ordinary request (T1).
 	small bool
 	// ops is true if the commit changes collections.
 	ops bool
-	// opWork is the work (C11) that its ops on collections will cause in the stores.
+	// opWork is the work (C11) that the commit's ops on collections will cause in the stores.
 	opWork int
 	// renames is true if the commit renames collections.
 	renames bool
-	// versionKeys are the keys whose new versions the commit returns for the cache; see requestVersions.
+	// versionKeys are the keys whose new versions the commit returns, so that the router can cache those keys.
+	// requestVersions chooses them.
 	versionKeys [][]byte
 	// wide is true for the commit of a wide job, which has too many keys to compare one by one (wide.go).
 	wide bool
-	// ranges are the key ranges that the commit of a wide job compares, in addition to the single keys in txn.
+	// ranges are the key ranges that the commit of a wide job (one with very many keys) compares. The field txn has
+	// the comparisons of single keys.
 	ranges []*kvpb.RangeCompare
 }
 
-// commitRequest builds the commit for the accepted jobs. It returns an empty commit if no request is needed, because
-// nothing was written and all reads show one moment.
+// commitRequest builds the commit for the jobs that have succeeded. It returns an empty commit if no request is
+// needed, because nothing was written and the reads are known to be consistent.
 func (tx *Tx) commitRequest() commit {
 	writes := tx.accepted.writes
 	if len(writes) == 0 && tx.needsNoComparison() {
@@ -120,7 +122,8 @@ func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 }
 
 // send executes a commit and waits for its response. It returns a conflict only if the commit had no effect, so that
-// the jobs may run again. After any other error except a refusal, the commit may have taken effect (X20).
+// the jobs may run again. After an error that is neither a conflict nor a refusal, the commit may have taken effect
+// (X20).
 func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	if err := c.checkWork(); err != nil {
 		return nil, err

@@ -80,8 +80,8 @@ func (tx *Tx) late() bool { return !time.Now().Before(tx.lastStart) }
 // shard has no leader.
 func (tx *Tx) options() transact.Options { return transact.Options{Until: tx.deadline, FailFast: true} }
 
-// dropOverdue fails the jobs whose time is over, and those that have waited longer than abandonAfter and whose client
-// has left. cause is the error of the previous attempt, or nil.
+// dropOverdue fails the jobs whose time is over. It also fails a job that has waited longer than abandonAfter if its
+// client has left. The argument is the error of the previous attempt, or nil.
 func (r *round) dropOverdue(cause error) {
 	now, all := time.Now(), r.jobs
 	r.jobs = r.jobs[:0]

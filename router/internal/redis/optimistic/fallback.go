@@ -21,7 +21,8 @@ import (
 // For the next confineTime, each new round is restricted to one hash.
 func (r *Runner) Confine() { r.confinedUntil.Store(new(time.Now().Add(confineTime))) }
 
-// Confined reports whether Confine was called within the last confineTime.
+// Confined reports whether new rounds are restricted to one hash, because a shard has refused a transaction over
+// several hashes within the last confineTime.
 func (r *Runner) Confined() bool {
 	until := r.confinedUntil.Load()
 	return until != nil && time.Now().Before(*until)
@@ -38,8 +39,8 @@ func (r *round) postponeOtherHashes() {
 	r.jobs = r.jobs[:n]
 }
 
-// checkConfined refuses a key whose hash is not that of the current job. If the job declares several hashes, the first
-// key that it uses decides.
+// checkConfined refuses a key outside the current job's hash, while jobs are restricted to one hash. If the job
+// declares several hashes, the first key that the job uses decides its hash.
 func (tx *Tx) checkConfined(key []byte, hash partition.Hash) error {
 	if tx.first == nil {
 		tx.first = key
@@ -51,7 +52,8 @@ func (tx *Tx) checkConfined(key []byte, hash partition.Hash) error {
 		"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}, or raise the cluster's feature level", tx.first, key)
 }
 
-// CanRename reports whether a job may use collection.Rename, which is so unless a shard has recently refused one.
+// CanRename reports whether a job may use the op collection.Rename. A job may unless a shard has recently refused
+// that op.
 func (tx *Tx) CanRename() bool {
 	if tx.runner == nil {
 		return false

@@ -27,11 +27,11 @@ type fetch struct {
 // lookup is one read: of a key's record, or of a tree node that an op on the key needs.
 type lookup struct {
 	key []byte
-	// node is the number of the missing node, if op is set.
+	// node is the number of the missing tree node. It is used only if the field op is set.
 	node uint64
 	// op is the encoded op that needs the node. It is nil for a read of the record.
 	op []byte
-	// maxBytes, if set, bounds the nodes that op returns.
+	// maxBytes, if not zero, bounds the size of the nodes that the read returns.
 	maxBytes uint32
 	// job is the job that pays for the read.
 	job *Job
@@ -61,7 +61,7 @@ func (tx *Tx) prefetch(jobs []*Job) {
 			break
 		}
 	}
-	// await cannot fail here, because this is only a prefetch and no job is running.
+	// tx.await cannot fail here, because this is only a prefetch and no job is running.
 	_ = tx.await(&f, false)
 }
 
@@ -81,8 +81,8 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 	return tx.await(f, true)
 }
 
-// addMissing adds a read to f for each of the keys that the attempt has not used or requested yet. It skips invalid
-// keys, keys of a hash whose read has failed, and keys that a speculative read supplies.
+// addMissing adds a read to the fetch for each of the keys that the attempt has not used or requested yet. It skips
+// invalid keys, keys of a hash whose read has failed, and keys that a speculative read supplies.
 func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	for _, key := range keys {
 		_, asked := tx.reads[string(key)]
@@ -113,9 +113,9 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	return nil
 }
 
-// await sends the reads of a fetch and waits for them. inRun says that a running job is waiting. In that case, if a
-// read is slow and the scheduler is short of slots for running jobs, await may return the "suspended" error. That
-// error aborts the run, and the job runs again later.
+// await sends the reads of a fetch and waits for them. The argument inRun says that a running job is waiting. In that
+// case, if a read is slow and the scheduler is short of slots for running jobs, the method may return an error of the
+// type suspended. That error aborts the run, and the job runs again later.
 func (tx *Tx) await(f *fetch, inRun bool) error {
 	if inRun && len(f.unsent) > 0 {
 		tx.pacer.Pause()

@@ -21,7 +21,7 @@ import (
 //
 // The caller sets the exported fields before Submit, and must not change them until Done is called.
 type Job struct {
-	// Context is the parent of the context of each run. Once it has ended, Run is not called again.
+	// Context is the parent of the context of each run. Once it has ended, the job does not run again.
 	Context context.Context
 	// User is the name of the caller's user. Queues and the scheduler's limits are per user.
 	User string
@@ -32,33 +32,36 @@ type Job struct {
 	Name string
 	// Client identifies the caller's connection. It must be comparable.
 	Client any
-	// Deadline is the latest time at which Done is called. The default is twice Config.RetryTime after Submit. The
-	// Runner extends it if the job uses very many keys, or loses time to conflicts (deadline.go).
+	// Deadline is the latest time at which Job.Done is called. The default is twice Config.RetryTime after the job's
+	// submission. The Runner extends the deadline if the job uses very many keys, or loses time to conflicts
+	// (deadline.go).
 	Deadline time.Time
-	// Keys are the declared keys, which Run is expected to use. Run may use any others too. Jobs of one User and Client
-	// take effect in the order of Submit if all their Keys have the same hash.
+	// Keys are the declared keys, which the job is expected to use. The job may use any other keys too. Jobs of the
+	// same user and client take effect in the order of their submission if all their declared keys have the same
+	// hash.
 	Keys [][]byte
-	// Overwrites is true if Run reads none of its Keys, so that the round need not prefetch them.
+	// Overwrites is true if the job reads none of its declared keys, so that the round need not prefetch them.
 	Overwrites bool
-	// Writes is true if Run will probably write. The round then uses cheaper reads, for which a leader does not
+	// Writes is true if the job will probably write. The round then uses cheaper reads, for which a leader does not
 	// confirm its leadership (X23). A wrong value affects only the cost.
 	Writes bool
 	// JoinsOnly is true if the job joins the queue to which its hashes are assigned, but does not keep them assigned
 	// there. A stream of such jobs then does not keep a queue alive (C17). Such jobs have no guaranteed order.
 	JoinsOnly bool
-	// After, if set, is a job that was submitted earlier and must take effect first. Both jobs must have Keys.
+	// After, if set, is a job that was submitted earlier and must take effect first. Both jobs must declare keys.
 	After *Job
-	// Run is the function of the job. If it returns an error, its writes are discarded. It must return the errors of
-	// Tx, and the cause of its context, unchanged.
+	// Run is the function of the job. If it returns an error, its writes are discarded. It must return any error from
+	// the Tx unchanged, and likewise the cause with which its context was canceled.
 	Run func(context.Context, *Tx) error
 	// Call, if set, describes the job as a call of a script. The round can then predict the job's undeclared keys from
 	// another call of that script (C25).
 	Call Call
-	// Enter, if set, is called during Run before the job first uses a hash other than that of its Keys, which must all
-	// have one hash. An error prevents the use. Enter must not block.
+	// Enter, if set, is called during a run before the job first uses a hash that it has not declared. If Enter
+	// returns an error, the job may not use that hash. Enter must not block. A job that sets Enter must declare keys
+	// of only one hash.
 	Enter func(partition.Hash) error
 	// Held, if set, returns how many bytes of the memory budget the job holds outside its Tx. It is never called
-	// concurrently with Run.
+	// concurrently with Job.Run.
 	Held func() int
 	// Payer, if set, is charged for the job's time in the router and its work in the stores.
 	Payer Payer
@@ -67,15 +70,16 @@ type Job struct {
 	// Done is called exactly once: with nil after the commit, or with the job's error. It must not block.
 	Done func(error)
 
-	// user is the scheduler's state for User.
+	// user is the scheduler's state for the job's user.
 	user *scheduler.User
 	// submitted is the time at which Submit was called.
 	submitted time.Time
-	// allowed is the time from submission to Deadline, without the extensions for time lost to conflicts and claims.
+	// allowed is the time from the job's submission to its deadline, without the extensions for time lost to
+	// conflicts and claims.
 	allowed time.Duration
-	// margin is the time before Deadline that is reserved for the commit.
+	// margin is the time before the job's deadline that is reserved for the commit.
 	margin time.Duration
-	// extended is true once Deadline has been extended because the job uses very many keys (wide.go).
+	// extended is true once the job's deadline has been extended because the job uses very many keys (wide.go).
 	extended bool
 	// queue is the queue to which the job is assigned.
 	queue queueRef
@@ -90,28 +94,29 @@ type Job struct {
 	uncontested bool
 	// hashes are the distinct hashes of the job's first maxLeadingKeys declared keys.
 	hashes []partition.Hash
-	// hashSpace backs hashes if there is only one, which saves most jobs an allocation.
+	// hashSpace is the backing array of the field hashes if the job has only one hash. That saves most jobs an
+	// allocation.
 	hashSpace [1]partition.Hash
-	// oneHash is true if all Keys have the same hash.
+	// oneHash is true if all declared keys have the same hash.
 	oneHash bool
-	// entered maps each undeclared hash that a run has used to one of its keys.
+	// entered maps each undeclared hash that a run has used to one key with that hash.
 	entered map[partition.Hash][]byte
 
-	// conflicts counts the conflicts of the rounds from which the job has backed off.
+	// conflicts is the total number of conflicts in the earlier rounds that gave up and parked this job (backoff.go).
 	conflicts int
 	// retryUntil is the time after which the job fails instead of backing off. It is zero before the first backoff.
 	retryUntil time.Time
 
 	// commitCost is the work that the job's writes will cause in the stores.
 	commitCost commitCost
-	// unchargedWork is the job's work in the stores that has not been passed to Payer yet.
+	// unchargedWork is the job's work in the stores that has not been charged to Job.Payer yet.
 	unchargedWork int
 }
 
 var errCanceled = kvpb.Errorf(kvpb.Reason_REASON_DEADLINE, "the command was canceled; nothing was written")
 
-// run calls Run. If the end of Context has stopped it, run returns a refusal, which tells the caller that the job had
-// no effect.
+// run calls j.Run. If the job has stopped because j.Context has ended, the error is replaced with a refusal, which
+// tells the caller that the job had no effect.
 func (j *Job) run(ctx context.Context, tx *Tx) error {
 	err := j.Run(ctx, tx)
 	if errors.Is(err, context.Canceled) && j.Context.Err() != nil {
@@ -120,7 +125,7 @@ func (j *Job) run(ctx context.Context, tx *Tx) error {
 	return err
 }
 
-// declare computes hashes and oneHash from Keys, which must not be empty.
+// declare computes j.hashes and j.oneHash from j.Keys, which must not be empty.
 func (j *Job) declare() {
 	j.hashSpace[0], j.oneHash = HashOf(j.Keys)
 	if j.oneHash {
@@ -151,7 +156,8 @@ func HashOf(keys [][]byte) (partition.Hash, bool) {
 	return hash, true
 }
 
-// enter records that the job is about to use a key. If the key's hash is new to the job, Enter may refuse it.
+// enter records that the job is about to use a key. If the key's hash is new to the job, the callback j.Enter may
+// refuse that hash.
 func (j *Job) enter(key []byte, hash partition.Hash) error {
 	if j.usesHash(hash) {
 		return nil

@@ -19,8 +19,8 @@ const (
 // maxLeadingKeys is how many of a job's declared keys choose its queue and are read before it runs.
 const maxLeadingKeys = 64
 
-// MaxKeys bounds the keys of an ordinary job, and of any other Redis transaction (X16). Only a wide job may have more
-// (wide.go).
+// MaxKeys bounds the keys of an ordinary job, and of any other Redis transaction (X16). Only a job in a one-shard
+// namespace may have more keys, and is then called wide (wide.go).
 const MaxKeys = command.MaxTxnKeys
 
 // These limits bound the size of a commit (size.go).
@@ -35,48 +35,53 @@ var (
 	// smallTx is the limit of a round that a low feature level restricts to one hash (fallback.go). Its commit fits
 	// into an ordinary Txn (T1), with a comparison and a write for each key.
 	smallTx = limit{500, 1000}
-	// sharedTx is the limit up to which further jobs may join the first job of a commit. It is enough for a few
-	// hundred scripts of a job queue.
+	// sharedTx is the size up to which further jobs may join the first job of a commit. It is enough for a few
+	// hundred calls of a task queue's scripts.
 	sharedTx = limit{2000, command.MaxTxnOps}
-	// largeTx is the limit of the first job of a round.
+	// largeTx is the limit on keys and operations for the first job of a round.
 	largeTx = limit{MaxKeys, command.MaxTxnOps}
 )
 
 // These limits apply to wide jobs, which have too many keys to compare one by one, and to reading keys by range scans
 // (wide.go, readahead_pages.go).
 const (
-	// MaxWideKeys bounds the keys of a wide job. Absent keys that the job only reads do not count.
+	// MaxWideKeys bounds the keys of a wide job, which is a job with more than MaxKeys keys in a one-shard namespace.
+	// Absent keys that the job only reads do not count.
 	MaxWideKeys = 128 << 10
-	// WideTimes is the factor by which a wide job has more time than an ordinary job. It is chosen so that a job
-	// can use MaxWideKeys keys.
+	// WideTimes multiplies the timeout of a wide job (one with more than MaxKeys keys). The factor gives a job enough
+	// time to use MaxWideKeys keys.
 	WideTimes = 6
 	// pagesAfterKeys is the number of keys after which a job switches from single reads to range scans. An ordinary
 	// script uses far fewer keys, and a run has time for far more single reads.
 	pagesAfterKeys = 256
-	// pagesShare limits the scan results that a job holds to 1/pagesShare of the memory budget. Wide jobs (wide.go)
-	// are exempt.
+	// pagesShare limits the scan results that a job holds to 1/pagesShare of the memory budget. Jobs with more than
+	// MaxKeys keys are exempt (wide.go).
 	pagesShare = 8
 )
 
-// A commit that compares only a few small records also asks for their new values in case a comparison fails.
-// That saves the next attempt a round trip. A shard would not keep a larger result for retries (T4).
+// A commit that compares only a few small records also asks for their new values in case a comparison fails. That
+// saves the next attempt a round trip. These limits keep the commit's result small enough for the shard to store it
+// for retries (T4).
 const (
 	// maxRereadKeys bounds the records that a failed commit returns.
 	maxRereadKeys = 16
-	// maxRereadBytes bounds the size that those records had when the round read them.
+	// maxRereadBytes bounds the total size of the records that a failed commit returns, as measured when the round
+	// read them.
 	maxRereadBytes = 16 << 10
 )
 
 // These times decide when a round stops running further jobs and commits (round.go).
 const (
-	// maxRunTime is how long a round runs jobs, so that slow jobs do not delay the commit of earlier ones. If a read
-	// times out, the remaining jobs thus move to the next round, and fail together in its prefetch.
+	// maxRunTime is how long a round runs jobs, so that slow jobs do not delay the commit of earlier jobs. A read
+	// that times out uses up this time, so the remaining jobs move to the next round. That round reads all their keys
+	// in one step, so they fail together instead of each waiting for a timeout.
 	maxRunTime = 20 * time.Millisecond
 	// runTimePerJob extends maxRunTime for each job that has run. A further commit over several shards would take
 	// longer than runTimePerJob, so many quick jobs are better off in one round.
 	runTimePerJob = 2 * time.Millisecond
-	// maxUncountedWait is how much waiting for reads does not count toward maxRunTime. The first jobs of a round
-	// read what all its jobs need, and a next round would have to read it again.
+	// maxUncountedWait is how long a round may wait for reads before the waiting counts toward maxRunTime. The first
+	// jobs of a round read data that its later jobs need too. If the round ended early, the next round would have to
+	// read that data again.
 	maxUncountedWait = 100 * time.Millisecond
 )
 
@@ -96,7 +101,8 @@ const (
 	abandonAfter = time.Second
 )
 
-// fetchWindow bounds the reads that a round has in flight. The memory budget is charged only when they arrive.
+// fetchWindow bounds the reads that a round has in flight. A bound is needed because the memory budget is charged
+// only when a response arrives.
 const fetchWindow = 64
 
 // slowRead is the time after which a read counts as slow. A round then gives up reading ahead. It may also abort the
@@ -108,8 +114,8 @@ const slowRead = 100 * time.Millisecond
 // before that, and so sends no request for it.
 const validateEvery = 50 * time.Millisecond
 
-// maxTimesParked bounds how often a job is parked for a shard without a leader. A shard might serve the read that
-// unparks the job, and still refuse each commit.
+// maxTimesParked bounds how often a job is parked because a shard has no leader. A parked job resumes when a test
+// read from the shard succeeds, but a shard might serve that read and still refuse each commit.
 const maxTimesParked = 8
 
 // confineTime is how long a router avoids a feature after a shard has refused it. It is thus also how soon the
@@ -123,7 +129,8 @@ const (
 	// claimedAttempts is how many attempts a round makes under a claim. The first can still conflict with writes that
 	// were already in flight.
 	claimedAttempts = 2
-	// backOffAfter is the number of conflicts after which a round backs off, unless its claim has lacked some keys.
+	// backOffAfter is the number of conflicts after which a round backs off. A round gets further attempts if it has
+	// read keys that its claim did not cover.
 	backOffAfter = claimAfter + claimedAttempts
 	// maxConflicts is the number of conflicts after which a round backs off even if each attempt reads new keys.
 	maxConflicts = 2 * backOffAfter
@@ -138,9 +145,9 @@ const (
 	// drainShare makes a slow round pause for 1/drainShare of Config.RetryTime before an attempt under its claim, so that
 	// the writes in flight arrive before its reads.
 	drainShare = 50
-	// claimWaitPercent limits a wait for other rounds' claims to this percentage of the job's timeout, and of the
-	// default timeout. Such a wait outlasts a run of the longest script, and leaves a plain command the time to fall
-	// back to another strategy.
+	// claimWaitPercent limits a wait for other rounds' claims to this percentage of the job's timeout or of the
+	// default timeout, whichever is shorter. Such a wait outlasts a run of the longest script, and leaves a plain
+	// command the time to fall back to another strategy.
 	claimWaitPercent = 75
 	// refreshShare makes a round announce its claim again after 1/refreshShare of the claim's duration.
 	refreshShare = 3
@@ -152,7 +159,7 @@ const (
 	// maxClaimKeys bounds the keys of one claim. It is more than one attempt may use, because a round's attempts may
 	// use different keys.
 	maxClaimKeys = 2 * MaxKeys
-	// maxClaims bounds the claims that a router records. It ignores further ones.
+	// maxClaims bounds the claims that a router records. The router ignores further claims.
 	maxClaims = scheduler.MaxJobs
 	// maxClaimed bounds the total number of hashes in all claims that a router records. The same bound applies to
 	// their keys.
@@ -163,7 +170,7 @@ const (
 const (
 	// maxPredictions bounds for how many different scripts one attempt predicts and prefetches keys.
 	maxPredictions = 8
-	// maxPrefetchedReads bounds the keys that one prediction reads.
+	// maxPrefetchedReads bounds the predicted keys that an attempt prefetches for the calls of one script.
 	maxPrefetchedReads = 1024
 	// sweepShare stops reading ahead in collections when the records and nodes of an attempt take 1/sweepShare of the
 	// memory budget.
@@ -175,7 +182,8 @@ const (
 
 // These amounts of work (C11) decide what a job is charged (charge.go).
 const (
-	// chargedWork is the unit in which the work of the stores is charged. It takes about a millisecond.
+	// chargedWork is the unit in which a job is charged for work in the stores. A store needs about a millisecond for
+	// one unit.
 	chargedWork = scheduler.MinChargedWork
 	// readWork is the least work that a read causes in a store, about 20 microseconds.
 	readWork = 1 << 10

@@ -30,7 +30,7 @@ type parkedJob struct {
 	job *Job
 	// key is a key of the job in the shard without a leader. It is nil if the job backs off.
 	key []byte
-	// pause is how long the job backs off if key is nil.
+	// pause is how long the job backs off after conflicts. It is used only if the field key is nil.
 	pause time.Duration
 }
 
@@ -73,9 +73,9 @@ func (r *round) parkBehindEarlierJob(j *Job) bool {
 	return true
 }
 
-// moveParkedJobs hands the parked jobs of a round that has ended to the Runner, together with the later jobs of their
-// clients that are postponed or still in the queue. For each pipeline it starts the read or the timer that will unpark
-// it.
+// moveParkedJobs hands the parked jobs of a round that has ended to the Runner. It also parks the later jobs of the
+// same clients, whether they were postponed or are still in the queue. For each client it starts the read or the
+// timer that will unpark that client's jobs.
 func (r *round) moveParkedJobs() {
 	if len(r.parked) == 0 {
 		return
@@ -108,9 +108,9 @@ func (r *round) moveParkedJobs() {
 	}
 }
 
-// unpark returns all parked jobs of a pipeline to their queue, in their original order. waiter is the job that caused
-// the pipeline to be parked. If the read that probed waiter's shard has failed, waiter is finished with that failure
-// instead of being queued.
+// unpark returns all parked jobs of a pipeline to their queue, in their original order. The first argument is the job
+// that caused the pipeline to be parked. If the read that probed that job's shard has failed, that job ends with the
+// given failure instead of being queued.
 func (r *Runner) unpark(waiter *Job, failure *kvpb.ErrorDetail) {
 	r.mu.Lock()
 	jobs := r.parked[waiter.pipeline()]

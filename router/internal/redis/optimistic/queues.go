@@ -22,7 +22,7 @@ import (
 type assignments struct {
 	// seed is the seed for hashing a key to a queueID.
 	seed maphash.Seed
-	// byUser has an entry for each hash that an unfinished job of a user holds.
+	// byUser records the queue for each pair of a user and a hash that the user's unfinished jobs have declared.
 	byUser map[userHash]assignment
 	// created is the serial number of the latest queueRef.
 	created uint64
@@ -43,17 +43,18 @@ type userHash struct {
 	hash partition.Hash
 }
 
-// assignment records which queue holds one hash of one user.
+// assignment records the queue that one user's jobs on one hash join.
 type assignment struct {
 	queue queueRef
-	// jobs counts the user's unfinished jobs that hold the hash.
+	// jobs counts the user's unfinished jobs that keep the hash assigned to a queue.
 	jobs int
 	// ordered counts the unfinished jobs that declare only this hash. Those jobs must keep their order, so the hash
 	// cannot move to another queue while the count is above zero.
 	ordered int
 }
 
-// add chooses the queue of a job, unless Job.After has determined it, and records that the job holds its hashes.
+// add chooses the queue of a job, unless Job.After has determined the queue. It also records the job's hashes, so
+// that the user's later jobs on those hashes find a queue to join.
 func (all *assignments) add(j *Job) {
 	if j.queue.serial == 0 {
 		j.queue = all.choose(j)
@@ -72,7 +73,8 @@ func (all *assignments) add(j *Job) {
 	}
 }
 
-// choose returns the oldest queue that holds one of the job's hashes for its user, or else the queue of its first key.
+// choose returns the oldest queue to which one of the job's hashes is assigned for the job's user. If there is no
+// such queue, it returns the queue of the job's first key.
 func (all *assignments) choose(j *Job) (oldest queueRef) {
 	for _, hash := range j.hashes {
 		a := all.byUser[userHash{j.User, hash}]
@@ -87,7 +89,7 @@ func (all *assignments) choose(j *Job) (oldest queueRef) {
 	return queueRef{queueID(maphash.Bytes(all.seed, j.Keys[0])), all.created}
 }
 
-// remove releases the hashes that a finished job has held.
+// remove takes a finished job out of the assignments of its hashes. An assignment ends with its last job.
 func (all *assignments) remove(j *Job) {
 	for _, hash := range j.heldHashes() {
 		id := userHash{j.User, hash}

@@ -11,26 +11,28 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// pageReader lets a job that uses many keys in a one-shard namespace read them by range scans (X30). It decides when to
-// scan, sends the scans and accounts for their memory. readahead.Pages explains the pages themselves. All pages of an
-// attempt lie in one namespace.
+// pageReader lets a job that uses many keys in a one-shard namespace read them by range scans (X30). The result of
+// one scan is called a page (readahead.Pages). The pageReader decides when to scan, sends the scans and accounts for
+// their memory. All pages of an attempt lie in one namespace.
 type pageReader struct {
-	// prefix is the hash tag with which all keys of the namespace begin. It is nil until open has chosen a namespace.
+	// prefix is the hash tag with which all keys of the namespace begin. It is nil until the method open has chosen a
+	// namespace.
 	prefix []byte
 	// hash is the hash of all keys of the namespace.
 	hash partition.Hash
-	// usable is true if the shard's feature level allows pages, and no scan has failed.
+	// usable is true if the shard's feature level lets jobs read by range scans, and no scan has failed.
 	usable bool
 	// used is true once a key has been looked up in a scanned page instead of being read by itself.
 	used bool
 
-	// loaded holds the pages that have been read.
+	// loaded holds the results of the scans so far.
 	loaded readahead.Pages
 	// bytes is the part of the Tx's memory that the pages take.
 	bytes int
-	// reads counts the records in Tx.reads that came from pages. A wide job does not compare those one by one.
+	// reads counts the records in Tx.reads that came from scans. A job with very many keys compares them as ranges,
+	// and not one by one (wide.go).
 	reads int
-	// readKeyBytes is the total length of the keys of the records that came from pages.
+	// readKeyBytes is the total length of the keys of the records that came from scans.
 	readKeyBytes int
 }
 
@@ -64,15 +66,16 @@ func (p *pageReader) shouldUse(tx *Tx, key []byte) bool {
 }
 
 // replacePrefetch reports whether the keys of a command should come from range scans instead of a prefetch. For a
-// command with many keys a prefetch is faster. A wide job (wide.go) scans anyway, because its commit must compare
-// ranges instead of single keys.
+// command with many keys a prefetch is faster. A wide job (one with more than MaxKeys keys) scans anyway, because its
+// commit must compare ranges instead of single keys.
 func (p *pageReader) replacePrefetch(tx *Tx, keys [][]byte) bool {
 	return len(keys) > 0 && p.shouldUse(tx, keys[0]) && (tx.wide || len(keys) < readahead.RecordsPerKey && p.nextLimit(tx) > 0)
 }
 
 // load adds the record of a key to tx.reads, if the job reads by range scans and the record is missing. It scans if
-// no loaded page covers the key. If the scan fails, the key is left to an ordinary read, except in a wide job
-// (wide.go). noEntry is true if a wide job has found the key absent, so that the key need not be added to tx.entries.
+// no earlier scan covers the key. If the scan fails, the key is left to an ordinary read, except in a wide job (one
+// with more than MaxKeys keys). The result noEntry is true if a wide job has found the key absent, so that the key
+// need not be added to tx.entries.
 func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	if !p.shouldUse(tx, key) || tx.reads[string(key)].GetResponse != nil {
 		return false, nil
@@ -100,7 +103,8 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	return false, tx.addRead(key, read{GetResponse: record, paged: true})
 }
 
-// nextLimit returns how many records each of the next two pages may have, or zero if the job may not read more pages.
+// nextLimit returns how many records each of the next two scans may return, one scan on each side of a key. It
+// returns zero if the job may not scan any more.
 func (p *pageReader) nextLimit(tx *Tx) int {
 	switch {
 	case tx.wide:
@@ -111,8 +115,8 @@ func (p *pageReader) nextLimit(tx *Tx) int {
 	return p.loaded.LimitAfter(len(tx.entries))
 }
 
-// fetch reads the pages on both sides of a key that no page covers. After a failed scan, the attempt reads no more
-// pages.
+// fetch scans on both sides of a key that no earlier scan covers. After a failed scan, the attempt makes no more
+// scans.
 func (p *pageReader) fetch(tx *Tx, key []byte) error {
 	limit := p.nextLimit(tx)
 	if limit == 0 {
@@ -135,7 +139,8 @@ func (p *pageReader) fetch(tx *Tx, key []byte) error {
 	return nil
 }
 
-// add charges the current job and the memory budget for the response to a scan, and stores it as a page.
+// add stores the response to a scan. It charges the current job for the read, and the memory budget for the
+// response's size.
 func (p *pageReader) add(tx *Tx, scan *kvpb.ScanPageRequest, response *kvpb.Response) error {
 	tx.job.chargeRead(response)
 	if d := response.GetError(); d != nil {

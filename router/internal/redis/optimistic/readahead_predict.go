@@ -14,15 +14,15 @@ import (
 type Call interface {
 	// Function returns a comparable value that is equal for all calls of one script.
 	Function() any
-	// Args returns the call's arguments other than the job's Keys.
+	// Args returns the call's arguments other than its declared keys.
 	Args() [][]byte
 	// MayRead reports whether the caller has permission to read a key. The check must not be logged or audited.
 	MayRead(key []byte) bool
 }
 
-// predict prefetches the undeclared keys that the waiting jobs will probably read. It derives them from the example
-// job, which has just had to wait for a read. It considers only calls of the same script by the same user, and each
-// script once per attempt.
+// predict prefetches the undeclared keys that the waiting jobs will probably read. It derives those keys from the job
+// in the first argument, which has just had to wait for a read. It considers only calls of the same script by the
+// same user, and each script once per attempt.
 func (tx *Tx) predict(example *Job, waiting []*Job) {
 	if example.Call == nil || tx.confined || len(tx.predicted) == maxPredictions || slices.Contains(tx.predicted, example.Call.Function()) {
 		return
@@ -50,7 +50,7 @@ func (j *Job) arguments() readahead.Arguments {
 // prediction is the state of one call of Tx.predict. It implements readahead.Round.
 type prediction struct {
 	tx *Tx
-	// calls are the waiting jobs that call the same script as the example.
+	// calls are the waiting jobs whose keys are being predicted. They all call the same script.
 	calls []*Job
 	// records collects the reads of the predicted keys.
 	records fetch
@@ -62,15 +62,16 @@ func (p *prediction) Arguments(call int) readahead.Arguments { return p.calls[ca
 
 func (p *prediction) TypeOf(key []byte) collection.Type { return p.tx.entries[string(key)].typ }
 
-// Expect adds a predicted key to the reads, if the job's caller may read it.
+// Expect adds a predicted key to the keys that will be prefetched, if the user of the call with the given index may
+// read that key.
 func (p *prediction) Expect(call int, key []byte) {
 	if j := p.calls[call]; len(p.records.unsent) < maxPrefetchedReads && j.Call.MayRead(key) {
 		p.tx.addMissing(&p.records, j, [][]byte{key})
 	}
 }
 
-// Read runs a read-only op on a collection that the round has used, which fetches the nodes that the op needs. The
-// reply is empty after a failure.
+// Read runs a read-only op on a collection that the round has used. Running the op fetches the tree nodes that it
+// needs. The reply is empty after a failure.
 func (p *prediction) Read(key []byte, op *collection.Op) collection.Reply {
 	e := p.tx.entries[string(key)]
 	nodes := &bestEffortNodes{tx: p.tx, tree: e.treeID(), op: op}
@@ -78,13 +79,13 @@ func (p *prediction) Read(key []byte, op *collection.Op) collection.Reply {
 	return result.Reply
 }
 
-// bestEffortNodes supplies the tree nodes for an op of a prediction. It fetches at most once. Unlike a job's read, a
-// fetch that fails has no consequence for the round.
+// bestEffortNodes supplies the tree nodes for an op that runs only to predict keys. It fetches at most once. Unlike a
+// job's read, a fetch that fails has no consequence for the round.
 type bestEffortNodes struct {
 	tx   *Tx
 	tree treeID
 	op   *collection.Op
-	// fetched is true once the one fetch has been tried.
+	// fetched is true once a fetch has been tried. No second fetch is allowed.
 	fetched bool
 }
 

@@ -46,8 +46,8 @@ func (j *Job) reader() readahead.Reader {
 	return r
 }
 
-// useSpeculativeRead records that the current job uses a speculative read, which must then be compared. The job pays
-// for that comparison as it would for a read.
+// useSpeculativeRead records that the current job uses a speculative read, which the commit must then verify. The job
+// is charged for that verification as it would be for a read.
 func (tx *Tx) useSpeculativeRead() {
 	tx.mu.Lock()
 	tx.speculative = true
@@ -89,7 +89,7 @@ func headRequest(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }
 
-// versionsIn extracts the new version and expiry of each key in versionKeys from the response to the commit.
+// versionsIn extracts the new version and expiry of each key in c.versionKeys from the response to the commit.
 func (c *commit) versionsIn(response *kvpb.Response) map[string]*kvpb.GetResponse {
 	if len(c.versionKeys) == 0 {
 		return nil
@@ -155,7 +155,7 @@ func recordOf(got *kvpb.GetResponse, t collection.Type, value []byte) *kvpb.GetR
 	return &kvpb.GetResponse{Found: true, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: kvpb.ValueType(t), Value: bytes.Clone(value)}
 }
 
-// treeNodes holds the latest nodes that a round has of one collection, by number.
+// treeNodes holds a round's latest copy of the tree nodes of one collection, keyed by node number.
 type treeNodes map[uint64][]byte
 
 // byTree groups the round's nodes by collection. A changed node replaces the fetched one.

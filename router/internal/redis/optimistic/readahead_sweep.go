@@ -16,8 +16,9 @@ func (n *nodes) sweepOf(key string) *readahead.Sweep {
 	return n.sweeps[key]
 }
 
-// sweep is called after the current job has had to fetch a node for an encoded op. If that keeps happening, it fetches
-// many further nodes; readahead.Sweep explains when.
+// sweep reads ahead in a collection. It is called after the current job has had to fetch a tree node for the given
+// encoded op. If the job keeps missing nodes, this method fetches many further nodes at once. readahead.Sweep decides
+// when.
 func (tx *Tx) sweep(id nodeID, missed []byte) {
 	s, stored := tx.nodes.sweepOf(id.storedAt), tx.reads[id.storedAt]
 	f := fetch{maxBytes: int(tx.runner.config.Budget.Max / sweepShare)}

@@ -14,15 +14,17 @@ import (
 // with the same code as a shard.
 type records struct {
 	tx *Tx
-	// hash is the hash of the key of the last Get. Now returns the time of its shard.
+	// hash is the hash of the key that records.Get was last called with. The method Now returns the time of that
+	// key's shard.
 	hash partition.Hash
 	// reader supplies the tree nodes for the current op. Keeping it here saves an allocation.
 	reader nodeReader
-	// changedBy classifies the ops with which the command has changed collections.
+	// changedBy says whether the command has changed a collection, and whether the cost of that can grow with the
+	// collection's size.
 	changedBy changedBy
 
-	// needsTime is true if the command's result can depend on the TTL of a key. Get then makes sure that the shard's
-	// time is known, which a cached record does not show.
+	// needsTime is true if the command's result can depend on the TTL of a key. The method Get then makes sure that
+	// the shard's time is known, because a cached record does not include that time.
 	needsTime bool
 	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash.
 	usesFieldTTL bool
@@ -93,7 +95,8 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 
 var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
 
-// changed returns the entry that results from a change without an op, including what the commit must write for it.
+// changed returns the entry that results from a write other than an op on a collection. The entry also records what
+// the commit must write.
 func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
 		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, expiry: never}}

@@ -61,9 +61,9 @@ func (tx *Tx) get(c *command.Command, sharesValue bool) (*kvpb.Response, error) 
 	return write.AnswerGet(c, &out, tx.records.Now()), nil
 }
 
-// failsOnExistingKey reports whether c is an atomic batch, such as MSETNX, that fails because one of its keys already
-// exists. Such a batch is not evaluated, and its response lists no writes. Its other keys therefore cause no
-// conflict, and do not count as created.
+// failsOnExistingKey reports whether a command is an atomic batch, such as MSETNX, that fails because one of its keys
+// already exists. Such a batch is not evaluated, and its response lists no writes. Its remaining keys therefore cause
+// no conflict, and do not count as created.
 func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	if c.Kind != command.Batch || !c.Atomic {
 		return false, nil
@@ -141,8 +141,8 @@ type UsedKey struct {
 	Type   collection.Type
 }
 
-// Used yields the keys that the attempt has used so far, in no particular order. A job that scans the stores needs them
-// to account for the round's uncommitted writes. It must not use the Tx during the iteration.
+// Used yields the keys that the attempt has used so far, in no particular order. A job that scans the stores needs
+// these keys to account for the round's uncommitted writes. The job must not use the Tx during the iteration.
 func (tx *Tx) Used() iter.Seq[UsedKey] {
 	return func(yield func(UsedKey) bool) {
 		for _, e := range tx.entries {

@@ -36,7 +36,8 @@ type round struct {
 	jobs []*Job
 	// postponed holds the jobs that go first in the queue's next round.
 	postponed []*Job
-	// deadline is the time at which the round's jobs stop retrying if it backs off.
+	// deadline is the time at which the round's jobs stop retrying after conflicts. It becomes their Job.retryUntil
+	// if the round backs off.
 	deadline time.Time
 	// began is when the first attempt started.
 	began time.Time
@@ -116,8 +117,8 @@ func (r *round) commit() (err error) {
 // isSlow reports whether the round's attempts take so long that it has time for only a few.
 func (r *round) isSlow() bool { return r.attemptTime > r.runner.config.RetryTime/slowAttemptShare }
 
-// restartUnderClaim announces the round's claim, and prepares the next attempt. It waits for earlier claims, because
-// their commits would defeat that attempt.
+// restartUnderClaim announces the round's claim, and prepares the next attempt. It waits for earlier claims to end,
+// because the commits of their rounds would make that attempt conflict.
 func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 	first := r.claim.stopRefreshing == nil
 	r.claim.renew(c.hash, r.jobs, r.attemptTime)
@@ -191,8 +192,8 @@ func (r *round) commitRequest(tx *Tx) commit {
 }
 
 // removeJobsOfShard handles a commit that one shard has refused. It parks or fails the jobs that use that shard, and
-// returns true if it did, so that the other jobs run again. It does nothing unless err is a refusal, because after any
-// other error the commit may have taken effect (X20).
+// returns true if it did, so that the other jobs run again. It does nothing unless the error is a refusal, because
+// after any other error the commit may have taken effect (X20).
 func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 	if err == nil || isConflict(err) {
 		return false
@@ -219,8 +220,9 @@ func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 	return true
 }
 
-// postponeAllBut moves the jobs that a failure does not affect to the next round. That is safe because no attempt has
-// had an effect (X20). If no job is affected, it changes nothing and returns false.
+// postponeAllBut keeps the jobs for which the callback returns true, and moves all other jobs to the next round. That
+// is safe because no attempt has had an effect (X20). If the callback selects no job, the method changes nothing and
+// returns false.
 func (r *round) postponeAllBut(affected func(*Job) bool) bool {
 	if !slices.ContainsFunc(r.jobs, affected) {
 		return false
@@ -251,7 +253,8 @@ func (r *round) runJobs(tx *Tx) error {
 		if last != nil && tx.waits > waits && !j.alone {
 			predictionBegan := time.Now()
 			tx.predict(last, rest)
-			began = began.Add(time.Since(predictionBegan)) // A prediction does not count toward the round's time.
+			// The time spent on predicting keys does not count toward the round's time.
+			began = began.Add(time.Since(predictionBegan))
 		}
 		waits, last = tx.waits, nil
 		tx.limit = tx.limitAfter(len(r.jobs))
@@ -269,10 +272,10 @@ func (r *round) runJobs(tx *Tx) error {
 		}
 		if exceedsCapacity(err) && len(r.jobs) > 0 {
 			tx.rollBack()
-			break // The job may fit as the first one of the next round.
+			break // The job may fit within the size limits as the first job of the next round.
 		}
 		if errors.As(err, new(neverFits)) && all > 1 && !j.alone {
-			j.alone = true // The job may fit without the records that were read for the others.
+			j.alone = true // The job may fit into memory without the records that were read for the other jobs.
 			tx.rollBack()
 			break
 		}

@@ -12,8 +12,8 @@ type suspended struct{ fetch *fetch }
 
 func (suspended) Error() string { return "the job waits for a slow read" }
 
-// run runs a job on the Tx. If the run is aborted because a read is slow, it waits for the reads and runs the job
-// again. A job is aborted in this way at most once, because each new run could need different keys.
+// run runs a job on the Tx. If the job is aborted because a read is slow, this method waits for the reads and runs
+// the job again. A job is aborted in this way at most once, because each new run could need different keys.
 func (tx *Tx) run(j *Job) error {
 	for tx.rerun = false; ; tx.rerun = true {
 		tx.begin(j)
@@ -45,8 +45,8 @@ func (tx *Tx) runOnce(j *Job) error {
 	return err
 }
 
-// runPaced waits for a run slot of the scheduler and calls the job's function in it. It returns errLate if no slot
-// becomes free in time.
+// runPaced waits until the scheduler has a free slot for a running job, and then calls the job's function. It returns
+// errLate if no slot becomes free in time.
 func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job) (err error) {
 	pacer, ok := r.scheduler.Start(j.user, j.Payer, ctx.Done(), tx.lastStart)
 	if !ok {
@@ -58,8 +58,8 @@ func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job) (err error) {
 }
 
 // Pace must be called by a job after about every tenth of a millisecond of computing (X27). It may wait for the job's
-// turn on the CPU, but not after stop is closed or the run's context has ended. If it returns an error, the run must
-// end with that error.
+// turn on the CPU, but not after the given channel is closed or the run's context has ended. If it returns an error,
+// the run must end with that error.
 func (tx *Tx) Pace(stop <-chan struct{}) error { return tx.pacer.Pace(stop) }
 
 // Blocked calls a function that waits for something other than the CPU. Meanwhile the job holds no time slice, and the

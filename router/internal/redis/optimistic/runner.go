@@ -21,7 +21,7 @@ import (
 
 // Config connects a Runner to the cluster. All fields without a default are required.
 type Config struct {
-	// Start sends a request whose keys have one hash, and calls respond exactly once.
+	// Start sends a request whose keys have one hash, and calls the callback exactly once.
 	Start func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
 	// StartTxn is like Start, but sends a Txn whose keys may lie in any shards.
 	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
@@ -29,11 +29,12 @@ type Config struct {
 	ShardOf func(key []byte) ident.ShardID
 	// Claims are the claims that this router has heard of. The default is an empty set.
 	Claims *Claims
-	// Announce delivers a claim to Claims.Accept on every reachable router, including this one, and waits for them.
+	// Announce delivers a claim to Claims.Accept on every reachable router, including this router, and waits for
+	// their answers.
 	Announce func(Claim)
-	// Budget is the router's memory budget. Each round charges it for the data that its Tx holds.
+	// Budget is the router's memory budget. The data in each round's Tx is charged to it.
 	Budget *budget.Budget
-	// Account puts the jobs under the router's memory ceiling. It may be nil.
+	// Account counts the jobs towards the router's overall memory limit. It may be nil.
 	Account *budget.Account
 	// CacheBytes bounds the cache for speculative reads. Zero turns speculative reads off.
 	CacheBytes int
@@ -74,7 +75,7 @@ type Runner struct {
 	cache *readahead.Cache
 	// claims holds the current claims of all routers.
 	claims *Claims
-	// idle hands a new queue to a goroutine that has emptied its previous one.
+	// idle hands a queue to a goroutine that has emptied another queue and waits for work.
 	idle chan queueID
 
 	// confinedUntil is the time until which rounds are confined to one hash, or nil (fallback.go).
@@ -84,7 +85,7 @@ type Runner struct {
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// assigned records which queue holds which hashes of each user.
+	// assigned records, for each user, the queue to which each hash is assigned.
 	assigned assignments
 	// queues holds the waiting jobs of each queue. A queue has an entry exactly while a goroutine serves it.
 	queues map[queueID][]*Job
@@ -113,7 +114,7 @@ func New(c Config) *Runner {
 func (r *Runner) Claims() *Claims { return r.claims }
 
 // Jobs returns the number of jobs that wait or run. A job with declared keys is counted and queued under one lock, so
-// once this count includes it, Runner.Queued sees it too.
+// Runner.Queued sees every such job that this count includes.
 func (r *Runner) Jobs() int64 { return r.scheduler.Jobs() }
 
 // Queued reports whether a job of the user with these keys would wait for other jobs in a queue, or for a claim.
@@ -138,7 +139,8 @@ func (r *Runner) Submit(j *Job) {
 	}
 	r.mu.Lock()
 	if j.After != nil {
-		// This must happen even if j is refused, because a later job may name j as its After.
+		// Set the queue even if this job is then refused. A later job may name this job in its field After, and takes
+		// the queue from here.
 		j.queue = j.After.queue
 	}
 	err := r.admit(j)
@@ -157,8 +159,8 @@ func (r *Runner) Submit(j *Job) {
 // defaultTimeout returns the timeout of a job that has no Deadline.
 func (r *Runner) defaultTimeout() time.Duration { return 2 * r.config.RetryTime }
 
-// admit counts a job in the scheduler, and returns an error if there are too many. The job must be finished in either
-// case.
+// admit counts a job in the scheduler, and returns an error if there are too many jobs. The job is counted even then,
+// so the caller must finish it in either case.
 func (r *Runner) admit(j *Job) (err error) {
 	j.user, err = r.scheduler.Admit(j.User)
 	return err
@@ -216,7 +218,8 @@ func (r *Runner) push(j *Job) {
 	}
 }
 
-// work serves the given queue, and then any other that push hands to it. It returns after idleTime without a queue.
+// work serves the given queue, and then each further queue that Runner.push hands to this goroutine. It returns after
+// idleTime without a queue.
 func (r *Runner) work(id queueID) {
 	timer := time.NewTimer(idleTime)
 	for {
@@ -242,8 +245,8 @@ func (r *Runner) serve(id queueID) {
 	}
 }
 
-// dequeue moves the waiting jobs of a queue to the end of jobs, up to maxRoundJobs in all. If the result is empty, it
-// deletes the queue, and the caller must stop serving it.
+// dequeue removes the waiting jobs from a queue and appends them to the given slice, up to maxRoundJobs in all. If
+// the result is empty, the queue is deleted, and the caller must stop serving it.
 func (r *Runner) dequeue(id queueID, jobs []*Job) []*Job {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,7 +16,8 @@ type size struct {
 	commitBytes int
 	// writes counts the additional writes that ops on collections need in the commit.
 	writes int
-	// headBytes is the size of the heads of changed collections. They take memory, but are not part of the commit.
+	// headBytes is the size of the heads of changed collections. A head is the record that is stored under the
+	// collection's key. Heads take memory, but are not part of the commit.
 	headBytes int
 	// acceptedKeys counts the keys that earlier jobs have changed. A key counts once for each such job.
 	acceptedKeys int
@@ -70,7 +71,8 @@ func (tx *Tx) limitAfter(jobs int) limit {
 	return largeTx
 }
 
-// check returns an error if a Tx with that many keys and that size exceeds a limit. The error names the limit.
+// check returns an error if a Tx with the given number of keys and the given size would exceed a limit. The error
+// names the limit.
 func (tx *Tx) check(keys int, s size) error {
 	if tx.wide {
 		return tx.checkWide(keys, s)
@@ -98,8 +100,8 @@ func (tx *Tx) tooManyBytes(limit int) error {
 
 var errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
 
-// NoMemory returns the error for a job that could not reserve more bytes in the memory budget. The error advises a
-// retry, unless the job would exceed the budget even with the router to itself.
+// NoMemory returns the error for a job that could not reserve the given number of further bytes in the memory budget.
+// The error advises a retry, unless the job alone would exceed the whole budget.
 func (tx *Tx) NoMemory(more int) error {
 	if tx.runner == nil {
 		return errNoMemory
@@ -136,8 +138,8 @@ type neverFits struct{ error }
 
 func (e neverFits) Unwrap() error { return e.error }
 
-// exceedsCapacity reports whether a job has failed for a size limit or for lack of memory. It may then succeed in a
-// smaller round.
+// exceedsCapacity reports whether a job has failed for a size limit or for lack of memory. Such a job may succeed in
+// a smaller round.
 func exceedsCapacity(err error) bool {
 	return errors.As(err, new(tooLarge)) || errors.As(err, new(neverFits)) || errors.Is(err, errNoMemory)
 }

@@ -12,21 +12,25 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Tx is the view of the keys that the jobs of one round read and change. The goroutine of the round owns it, and a job
-// may use it only during its own run.
+// Tx is the view of the keys that the jobs of one round read and change. The goroutine of the round owns it, and a
+// job may use it only during its own run.
 //
 // A Tx has three layers:
 //
-//   - reads holds the records as the shards have returned them. Prefetching may add records that no job uses.
-//   - entries holds the current state of each key that a job has used, including the round's uncommitted writes.
-//   - accepted holds the writes of the jobs that have succeeded, in the form in which the commit sends them.
+//   - The field reads holds the records as the shards have returned them. Prefetching may add records that no job
+//     uses.
+//   - The field entries holds the current state of each key that a job has used, including the round's uncommitted
+//     writes.
+//   - The field accepted holds the writes of the jobs that have succeeded, in the form in which the commit sends
+//     them.
 //
-// The round calls begin before each job, and accept or rollBack after it. restart empties the Tx for the next attempt.
+// The round calls Tx.begin before each job, and Tx.accept or Tx.rollBack after the job. Tx.restart empties the Tx for
+// the next attempt.
 //
 // Invariants:
 //
-//   - The commit compares every entry that is not blind with the record from which it was loaded. A read without an
-//     entry is not compared, so a useless prefetch causes no conflict.
+//   - The commit verifies the record from which each entry was loaded. A key that was overwritten without a read has
+//     no such record. A read without an entry is not verified, so a useless prefetch causes no conflict.
 //   - A key is loaded at most once per attempt, so all jobs of the attempt see the same version of it.
 //   - The memory budget is charged before data is added.
 type Tx struct {
@@ -37,14 +41,17 @@ type Tx struct {
 	runner *Runner
 	// confined is true if each job may use only one hash (fallback.go).
 	confined bool
-	// unconfirmed is true if the reads of this attempt may already be stale when they arrive (X23).
+	// unconfirmed is true if leaders answer this attempt's reads without confirming their leadership. The reads may
+	// then already be stale when they arrive (X23).
 	unconfirmed bool
 	// restarted is true after the first attempt. Later attempts make no speculative reads.
 	restarted bool
-	// claimed holds the keys of the round's claim. It is nil without one, and does not change during a run.
+	// claimed holds the fingerprints of the keys that the round has claimed, or is nil if the round has claimed no
+	// keys. It does not change during a run.
 	claimed map[Fingerprint]bool
 	// newlyClaimed is true in the first attempt after a conflict has made the round claim its keys. Writes that were
-	// already in flight can defeat that attempt, so a long run keeps validating even reads that are consistent.
+	// already in flight can still make that attempt conflict. To notice that early, a long run keeps validating its
+	// reads even if they are known to be consistent.
 	newlyClaimed bool
 	// usedCache is true if the round has used a key that the cache covers, and so must update the cache.
 	usedCache bool
@@ -67,14 +74,15 @@ type Tx struct {
 	nodes nodes
 	// pages holds the key ranges that this attempt has read by scans.
 	pages pageReader
-	// predicted holds the Call.Function of each script for which this attempt has tried a prediction.
+	// predicted lists the scripts for which this attempt has already tried to predict keys. Each element is a result
+	// of Call.Function.
 	predicted []any
 	// waits counts how often jobs have waited for reads during their runs.
 	waits int
 	// waited is the total time that the jobs of this attempt have waited for reads.
 	waited time.Duration
 
-	// job is the job that runs now. The fields from here to mu belong to it.
+	// job is the job that runs now. The following fields, up to the mutex, describe that job.
 	job *Job
 	// limit is the size that the Tx may reach during the current job.
 	limit limit
@@ -90,7 +98,7 @@ type Tx struct {
 	readFailed bool
 	// ttlFromRead is true if the job has read a TTL, so that its new TTLs count from the shard's time (clock.go).
 	ttlFromRead bool
-	// records is the evaluator's store for the job's current command.
+	// records is the adapter through which effect.Evaluator reads and writes the Tx during the job's current command.
 	records records
 	// opRefusal is the reason for which the op of the job's last request was refused, or zero.
 	opRefusal collection.Reason
@@ -105,8 +113,8 @@ type Tx struct {
 	// commitCost is the work that the job's writes will cause in the stores.
 	commitCost commitCost
 
-	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold it to change reads,
-	// readBytes, entries, compared, speculative, wide, lastStart or deadline.
+	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold the mutex to
+	// change any of these fields: reads, readBytes, entries, compared, speculative, wide, lastStart, deadline.
 	mu sync.Mutex
 	// compared counts the entries whose versions the commit checks. That is all entries, except for keys that were
 	// overwritten without being read.
@@ -122,13 +130,14 @@ type Tx struct {
 	*tables
 
 	size
-	// readBytes is the total size of the values in reads.
+	// readBytes is the total size of the values in tx.reads.
 	readBytes int
 	// held is the number of bytes that the Tx has reserved in the memory budget.
 	held int
 }
 
-// tables are the maps of a Tx. Even with one key they take 3 KiB, so small ones are reused through spareTables.
+// tables are the maps of a Tx. They take 3 KiB even with one key, so maps that have stayed small are reused through
+// the pool spareTables.
 type tables struct {
 	// reads holds the record of each key that this attempt has read, whether or not a job has used it.
 	reads map[string]read
@@ -149,7 +158,8 @@ var spareTables = sync.Pool{New: func() any {
 // but has not arrived.
 type read struct {
 	*kvpb.GetResponse
-	// snapshot is true if a failed commit has returned the record. All such reads show the same moment.
+	// snapshot is true if a failed commit has returned the record. All records that one commit returns were read at
+	// the same moment.
 	snapshot bool
 	// speculative is true if the record comes from the cache and not from the shard.
 	speculative bool
@@ -167,7 +177,8 @@ type entry struct {
 	blind  bool
 	exists bool
 	typ    collection.Type
-	// value is the value of a string, or the head of a collection.
+	// value is the value of a string. For a collection it is the head, the record that is stored under the
+	// collection's key.
 	value []byte
 	// tree identifies the nodes of a collection that the round has created or renamed. Use the method treeID to read
 	// it.
@@ -197,7 +208,7 @@ func (tx *Tx) close() {
 	tx.tables = nil
 }
 
-// addRead stores the record of a key in reads. It fails if the memory budget is exhausted.
+// addRead stores the record of a key in tx.reads. It fails if the memory budget is exhausted.
 func (tx *Tx) addRead(key []byte, r read) error {
 	if err := tx.reserve(len(r.GetValue())); err != nil {
 		return err
@@ -220,8 +231,9 @@ func (tx *Tx) reserve(n int) error {
 	return nil
 }
 
-// lookUp checks that the current job may use a key, and returns its entry without reading anything. If no job of the
-// attempt has used the key, the entry is empty and used is false. Every access to a key begins here.
+// lookUp checks that the current job may use a key, and returns the key's entry without reading anything. If no job
+// of the attempt has used the key, the entry is empty and the second result is false. Every access to a key begins
+// here.
 func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if tx.runner == nil {
 		tx.first = key
@@ -273,8 +285,8 @@ func (tx *Tx) load(key []byte) (entry, error) {
 	return e, tx.store(e)
 }
 
-// store replaces the entry of a key, and saves the previous one for rollBack. It fails if the Tx would exceed its limit
-// or the memory budget.
+// store replaces the entry of a key, and saves the previous entry for a rollback. It fails if the Tx would exceed its
+// size limit or the memory budget.
 func (tx *Tx) store(e entry) error {
 	key := string(e.key)
 	old, used := tx.entries[key]

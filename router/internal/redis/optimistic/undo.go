@@ -28,7 +28,7 @@ func (tx *Tx) begin(j *Job) {
 }
 
 // rollBack restores the entries and nodes to their state before the current job. The records that the job has fetched
-// stay in reads.
+// stay in tx.reads.
 func (tx *Tx) rollBack() {
 	tx.validated = 0
 	tx.wide = false
@@ -102,8 +102,8 @@ type savepoint struct {
 	renames int
 }
 
-// Atomically calls f, and undoes its writes if it fails. f must not run a batch or a Txn, because those need the
-// savepoint themselves.
+// Atomically calls a function, and undoes the function's writes if it fails. The function must not run a batch or a
+// Txn, because those use the Tx's only savepoint themselves.
 func (tx *Tx) Atomically(f func() error) error {
 	tx.openSavepoint()
 	defer tx.closeSavepoint()

@@ -23,9 +23,10 @@ type conflict struct {
 	confine bool
 	// reads are the gets that the failed commit has executed instead of its writes.
 	reads []*kvpb.TxnOp
-	// answers are the results of reads, in the same order.
+	// answers holds the result of each get in the field reads, in the same order.
 	answers []*kvpb.TxnAnswer
-	// reused holds records of this attempt that the next attempt uses again; see checkFieldExpiry.
+	// reused holds records of this attempt that the next attempt uses without reading them again. checkFieldExpiry
+	// sets it.
 	reused map[string]*kvpb.GetResponse
 }
 
@@ -37,7 +38,7 @@ func isConflict(err error) bool {
 }
 
 // validateFailure checks whether the error of the current job may stem from stale or inconsistent reads. It returns a
-// conflict if so, and otherwise the job's error. If the check itself fails, it returns that error.
+// conflict if so, and otherwise the job's error. If the check itself fails, the result is the error of the check.
 func (tx *Tx) validateFailure(failure error) error {
 	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.needsNoComparison() {
 		return failure
@@ -82,8 +83,8 @@ func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc
 	}
 }
 
-// runIsLate reports whether the watched run is out of time. It returns false after ctx has ended, because tx then
-// belongs to another run.
+// runIsLate reports whether the run with the given context is out of time. It returns false once that context has
+// ended, because the Tx then belongs to another run.
 func (tx *Tx) runIsLate(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -101,7 +102,8 @@ func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
 // concurrently with the job, and does not hold tx.mu while it waits for the response.
 func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
-	// A wide job is skipped, because each comparison of its ranges would occupy a store's applier.
+	// Skip a wide job (one with very many keys). Each comparison of its key ranges would occupy the goroutine that
+	// applies log entries in a store.
 	if ctx.Err() != nil || tx.wide || tx.consistent() && (!tx.newlyClaimed || tx.compared == 0) {
 		tx.mu.Unlock()
 		return nil
@@ -121,13 +123,13 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 }
 
 // needsNoComparison reports whether the reads of a finished run are known to be valid without asking a shard. It is
-// stricter than tx.consistent, which sees only tx.entries. A wide job (wide.go) keeps no entry for a key that a scan
-// has shown to be absent.
+// stricter than tx.consistent, which sees only tx.entries. That is not enough for a job with very many keys
+// (wide.go), which keeps no entry for a key that a scan has shown to be absent.
 func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || !tx.pages.used) }
 
-// consistent reports whether the entries that were read are known to show one moment after all jobs of the round were
-// submitted. That is so if they have been validated, if there is only one confirmed read, or if all come from one
-// snapshot.
+// consistent reports whether the attempt's reads are known to have been valid together, at a moment after all jobs of
+// the round were submitted. That is so in three cases: the reads have been validated; there is only one read, from a
+// leader that confirmed its leadership; or one failed commit has returned all records.
 func (tx *Tx) consistent() bool {
 	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed && !tx.speculative {
 		return true

@@ -6,13 +6,14 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Up to MaxKeys keys, a commit compares each key by itself, even if it was read from a page. So writes to the keys in
-// between cause no conflict. Beyond that, a job whose keys all lie in a single one-shard namespace becomes wide (X30):
+// Up to MaxKeys keys, a commit compares each key by itself, even if the key was read by a range scan. So writes to
+// other keys in the scanned range cause no conflict. With more keys, a job whose keys all lie in a single one-shard
+// namespace becomes wide (X30):
 //
-//   - It commits alone, as one request to that shard.
-//   - Its commit compares ranges in place of the keys that came from pages.
-//   - An absent key that it only reads therefore needs no entry, and counts against no limit.
-//   - It gets more time. The jobs behind it in its queue wait, even beyond their own deadlines.
+//   - The job commits alone, as one request to that shard.
+//   - Its commit compares ranges in place of the keys that came from scans.
+//   - An absent key that the job only reads therefore needs no entry, and counts against no limit.
+//   - The job gets more time. The jobs behind it in its queue wait, even beyond their own deadlines.
 
 // Wide reports whether the current job is wide, which means that it has exceeded MaxKeys in a one-shard namespace.
 func (tx *Tx) Wide() bool { return tx.wide }
@@ -40,8 +41,8 @@ func (tx *Tx) widen(e *entry) error {
 	return nil
 }
 
-// checkWide returns an error if a wide job with that many keys and that size exceeds a limit. It ignores the framing of
-// the message, which sendWide measures.
+// checkWide returns an error if a wide job (one with more than MaxKeys keys) would exceed a limit with the given
+// number of keys and size. It ignores the framing of the message, which sendWide measures.
 func (tx *Tx) checkWide(keys int, s size) error {
 	singles := len(tx.reads) - tx.pages.reads
 	switch {
@@ -55,8 +56,8 @@ func (tx *Tx) checkWide(keys int, s size) error {
 	return nil
 }
 
-// wideComparison returns the commit without writes for a wide job. It compares the used range of each page, and each
-// key that was read by itself.
+// wideComparison returns a commit without writes for a wide job (one with more than MaxKeys keys). The commit
+// compares the part of each scanned range that the job has used, and each key that was read by itself.
 func (tx *Tx) wideComparison() commit {
 	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.pages.hash, oneHash: true, wide: true, ranges: tx.pages.loaded.Comparisons()}
 	for key, e := range tx.entries {
@@ -67,8 +68,8 @@ func (tx *Tx) wideComparison() commit {
 	return c
 }
 
-// sendWide sends the commit of a wide job as one LargeTxn. It needs no coordinator, because the keys of one hash stay
-// in one shard through any split.
+// sendWide sends the commit of a wide job (one with more than MaxKeys keys) as one LargeTxn. The commit needs no
+// coordinator, because all its keys have one hash, and so stay in one shard through any split.
 func (r *Runner) sendWide(c commit, o transact.Options) (*kvpb.Response, error) {
 	large := &kvpb.LargeTxnRequest{Txn: c.txn, Ranges: c.ranges, Quiet: true}
 	if large.SizeVT() > command.MaxBatchBytes {

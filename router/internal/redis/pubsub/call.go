@@ -20,7 +20,7 @@ type part struct {
 	index int
 }
 
-// Wait adds up the results of the routers that answer in time. Names may repeat.
+// Wait adds up the results of the routers that answer in time. The result's field Names may contain duplicates.
 func (c *Call) Wait() *relaypb.Result {
 	for _, p := range c.parts {
 		r := p.wait(c.deadline)
@@ -32,7 +32,7 @@ func (c *Call) Wait() *relaypb.Result {
 	return c.result
 }
 
-// wait returns nil if the router has failed or is late.
+// wait returns the operation's result from one router, or nil if that router has failed or misses the deadline.
 func (p part) wait(deadline time.Time) *relaypb.Result {
 	if !p.batch.released() {
 		select {

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Kind is the kind of a subscription: a channel, a pattern or a shard channel. Each kind has its own names.
+// Kind is the kind of a subscription: a channel, a pattern or a shard channel. Subscriptions of different kinds are
+// separate even if they have the same name.
 type Kind = relaypb.Kind
 
 // Patterns match channels, but not shard channels.
@@ -25,8 +26,8 @@ const (
 // Hub holds the subscriptions of one router. It is safe for concurrent use.
 type Hub struct {
 	match      func(pattern, channel []byte) bool
-	queued     budget.Budget // messages in the queues of subscribers
-	subscribed budget.Shared // subscriptions
+	queued     budget.Budget // limits the memory of the messages in the subscribers' queues
+	subscribed budget.Shared // limits the memory of the subscriptions
 
 	delivered, evicted atomic.Int64
 	evicting           sync.Mutex
@@ -52,16 +53,18 @@ func NewHub(maxBytes int64, match func(pattern, channel []byte) bool) *Hub {
 	return h
 }
 
-// Join puts the hub under the router's memory ceiling, before its first use. The accounts may be nil.
+// Join counts the hub's memory towards the router's overall memory limit. Call it before the hub's first use. The
+// accounts may be nil.
 func (h *Hub) Join(messages, subscriptions *budget.Account) {
 	h.queued.Join(messages)
 	h.subscribed.Join(subscriptions)
 }
 
-// SubscriptionRoom returns the budget of subscriptions, to explain a refusal.
+// SubscriptionRoom returns the memory budget for subscriptions. The caller uses it to explain why a subscription was
+// refused.
 func (h *Hub) SubscriptionRoom() *budget.Shared { return &h.subscribed }
 
-// Topics counts the names with a subscriber.
+// Topics counts the channels or patterns of the given kind that have a subscriber.
 func (h *Hub) Topics(kind Kind) int {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
@@ -93,9 +96,9 @@ func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	return result
 }
 
-// PublishEvent queues a message about a key for this router's subscribers only. It leaves out the
-// subscriptions that do not begin with namePrefix. It keeps its arguments; key must be a part of
-// the channel or payload.
+// PublishEvent queues a message about a key for this router's subscribers only. It skips the subscriptions whose
+// names do not begin with the given prefix. It keeps its arguments without copying them. The key must be a part of
+// the channel or the payload.
 func (h *Hub) PublishEvent(namePrefix string, channel, payload, key []byte) (receivers int64) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: Channel, Name: channel, Payload: payload}
 	h.mu.RLock()
@@ -137,8 +140,8 @@ func (h *Hub) eachMatch(op *relaypb.Op, visit func(Kind, *topic)) {
 
 func (h *Hub) overfull() bool { return h.queued.Overdrawn() }
 
-// evictSlowest drops the longest queues until the rest fits. Refusing the new message instead
-// would hit the subscribers that keep up.
+// evictSlowest evicts the subscribers with the longest queues until the remaining messages fit the hub's memory
+// limit. Refusing the new message instead would also hurt the subscribers that keep up.
 func (h *Hub) evictSlowest() {
 	h.evicting.Lock()
 	defer h.evicting.Unlock()
@@ -162,7 +165,7 @@ func (h *Hub) evictSlowest() {
 }
 
 func (h *Hub) list(op *relaypb.Op) (names [][]byte, truncated bool) {
-	const framing = 3 // bytes of a name's tag and length
+	const framing = 3 // the protobuf tag and length of each name, in bytes
 	size := 0
 	for _, t := range h.topics[op.Kind] {
 		if op.Verb == relaypb.Verb_VERB_LIST_MATCHING && !h.match(op.Name, t.name) {

@@ -2,17 +2,17 @@ package pubsub
 
 import "time"
 
-// Names and messages.
+// Size limits for channel names, patterns and messages.
 const (
-	// MaxNameBytes bounds channels and patterns, and so the time of one match.
+	// MaxNameBytes bounds the length of a channel name or pattern. That also bounds the time to match a pattern.
 	MaxNameBytes = 4 << 10
-	// MaxPayloadBytes bounds a message. It must fit into one call between routers.
+	// MaxPayloadBytes bounds the size of a message, because a message must fit into one call between routers.
 	MaxPayloadBytes = 4 << 20
-	// MaxListBytes bounds the names that one router lists.
+	// MaxListBytes bounds the total size of the names that one router returns for a listing such as PUBSUB CHANNELS.
 	MaxListBytes = 4 << 20
 )
 
-// The queue of a subscriber.
+// Limits and memory estimates for subscribers and their queues.
 const (
 	// maxQueueBytes bounds the backlog of one subscriber, as Redis does by default.
 	maxQueueBytes = 32 << 20
@@ -23,7 +23,7 @@ const (
 	subscriptionOverhead = 256
 )
 
-// Forwarding to another router.
+// Limits for forwarding operations to another router.
 const (
 	// maxBatchBytes bounds a request with several operations.
 	maxBatchBytes = 1 << 20
@@ -35,7 +35,8 @@ const (
 // The probes by which Sentinel watches the routers.
 const (
 	sentinelProbeInterval = 500 * time.Millisecond
-	// sentinelDownAfter is how long a router may take to answer. A refused connection counts at once.
+	// sentinelDownAfter is how long a router may take to answer before Sentinel considers it down. A router that
+	// refuses the connection is considered down at once.
 	sentinelDownAfter = 3 * time.Second
 	// sentinelPause detects that this process was paused. A longer gap between two calls of Mesh.Sentinels counts as
 	// such a pause.

@@ -18,11 +18,11 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Config connects a Mesh to other routers. With the zero value it stands alone.
+// Config connects a Mesh to other routers. With the zero Config, the Mesh serves only its own router.
 type Config struct {
 	// Dial returns a connection to a router, without blocking.
 	Dial func(addr string) (*grpc.ClientConn, error)
-	// IsNode reports whether the certificate of a call may be that of a router.
+	// IsNode reports whether the TLS certificate of an incoming call could belong to a router.
 	IsNode func(context.Context) bool
 	// OnRefusal, if not nil, is called for each call that does not come from a router of the cluster.
 	OnRefusal func(ctx context.Context, cause string)
@@ -32,7 +32,7 @@ type Config struct {
 	MaxWait time.Duration
 	// RetryTime bounds the attempts to send one request. Default 10 s.
 	RetryTime time.Duration
-	// Log is required with Dial.
+	// Log must be set if the field Dial is set.
 	Log *slog.Logger
 }
 
@@ -49,18 +49,19 @@ type Mesh struct {
 	handler   atomic.Pointer[Handler]
 	sentinel  sentinelOffer
 
-	ctx        context.Context // ends with Close
+	ctx        context.Context // canceled by Mesh.Close
 	cancel     func()
 	goroutines sync.WaitGroup
 	joining    sync.Once
-	joined     context.Context // ends when the other routers know this one, or took too long
-	setJoined  func()
+	// joined ends when the other routers know this router, or when the wait for them has timed out.
+	joined    context.Context
+	setJoined func()
 
 	cluster, sequence  atomic.Uint64
 	published, dropped atomic.Int64
 
 	mu      sync.RWMutex
-	peers   map[string]*peer // by ID
+	peers   map[string]*peer // the other routers, keyed by their IDs
 	changed chan struct{}    // closed and replaced by SetRouters
 }
 
@@ -83,7 +84,7 @@ func idOf(token string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// ID is this router's RouterReport.peer_id.
+// ID returns this router's ID, which it reports to the placement driver as RouterReport.peer_id.
 func (m *Mesh) ID() string { return m.id }
 
 // Hub returns this router's subscriptions.
@@ -101,7 +102,7 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 	}
 	for _, r := range routers {
 		switch {
-		case r.PeerId == "": // an older release
+		case r.PeerId == "": // a router of an older release has no peer ID
 		case r.PeerId == m.id:
 			m.joining.Do(func() { m.goroutines.Go(m.join) })
 		case m.peers[r.PeerId] != nil:
@@ -123,7 +124,7 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	}
 	p := &peer{mesh: m, id: r.PeerId, addr: r.PeerAddr, client: relaypb.NewRelayClient(conn), listed: true, ready: make(chan struct{}, 1)}
 	p.servesRedis = r.RedisAddr != ""
-	p.batchFor(0).sealed = true // the first request is a probe
+	p.batchFor(0).sealed = true // Keep the first batch empty, so that the first request is only a probe.
 	m.peers[p.id] = p
 	m.goroutines.Go(func() {
 		defer conn.Close()
@@ -150,15 +151,15 @@ func (m *Mesh) removeIfGone(p *peer) bool {
 	return !p.listed
 }
 
-// join sends an empty operation to all routers, and waits. A router answers only once it knows this one, and
-// from then on forwards its messages here.
+// join sends an empty operation to all routers, and waits for their answers. Another router answers only once it
+// knows this router, and from then on forwards its messages here.
 func (m *Mesh) join() {
 	m.broadcast(&relaypb.Op{}).Wait()
 	m.setJoined()
 }
 
-// AwaitJoined delays the first clients of a new router until the other routers know it. After
-// one wait of MaxWait it never blocks again.
+// AwaitJoined delays the first clients of a new router until the other routers know the new router. Once a call has
+// waited for Config.MaxWait, no call blocks again.
 func (m *Mesh) AwaitJoined() {
 	if m.joined.Err() != nil {
 		return
@@ -170,9 +171,9 @@ func (m *Mesh) AwaitJoined() {
 	}
 }
 
-// Start runs an operation on all routers with a Redis port, after all operations that were started earlier. It
-// retains op. The caller must call Wait before it starts many more operations, because only that bounds the queues to
-// healthy routers.
+// Start runs an operation on all routers with a Redis port, after all operations that were started earlier. It keeps
+// a reference to the operation. The caller must call Call.Wait before it starts many more operations, because nothing
+// else bounds the queues to healthy routers.
 func (m *Mesh) Start(op *relaypb.Op) *Call {
 	m.AwaitJoined()
 	if op.Verb == relaypb.Verb_VERB_PUBLISH {
@@ -213,10 +214,11 @@ func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 // return nil.
 type Handler func(*relaypb.Op) *relaypb.Result
 
-// Handle sets the handler. Until then its operations have empty results.
+// Handle sets the Handler. Until it is set, the operations that it would run return empty results.
 func (m *Mesh) Handle(h Handler) { m.handler.Store(&h) }
 
-// Do runs an operation of the Handler on the routers known so far, and waits at most MaxWait.
+// Do runs an operation, such as one on scripts, in the Handler of each router that is known so far. It waits for the
+// results for at most Config.MaxWait.
 func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait() }
 
 // Ask is like Do, but only for the routers whose IDs pass the filter.
@@ -237,7 +239,7 @@ func (m *Mesh) Notify(op *relaypb.Op, chosen func(id string) bool) {
 	}
 }
 
-// ReportUsage tells all other routers, also those without a Redis port, of this one's use of quotas.
+// ReportUsage sends this router's use of quotas to all other routers, including those without a Redis port.
 func (m *Mesh) ReportUsage(usage []*relaypb.AccountUsage) {
 	m.Notify(&relaypb.Op{Verb: relaypb.Verb_VERB_REPORT_USAGE, Usage: usage}, func(string) bool { return true })
 }

@@ -11,35 +11,37 @@ import (
 
 const cannotReach = "cannot forward published messages, cursors and the use of quotas to a router"
 
-// peer is another router. One goroutine sends it one request at a time. New operations collect in the next
-// request meanwhile.
+// peer is another router. One goroutine sends requests to the peer, one at a time. While a request is in flight, new
+// operations are collected for the next request.
 type peer struct {
 	mesh     *Mesh
 	id, addr string
 	client   relaypb.RelayClient
 	ready    chan struct{}
-	listed   bool // the placement driver lists it; guarded by Mesh.mu
+	listed   bool // the placement driver lists the peer; guarded by Mesh.mu
 	// servesRedis is false for a router without a Redis port. Such a router gets only claims and the usage of
 	// quotas.
 	servesRedis bool
 
-	mu      sync.Mutex
-	queue   []*batch // the first may be in flight
-	bytes   int
-	lagging bool // it has failed or was late: messages are queued, but clients do not wait
+	mu    sync.Mutex
+	queue []*batch // the batches to send; the first may already be in flight
+	bytes int
+	// lagging is set if the peer has failed or answered late. Messages for the peer are still queued, but clients do
+	// not wait for its answers.
+	lagging bool
 
 	askedAt  time.Time         // when the request in flight was sent
 	probedAt time.Time         // the send time of the most recently finished request
-	sentinel *relaypb.Sentinel // from its last response
+	sentinel *relaypb.Sentinel // the peer's Sentinel port, as described in the peer's last response
 	choices  *relaypb.Choices  // the masters that the peer's Sentinel has last reported
 
 	receiving  sync.Mutex
-	received   uint64 // the sequence of its last request
+	received   uint64 // the sequence number of the last request from the peer
 	receivedAt time.Time
 }
 
-// batch holds the operations of one request to a peer. peer.mu guards it. Once the field sealed is set, ops no longer
-// changes. Once release has been called, results no longer changes.
+// batch holds the operations of one request to a peer. The mutex peer.mu guards it. Once the field sealed is set, no
+// operation is added. Once the method release has been called, the results no longer change.
 type batch struct {
 	ops      []*relaypb.Op
 	bytes    int
@@ -49,7 +51,7 @@ type batch struct {
 	done     chan struct{}
 }
 
-// release ends the wait of clients. Only the first call has an effect.
+// release stores the batch's results, and wakes the clients that wait for them. Only the first call has an effect.
 func (b *batch) release(results []*relaypb.Result) {
 	if !b.released() {
 		b.results = results
@@ -109,7 +111,7 @@ func (p *peer) batchFor(size int) *batch {
 	return p.queue[len(p.queue)-1]
 }
 
-// run sends until the mesh closes, or the router is gone.
+// run sends the queued batches to the peer until the mesh closes or the peer is removed.
 func (p *peer) run() {
 	m, warned := p.mesh, false
 	probe := time.NewTicker(m.probeInterval())
@@ -157,7 +159,7 @@ func (p *peer) next() []*relaypb.Op {
 	return p.queue[0].ops
 }
 
-// send retries one request for RetryTime.
+// send sends operations to the peer in one request, and retries for up to Config.RetryTime.
 func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 	m := p.mesh
 	ctx, cancel := context.WithTimeout(m.ctx, m.config.RetryTime)
@@ -197,7 +199,7 @@ func (p *peer) complete(results []*relaypb.Result) (idle bool) {
 	return len(p.queue) == 0
 }
 
-// markLagging releases the clients that wait for the router. Their messages stay queued.
+// markLagging marks the peer as slow, so that clients stop waiting for its answers. Their messages stay queued.
 func (p *peer) markLagging() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -210,7 +212,8 @@ func (p *peer) markLagging() {
 	}
 }
 
-// discard empties the queue of a lagging router, and counts the messages.
+// discard drops the operations that are queued for an unreachable peer, and returns the number of published messages
+// among them.
 func (p *peer) discard() (messages int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

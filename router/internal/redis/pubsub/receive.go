@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Forward serves another router, which has checked the rights of its clients.
+// Forward runs the operations that another router has sent. The sending router has already checked its clients'
+// permissions.
 func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb.ForwardResponse, error) {
 	p, err := m.authenticate(ctx, r)
 	if err != nil {

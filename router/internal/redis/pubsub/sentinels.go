@@ -14,8 +14,8 @@ import (
 // A router with a Sentinel port describes that port in each response to another router. It also probes the other
 // routers more often. So it knows which routers serve clients, without asking the placement driver.
 
-// sentinelOffer supplies what this router tells the others about its Sentinel port. Its functions are nil
-// without that port.
+// sentinelOffer supplies what this router tells the other routers about its Sentinel port. The functions are nil if
+// this router has no such port.
 type sentinelOffer struct {
 	describe func() *relaypb.Sentinel
 	choices  func() *relaypb.Choices
@@ -30,8 +30,8 @@ type Sentinel struct {
 	Choices *relaypb.Choices
 }
 
-// OfferSentinel makes this router describe its Sentinel port to the others. Call it before SetRouters. describe
-// returns nil while this router cannot serve clients.
+// OfferSentinel makes this router describe its Sentinel port to the other routers. Call it before SetRouters. The
+// first callback returns nil while this router cannot serve clients.
 func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel, choices func() *relaypb.Choices) {
 	m.sentinel.describe, m.sentinel.choices = describe, choices
 }
@@ -61,7 +61,7 @@ func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 	return all, allProbed || now.Sub(awakeSince) >= sentinelDownAfter
 }
 
-// awakeClock knows since when this process has watched the other routers without a pause.
+// awakeClock records since when this process has watched the other routers without being paused.
 type awakeClock struct {
 	mu          sync.Mutex
 	since, last time.Time
@@ -94,8 +94,8 @@ func (m *Mesh) ownSentinel() *relaypb.Sentinel {
 	return m.sentinel.describe()
 }
 
-// ownChoicesUnless returns the masters that this router's Sentinel names, or nil if the caller already has that
-// version. That keeps the responses to published messages small.
+// ownChoicesUnless returns the list of masters that this router's Sentinel names. It returns nil if the list has the
+// given version, which the asking router already has. That keeps the responses to published messages small.
 func (m *Mesh) ownChoicesUnless(version uint64) *relaypb.Choices {
 	if m.sentinel.choices == nil {
 		return nil
@@ -138,7 +138,7 @@ func (p *peer) recordRequest() {
 	p.askedAt = time.Now()
 }
 
-// recordResponse stores what the peer has said about its Sentinel. response is nil if the request has failed.
+// recordResponse stores what the peer has said about its Sentinel. The argument is nil if the request has failed.
 func (p *peer) recordResponse(response *relaypb.ForwardResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -21,7 +21,7 @@ func sizeOf(op *relaypb.Op) int { return len(op.Name) + len(op.Payload) + (1+len
 
 // Delivery is a message for one subscription. Its bytes must not be changed.
 type Delivery struct {
-	Kind    Kind // of the subscription
+	Kind    Kind // the kind of the subscription that matched
 	topic   *topic
 	message *message
 }
@@ -55,8 +55,8 @@ type Subscriber struct {
 	closed     bool
 }
 
-// NewSubscriber returns a subscriber, which must be closed. If it falls too far behind, it gets
-// no more messages and onEvict is called once. onEvict must not block.
+// NewSubscriber returns a subscriber, which must be closed. If the subscriber falls too far behind, it gets no more
+// messages, and the callback is called once. The callback must not block.
 func (h *Hub) NewSubscriber(owner string, onEvict func()) *Subscriber {
 	s := &Subscriber{hub: h, owner: owner, onEvict: onEvict, ready: make(chan struct{}, 1)}
 	for kind := range s.topics {
@@ -141,14 +141,15 @@ func (s *Subscriber) Names(kind Kind) (names [][]byte) {
 // Ready is signaled after each new message.
 func (s *Subscriber) Ready() <-chan struct{} { return s.ready }
 
-// Backlog measures the queue.
+// Backlog returns the number of queued messages, and their size in bytes.
 func (s *Subscriber) Backlog() (messages, size int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.queue), s.queueBytes
 }
 
-// Drain yields and removes the messages that are queued now. Each stays charged while it is yielded.
+// Drain yields and removes the messages that are queued now. A message counts towards the hub's memory limit until
+// the callback has returned.
 func (s *Subscriber) Drain(yield func(Delivery) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,7 +216,7 @@ func (s *Subscriber) pop() {
 	s.queue = s.queue[1:]
 	s.queueBytes -= size
 	if len(s.queue) == 0 {
-		s.queue = nil // frees the array of a burst
+		s.queue = nil // frees the backing array, which a burst of messages may have made large
 	}
 }
 

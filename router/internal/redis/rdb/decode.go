@@ -7,15 +7,16 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// decoder reads the body of a payload, and writes its elements to out.
+// decoder reads the body of a DUMP payload, and writes the elements to the field out.
 type decoder struct {
 	reader
 	format format
 	out    pieceWriter
 }
 
-// Decode reads a payload. maxBytes is the approximate limit on the size of the decoded value. A decoded string may
-// point into the payload. The error is a Refusal, ErrTooLarge, or an error that the Charge callback has returned.
+// Decode decodes a DUMP payload. The argument maxBytes is the approximate limit on the size of the decoded value. A
+// decoded string may point into the payload. The error is a Refusal, ErrTooLarge, or an error that the Charge
+// callback has returned.
 func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 	body, version, ok := cutFooter(payload)
 	if !ok {
@@ -43,7 +44,7 @@ func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 	return v, nil
 }
 
-// layouts has the formats of collections.
+// layouts maps each RDB format of a collection to the collection's type and the function that reads it.
 var layouts = map[format]struct {
 	typ  collection.Type
 	read func(*decoder)
@@ -151,7 +152,7 @@ func (d *decoder) expiringFields() {
 }
 
 func (d *decoder) packedExpiringFields() {
-	d.timeMs() // the earliest expiry
+	d.timeMs() // skip the earliest expiry of the fields
 	p := d.listpack()
 	for range p.untilEnd {
 		field, value, atMs := p.next(), p.next(), p.number()

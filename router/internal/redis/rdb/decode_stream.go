@@ -3,13 +3,14 @@ package rdb
 import "github.com/miruvor/miruvor/shard/collection"
 
 const (
-	// unknownRead is the value of a group's entries-read counter if its position in the stream is unknown.
+	// unknownRead is the value of a consumer group's entries-read counter if the group's position in the stream is
+	// unknown.
 	unknownRead = -1
 	// neverActive is the active time of a consumer that has received no entry.
 	neverActive = -1
 )
 
-// streamExtent describes the entries of a stream. last is the last ID that was ever added.
+// streamExtent holds the first ID and the length of a stream, and the last ID that was ever added to it.
 type streamExtent struct {
 	first, last collection.StreamID
 	length      int64
@@ -36,7 +37,7 @@ func (s *streamExtent) impliedRead(delivered collection.StreamID) int64 {
 	return unknownRead
 }
 
-// streamNode holds entries, whose IDs count from base.
+// streamNode is a listpack of stream entries. Their IDs are stored relative to the field base.
 type streamNode struct {
 	base collection.StreamID
 	*packed
@@ -55,7 +56,7 @@ func (d *decoder) stream() {
 	length, extent := int64(d.length()), streamExtent{last: d.id()}
 	maxDeleted, added := collection.StreamID{}, length
 	if d.format >= streamCounters {
-		d.id() // the first ID
+		d.id() // skip the ID of the stream's first entry
 		maxDeleted, added = d.id(), int64(d.length())
 	}
 	d.out.add([]byte(collection.StreamCounters), extent.last.Text(), decimal(added), maxDeleted.Text())
@@ -111,7 +112,7 @@ func (d *decoder) entries(node streamNode, extent *streamExtent) {
 	d.require(live == 0 && deleted == 0)
 }
 
-// fieldCount reads a number of fields, and charges for an entry that has them.
+// fieldCount reads the number of fields of a stream entry, and charges the memory for an entry of that size.
 func (d *decoder) fieldCount(node streamNode) int {
 	n := node.number()
 	d.require(n >= 0 && n <= int64(len(node.rest)))
@@ -125,7 +126,7 @@ func (d *decoder) fieldCount(node streamNode) int {
 	return int(n)
 }
 
-// deliveries holds the pending entries of a group whose consumers are not yet known.
+// deliveries holds a group's pending entries until the decoder has read which consumer owns each entry.
 type deliveries map[collection.StreamID]delivery
 
 type delivery struct{ timeMs, count int64 }
@@ -181,17 +182,17 @@ func (d *decoder) pendingEntries(group, consumer []byte, unowned deliveries) {
 	}
 }
 
-// skipProducers drops the recent IDs of idempotent producers, because XADD has no IDMP here.
+// skipProducers skips the recent IDs of a stream's idempotent producers, because Miruvor's XADD has no IDMP option.
 func (d *decoder) skipProducers() {
-	d.length() // how long IDs are kept
-	d.length() // how many are kept
+	d.length() // skip how long the producers' IDs are kept
+	d.length() // skip how many IDs are kept
 	for range d.counted {
-		d.string() // the producer
+		d.string() // skip the producer's name
 		for range d.counted {
-			d.string() // its own ID for an entry
+			d.string() // skip the producer's own ID for an entry
 			d.id()
 		}
 	}
-	d.length() // the IDs added
-	d.length() // the duplicates seen
+	d.length() // skip the count of the IDs that were added
+	d.length() // skip the count of the duplicates that were seen
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Encode returns the payload of a value, whose pieces must come from collection.Dump.
+// Encode returns the DUMP payload of a value. If the value is a collection, its pieces must be replies of the op
+// collection.Dump.
 func Encode(v Value, charge Charge) ([]byte, error) {
 	if err := charge(encodingFactor * v.size()); err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ type consumer struct {
 	pending          records
 }
 
-// records is a list of encoded items. In a payload, their count precedes them.
+// records is a list of encoded items. A DUMP payload has the number of items, followed by the items.
 type records struct {
 	count   uint64
 	encoded []byte
@@ -49,8 +49,8 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	}
 	s.nodes.closeNode()
 	f, version := s.oldestFormat()
-	// An older server would misread this listpack, and does not validate it by default. A higher version makes that
-	// server refuse the payload.
+	// Servers disagree on the trailer of listpack items of certain sizes. An older server would misread such an item,
+	// and does not validate listpacks by default. A higher version makes that server refuse the payload.
 	if s.nodes.newTrailer {
 		version = redis88
 	}
@@ -70,8 +70,8 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	return appendFooter(b, version), nil
 }
 
-// add records one element of a stream's pieces. Its first word is a tag, such as collection.StreamEntry, whose
-// comment lists the other words.
+// add records one element of a dumped stream. The element's first word is a tag, such as collection.StreamEntry. The
+// comment of each tag lists the words that follow it.
 func (s *streamEncoder) add(e collection.Element, charge Charge) error {
 	switch string(e[0]) {
 	case collection.StreamCounters:
@@ -92,8 +92,9 @@ func (s *streamEncoder) add(e collection.Element, charge Charge) error {
 	return nil
 }
 
-// oldestFormat returns the oldest format that loses nothing of the stream. An older format lacks some fields,
-// and suffices if Redis would derive their actual values.
+// oldestFormat returns the oldest RDB format that loses nothing of the stream. An older format lacks some fields, for
+// which Redis derives values when it loads the stream. That format suffices if the derived values equal the actual
+// ones.
 func (s *streamEncoder) oldestFormat() (f format, version uint16) {
 	implied := s.added == s.length && s.maxDeleted.IsZero()
 	for _, g := range s.groups {
@@ -141,8 +142,9 @@ func (g *group) appendTo(b []byte, f format) []byte {
 // them about as compact as Redis itself would.
 type nodeWriter struct {
 	closed     records
-	newTrailer bool // a closed node has listpackWriter.newTrailer set
-	// base and baseWords are the first entry of the open node, whose fields the others can share.
+	newTrailer bool // newTrailer is set if a finished node has a listpack item that an older server would misread.
+	// base and baseWords are the ID and the field-value pairs of the first entry in the unfinished node. Later
+	// entries of the node can share that entry's field names.
 	base      collection.StreamID
 	baseWords [][]byte
 	entries   int64
@@ -191,12 +193,12 @@ func (w *nodeWriter) closeNode() {
 	}
 	var head listpackWriter
 	head.number(w.entries)
-	head.number(0) // deleted entries
+	head.number(0) // the number of deleted entries
 	head.number(int64(len(w.baseWords) / 2))
 	for pair := range slices.Chunk(w.baseWords, 2) {
 		head.string(pair[0])
 	}
-	head.number(0) // the end of the head
+	head.number(0) // marks the end of the node's header
 	b := appendString(w.closed.encoded, appendFixedID(nil, w.base))
 	*w = nodeWriter{
 		closed:     records{w.closed.count + 1, appendListpack(b, &head, &w.open)},

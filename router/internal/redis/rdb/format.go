@@ -10,21 +10,23 @@ import (
 type format byte
 
 const (
-	plainString      format = 0
-	plainList        format = 1
-	plainSet         format = 2
-	zsetOfTexts      format = 3
-	plainHash        format = 4
-	zsetOfDoubles    format = 5
-	setIntset        format = 11
-	zsetZiplist      format = 12
-	hashZiplist      format = 13
-	listOfZiplists   format = 14
-	plainStream      format = 15
-	hashListpack     format = 16
-	zsetListpack     format = 17
-	listOfListpacks  format = 18
-	streamCounters   format = 19 // adds the entries added and read, and the highest deleted ID
+	plainString     format = 0
+	plainList       format = 1
+	plainSet        format = 2
+	zsetOfTexts     format = 3
+	plainHash       format = 4
+	zsetOfDoubles   format = 5
+	setIntset       format = 11
+	zsetZiplist     format = 12
+	hashZiplist     format = 13
+	listOfZiplists  format = 14
+	plainStream     format = 15
+	hashListpack    format = 16
+	zsetListpack    format = 17
+	listOfListpacks format = 18
+	// streamCounters adds the counters entries-added and entries-read, and the highest deleted ID, to the stream
+	// format.
+	streamCounters   format = 19
 	setListpack      format = 20
 	streamActivity   format = 21 // adds the active times of consumers
 	valkeyHashExpiry format = 22
@@ -34,9 +36,9 @@ const (
 	streamReleased   format = 27 // adds the pending entries that XNACK has released
 )
 
-// The versions in the footer of a payload, by the first release that reads them.
+// These are the RDB versions in the footer of a payload. Each is named after the first release that reads it.
 const (
-	redis26 = 6 // the first with RESTORE
+	redis26 = 6 // the first release with RESTORE
 	redis50 = 9
 	redis70 = 10
 	redis72 = 11
@@ -55,7 +57,7 @@ const (
 // The flags of an entry in a node of a stream.
 const (
 	entryDeleted    = 1
-	entrySameFields = 2 // it has the fields of its node, and so lists only values
+	entrySameFields = 2 // the entry has the field names in its node's header, and so lists only values
 )
 
 const (
@@ -69,7 +71,7 @@ type Refusal string
 
 func (r Refusal) Error() string { return string(r) }
 
-// Redis has the same texts.
+// These error texts are the same as in Redis.
 const (
 	errChecksum  Refusal = "ERR DUMP payload version or checksum are wrong"
 	errMalformed Refusal = "ERR Bad data format"
@@ -106,5 +108,6 @@ func cutFooter(payload []byte) (body []byte, version uint16, ok bool) {
 
 var jonesTable = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
-// checksum undoes the two inversions of package crc64, which Redis does not make.
+// checksum returns Redis's CRC-64 of the data. Go's package crc64 inverts the value before and after the computation
+// and Redis does not, so both inversions are undone here.
 func checksum(b []byte) uint64 { return ^crc64.Update(^uint64(0), jonesTable, b) }

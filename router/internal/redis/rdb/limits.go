@@ -1,10 +1,11 @@
 package rdb
 
 const (
-	// expansionFactor bounds all decompressed bytes of a payload, as a multiple of the limit on its value. A
-	// listpack takes up to twice the bytes of a piece, and that of a stream also holds deleted entries.
+	// expansionFactor bounds the total decompressed size of a payload, as a multiple of the size limit that Decode is
+	// given. A listpack takes up to twice as many bytes as its decoded elements, and a stream's listpack also holds
+	// deleted entries.
 	expansionFactor = 3
-	// maxEntryFields bounds the fields of a stream's entry. It is more than fit into one XADD.
+	// maxEntryFields bounds the fields of a stream's entry. No XADD command is large enough to reach this limit.
 	maxEntryFields = 350_000
 )
 
@@ -18,8 +19,9 @@ const (
 const (
 	// wordBytes is roughly the memory overhead of each string in an element, such as a hash field or its value.
 	wordBytes = 48
-	// recordBytes is about what a stream's node, group, consumer or pending entry takes in a slice or map.
+	// recordBytes is roughly the memory that a stream's node, group, consumer or pending entry takes in a slice or
+	// map.
 	recordBytes = 128
-	// encodingFactor is about what the buffers of Encode take, as a multiple of the value's size.
+	// encodingFactor is roughly the memory that the buffers of Encode take, as a multiple of the value's size.
 	encodingFactor = 3
 )

@@ -7,8 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// inStoredOrder returns the pieces of a set or hash with its elements in the order of a collection's tree. In
-// Redis's order each piece would rewrite nodes all over the tree, and a commit could hold far fewer elements.
+// inStoredOrder sorts the elements of a set or hash into the order of the tree that stores a collection, and returns
+// them as new pieces. (A piece is a chunk of elements that one op loads.) In Redis's order each piece would rewrite
+// nodes all over the tree, and a commit could hold far fewer elements.
 //
 // A single piece stays as it is, because a small collection lists its elements in the order of their arrival.
 func (d *decoding) inStoredOrder(v Value) [][]byte {
@@ -30,7 +31,8 @@ func (d *decoding) inStoredOrder(v Value) [][]byte {
 	}
 	slices.SortFunc(positions, func(a, b position) int { return cmp.Compare(a.cursor, b.cursor) })
 
-	d.valueBytesLeft = uint64(v.size()) // The same elements are counted again.
+	// Reset the size limit, because writing the sorted elements counts them a second time.
+	d.valueBytesLeft = uint64(v.size())
 	out := pieceWriter{decoding: d, open: collection.Piece{Type: v.Type}}
 	for _, p := range positions {
 		r := reader{d, all[p.offset:]}

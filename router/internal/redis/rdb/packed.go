@@ -7,18 +7,19 @@ import "strconv"
 type packed struct {
 	reader
 	item func(*reader) []byte
-	// left is the number of unread items according to the header, or negative if the header has none.
+	// left is the number of unread items according to the header. It is negative if the header gives no count.
 	left int64
 }
 
 const (
 	// packedEnd is the last byte of a listpack or ziplist.
 	packedEnd = 0xff
-	// uncounted in the header of a listpack or ziplist means that the items are too many for its 16-bit count.
+	// uncounted is the count in the header of a listpack or ziplist that has too many items for 16 bits.
 	uncounted = 1<<16 - 1
 )
 
-// framed opens a listpack or ziplist. Both have their size, some bytes to skip, their count, their items and packedEnd.
+// framed opens a listpack or ziplist. Both consist of their total size, header bytes that are skipped, the item
+// count, the items, and the byte packedEnd.
 func (r *reader) framed(skip uint64, item func(*reader) []byte) *packed {
 	in := r.nested()
 	size := uint64(len(in.rest))
@@ -50,7 +51,8 @@ func (p *packed) number() int64 {
 	return n
 }
 
-// untilEnd iterates while items remain, and then checks their count.
+// untilEnd iterates while unread bytes remain. It then checks that the header has not announced more items than were
+// read.
 func (p *packed) untilEnd(yield func() bool) {
 	for p.more() {
 		if !yield() {
@@ -71,7 +73,8 @@ func (r *reader) intset() *packed {
 func (r *reader) ziplist() *packed { return r.framed(4, ziplistItem) }
 
 func ziplistItem(r *reader) []byte {
-	if previousSize := r.byte(); previousSize == 0xfe { // The size follows.
+	// The byte 0xfe means that the previous item's size follows in four bytes.
+	if previousSize := r.byte(); previousSize == 0xfe {
 		r.bytes(4)
 	}
 	switch first := r.byte(); {

@@ -19,7 +19,8 @@ const (
 	itemInt64    = 0xf4
 )
 
-// trailerContinues marks each byte of an item's trailer but the first.
+// trailerContinues is the bit that is set in each byte of a listpack item's trailer, except the first. The trailer
+// holds the item's size.
 const trailerContinues = 0x80
 
 func (r *reader) listpack() *packed { return r.framed(0, listpackItem) }
@@ -54,11 +55,13 @@ func listpackItem(r *reader) (item []byte) {
 	return item
 }
 
-// hasTwoTrailers reports whether servers disagree on the trailer of an item of this size. Redis 7.0 begins it
-// with a zero byte, and Redis 8.8 and Valkey 9.1 do not. Nothing else in a payload tells the two forms apart.
+// hasTwoTrailers reports whether servers disagree on the trailer (the size that follows a listpack item) for an item
+// of this size. Redis 7.0 begins that trailer with a zero byte, and Redis 8.8 and Valkey 9.1 do not. Nothing else in
+// a payload tells the two forms apart.
 func hasTwoTrailers(size int) bool { return size == 1<<14-1 || size == 1<<21-1 }
 
-// appendTrailer appends the size of an item in groups of 7 bits, with which Redis walks backwards.
+// appendTrailer appends the size of a listpack item in groups of 7 bits. Redis uses this trailer to walk a listpack
+// backwards.
 func appendTrailer(b []byte, size int) []byte {
 	shift := (bits.Len(uint(size)) - 1) / 7 * 7
 	b = append(b, byte(size>>shift))
@@ -72,7 +75,7 @@ func appendTrailer(b []byte, size int) []byte {
 type listpackWriter struct {
 	items []byte
 	count int
-	// newTrailer is set if an older server would misread an item; see hasTwoTrailers.
+	// newTrailer is set if an item has one of the sizes whose trailer an older server would misread (hasTwoTrailers).
 	newTrailer bool
 }
 
@@ -110,7 +113,8 @@ func (w *listpackWriter) endItem(start int) {
 	w.count++
 }
 
-// appendListpack appends a string that holds the items of head and then those of tail.
+// appendListpack appends an RDB string that holds one listpack. The listpack has the items of the first writer,
+// followed by those of the second.
 func appendListpack(b []byte, head, tail *listpackWriter) []byte {
 	const frameBytes = 4 + 2 + 1
 	size := frameBytes + len(head.items) + len(tail.items)

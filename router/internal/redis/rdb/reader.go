@@ -49,9 +49,10 @@ type reader struct {
 	rest []byte
 }
 
-// The first byte of a length or a string. Lower values are lengths of 6 bits.
+// These values of the first byte say how an RDB length or string is encoded. A byte below 0x40 is itself a 6-bit
+// length.
 const (
-	length14    = 0x40 // with the upper 6 bits
+	length14    = 0x40 // the same byte also holds the upper 6 bits of the length
 	length32    = 0x80
 	length64    = 0x81
 	stringInt8  = 0xc0
@@ -92,7 +93,7 @@ func extendSign(n, bits uint64) int64 { return int64(n<<(64-bits)) >> (64 - bits
 
 func (r *reader) timeMs() int64 { return r.signed(8) }
 
-// length reads the variable-width number that also serves for counts and IDs.
+// length reads a number in RDB's variable-width length encoding, which is also used for counts and IDs.
 func (r *reader) length() uint64 { return r.lengthFrom(r.byte()) }
 
 func (r *reader) lengthFrom(first uint64) uint64 {

@@ -12,7 +12,7 @@ type Value struct {
 	Type collection.Type
 	// String is the value of a string.
 	String []byte
-	// Pieces are all pieces of a collection, encoded and valid.
+	// Pieces holds the elements of a collection in chunks. Each chunk is a valid encoded collection.Piece.
 	Pieces [][]byte
 }
 
@@ -67,8 +67,8 @@ type pieceWriter struct {
 	open      collection.Piece
 	openWords int
 	openBytes int
-	// chargedWords is the number of unencoded strings for which memory has been charged. Each piece reuses that
-	// charge.
+	// chargedWords is the number of unencoded strings for which memory has been charged. Only one piece is unencoded
+	// at a time, so the next piece reuses the charge.
 	chargedWords int
 }
 

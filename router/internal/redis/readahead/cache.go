@@ -29,11 +29,13 @@ type Cache struct {
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// young and old are the two generations of entries, by key. No key is in both.
+	// young and old map keys to entries. New entries go into the young map, which replaces the old map when it is
+	// full. No key is in both maps.
 	young, old map[string]*entry
 	// youngBytes is the memory that the entries of the young generation take.
 	youngBytes int
-	// scores records how often speculation would have been right lately, by the shape of the key (speculate.go).
+	// scores records how often speculative reads would have been right lately. Keys that differ only in words with
+	// digits, such as IDs, share a score (speculate.go).
 	scores [scoreSlots]int8
 }
 
@@ -48,11 +50,11 @@ type entry struct {
 	// nodes holds some tree nodes of a collection, by number. It may include nodes that have been freed, which
 	// is harmless because a number is never reused (C1).
 	nodes map[uint64][]byte
-	// nodeBytes is the memory that nodes takes.
+	// nodeBytes is the memory that the entry's tree nodes take.
 	nodeBytes int
 }
 
-// NewCache returns a Cache that takes at most maxBytes of memory. With zero it covers no key.
+// NewCache returns a Cache that takes at most maxBytes of memory. A size of zero disables the Cache.
 func NewCache(maxBytes int) *Cache { return &Cache{maxBytes: maxBytes, seed: maphash.MakeSeed()} }
 
 // Covers reports whether the Cache may hold a key. It holds only keys of one-shard namespaces, because a commit
@@ -72,8 +74,8 @@ func (c *Cache) Node(key string, version, number uint64) []byte {
 // Store replaces the cached record of a key. The Cache retains the record, which must not be modified afterwards. If
 // the record is a collection, Store copies as many of its nodes as fit.
 //
-// If base is not zero, it is an earlier version of the key, and the given map must include every node that has
-// changed since that version. If the Cache holds that version, the new entry inherits the unchanged nodes.
+// The argument base, if not zero, is an earlier version of the key. The given map must then include every node that
+// has changed since that version. If the Cache holds that version, the new entry inherits the unchanged nodes.
 func (c *Cache) Store(namespace uint64, key string, record *kvpb.GetResponse, nodes map[uint64][]byte, base uint64) {
 	next := &entry{record: record, namespace: namespace}
 	if record.Type == kvpb.ValueType_VALUE_TYPE_STRING || !next.copyNodes(nodes) {

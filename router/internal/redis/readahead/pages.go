@@ -34,7 +34,7 @@ type Pages struct {
 
 // page holds all records that were live in one key range at one moment.
 type page struct {
-	// start and end delimit the page's range, which includes start and excludes end.
+	// start and end delimit the page's half-open key range [start, end).
 	start, end []byte
 	// records are sorted by key.
 	records []*kvpb.Record
@@ -61,8 +61,8 @@ func (p *Pages) find(key []byte) (at int, covered bool) {
 	return at, covered
 }
 
-// MaxLimit returns how many records each of the next two pages may have, so that a commit can still compare all
-// pages. It returns zero if no further page is possible.
+// MaxLimit returns how many records each of the next two scans may return, one scan on each side of a key. The limit
+// ensures that a commit can still compare all scanned ranges. Zero means that no further scan is possible.
 func (p *Pages) MaxLimit() int { return min(maxPageRecords, (command.MaxRangeRecords-p.records)/2) }
 
 // LimitAfter is like MaxLimit, but also allows only RecordsPerKey records for each key that has been used. It
@@ -75,9 +75,9 @@ func (p *Pages) LimitAfter(usedKeys int) int {
 	return limit
 }
 
-// Requests returns the scans that read up to limit records on each side of a key that no page covers. The first
-// scan starts at the key. The scans end at the neighbouring pages, or at the ends of the namespace. prefix is the
-// hash tag, in braces, with which all keys of the namespace begin.
+// Requests returns the scans that read up to the given number of records on each side of a key that no page covers.
+// The first scan starts at the key. The scans end at the neighbouring pages, or at the ends of the namespace. The
+// argument prefix is the hash tag, in braces, with which all keys of the namespace begin.
 func (p *Pages) Requests(prefix, key []byte, limit int) []*kvpb.ScanPageRequest {
 	start, end := prefix, append(bytes.Clone(prefix[:len(prefix)-1]), '}'+1)
 	at, _ := p.find(key)
@@ -103,8 +103,8 @@ func PageBytes(response *kvpb.ScanPageResponse) int {
 	return pageOverhead + len(response.Records)*pageRecordOverhead + response.SizeVT()
 }
 
-// Add stores the response to one of the scans from Requests as a page. If the scan has stopped at its limit,
-// the page covers only the range that was read.
+// Add stores the response to a scan that Pages.Requests has returned, as a new page. If the scan has stopped at its
+// limit, the page covers only the range that was read.
 func (p *Pages) Add(request *kvpb.ScanPageRequest, response *kvpb.ScanPageResponse) {
 	g := page{start: request.Start, end: request.End, records: response.Records}
 	if request.Reverse {
@@ -121,8 +121,8 @@ func (p *Pages) Add(request *kvpb.ScanPageRequest, response *kvpb.ScanPageRespon
 	p.records += len(g.records)
 }
 
-// Use returns the record of a key, which may say that the key is absent, and includes the key in Comparisons. It
-// returns nil if no page covers the key. The record must not be modified.
+// Use returns the record of a key, which may say that the key is absent. It marks the key as used, so that
+// Pages.Comparisons covers the key. The result is nil if no page covers the key. The record must not be modified.
 func (p *Pages) Use(key []byte) *kvpb.GetResponse {
 	at, covered := p.find(key)
 	if !covered {
@@ -147,7 +147,8 @@ func (p *Pages) Use(key []byte) *kvpb.GetResponse {
 // and marks a key that is only assumed to be absent.
 var notInPage = &kvpb.GetResponse{}
 
-// search returns the index of the first record whose key is not below the given key, and whether it has that key.
+// search returns the index of the first record whose key is not below the given key, and whether the two keys are
+// equal.
 func (g *page) search(key []byte) (at int, found bool) {
 	return slices.BinarySearchFunc(g.records, key, func(r *kvpb.Record, key []byte) int { return bytes.Compare(r.Key, key) })
 }

@@ -49,7 +49,7 @@ type idSource struct {
 type Arguments struct {
 	// Keys are the declared keys of the call.
 	Keys [][]byte
-	// Args are all its other arguments.
+	// Args are the call's arguments other than its declared keys.
 	Args [][]byte
 }
 
@@ -60,7 +60,7 @@ type Round interface {
 	Calls() int
 	// Arguments returns the inputs of a waiting call.
 	Arguments(call int) Arguments
-	// TypeOf returns the type of a key that the example call has used.
+	// TypeOf returns the type of a key that was used by the call on which the prediction is based.
 	TypeOf(key []byte) collection.Type
 	// Read runs a read-only operation on a collection that the example call has used, and fetches the nodes that
 	// the operation needs. The reply is empty if that fails.
@@ -72,8 +72,8 @@ type Round interface {
 // Reset empties the Example for the next call, and keeps its memory.
 func (x *Example) Reset() { *x = Example{misses: x.misses[:0], sources: x.sources[:0]} }
 
-// NoteMiss records that the call had to fetch the record of a key or, if op is not nil, a tree node for that
-// encoded operation.
+// NoteMiss records that the call had to fetch data for a key. The argument op is the encoded operation that needed a
+// tree node, or nil if the call needed the key's record.
 func (x *Example) NoteMiss(key, op []byte) {
 	if len(x.misses) < maxMisses {
 		x.misses = append(x.misses, miss{key: key, op: op})
@@ -94,9 +94,9 @@ func (x *Example) NoteWrite(c *effect.Change) {
 var pops = []collection.Code{collection.LPop, collection.RPop, collection.ZPopMin, collection.ZPopMax}
 
 // Predict calls round.Expect with each key that a waiting call will probably have to fetch. It also fetches, through
-// round.Read, the nodes of the fields and members that those calls will probably use, and reports whether there were
-// any. The first parameter holds the arguments of the example call. Predict stops at the deadline, in case a read is
-// slow.
+// round.Read, the nodes of the fields and members that those calls will probably use. The result says whether it has
+// predicted any such field or member. The first parameter holds the arguments of the call that the Example has
+// recorded. Predict stops at the deadline, in case a read is slow.
 func (x *Example) Predict(own Arguments, round Round, deadline time.Time) (predictedNodes bool) {
 	ids := idsInArguments(own, round)
 	for _, s := range x.sources {
@@ -121,9 +121,9 @@ func (x *Example) Predict(own Arguments, round Round, deadline time.Time) (predi
 	return predictedNodes
 }
 
-// addIDsOfSource adds the ID that an increment or a pop has returned. It assumes that each waiting call
-// increments the counter by one, or pops the next element. Finding those elements may take a read, so it skips a
-// pop whose element does not occur in any missed key.
+// addIDsOfSource adds the result of an increment or a pop to the candidate IDs. It assumes that each waiting call
+// increments the counter by one, or pops the next element. Finding the next elements may take a read. A pop is
+// therefore skipped unless a word of its element occurs in a key that the call had to fetch.
 func (x *Example) addIDsOfSource(ids ids, s idSource, round Round) {
 	if s.pop == 0 {
 		n, _ := strconv.ParseInt(string(s.value), 10, 64)
@@ -174,8 +174,9 @@ var multiLookups = map[collection.Type]collection.Code{
 	collection.Hash: collection.HMGet, collection.Set: collection.SMIsMember, collection.SortedSet: collection.ZMScore,
 }
 
-// predictNodes handles an operation that missed the node of a field or member. If that name contains an ID, it
-// looks up the corresponding names of all waiting calls, which fetches their nodes, and returns true.
+// predictNodes handles an operation that had to fetch the tree node of a field or member. If the name of that field
+// or member contains an ID, predictNodes derives the corresponding name for each waiting call. It then looks up those
+// names, which fetches their nodes, and returns true.
 func predictNodes(m miss, ids ids, round Round) bool {
 	missed, err := collection.ParseOp(m.op)
 	code := multiLookups[round.TypeOf(m.key)]

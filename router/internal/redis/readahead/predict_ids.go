@@ -5,8 +5,8 @@ import (
 	"iter"
 )
 
-// ids maps each candidate ID of the example call to a function that returns the corresponding ID of a waiting call. The
-// function returns nil if that call has none.
+// ids maps each word that may be an ID in the recorded call of a script (Example) to a function. The function returns
+// the corresponding ID of a waiting call, or nil if that call has no such ID.
 type ids map[string]func(call int) []byte
 
 // add records a candidate ID. If the same word has several sources, the first one counts.
@@ -57,8 +57,9 @@ func (a Arguments) keys() [][]byte { return a.Keys }
 
 func (a Arguments) args() [][]byte { return a.Args }
 
-// variants returns, for each waiting call, the text with that call's IDs in place of the example's. An element is nil
-// if its call lacks one of the IDs. The whole result is nil if the text is too long, or has no ID or too many.
+// variants returns a copy of the text for each waiting call, with that call's IDs in place of the IDs of the recorded
+// call. An element is nil if its call lacks one of the IDs. The whole result is nil if the text is too long, has no
+// ID, or has too many IDs.
 func (all ids) variants(text []byte, calls int) (variants [][]byte) {
 	if len(text) > maxSearchedBytes {
 		return nil

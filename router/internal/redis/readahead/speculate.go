@@ -27,12 +27,13 @@ type Reader struct {
 	Namespace uint64
 	// Function is a comparable value that identifies the script. It is nil for other commands.
 	Function any
-	// Command is the name of the command. It identifies a Reader without a Function.
+	// Command is the name of the command. It identifies the Reader if the field Function is nil.
 	Command string
 }
 
 // Speculate returns the record that a key probably has: a cached record, or Absent. It returns nil if the caller
-// should read the key instead. nowMs is the router's time, by which cached records expire.
+// should read the key instead. The argument nowMs is the router's time, which decides whether a cached record has
+// expired.
 func (c *Cache) Speculate(r Reader, key []byte, nowMs uint64) *kvpb.GetResponse {
 	shape := c.shapeOf(r, key)
 	c.mu.Lock()
@@ -57,8 +58,9 @@ func (c *Cache) Score(r Reader, key []byte, nowMs uint64, actual *kvpb.GetRespon
 	}
 }
 
-// candidate returns the record that a speculative read of the key would use, and the score that decides whether
-// to use it. Scores for absence have the odd slots, and those for cached records the even ones. The caller holds c.mu.
+// candidate returns the record that a speculative read of the key would use, and the score that decides whether to
+// use that record. In c.scores, the odd slots are for keys that are assumed absent, and the even slots for cached
+// records. The caller holds c.mu.
 func (c *Cache) candidate(r Reader, shape uint64, key []byte, nowMs uint64) (record *kvpb.GetResponse, score *int8) {
 	found := c.find(string(key))
 	if found == nil || found.namespace != r.Namespace || found.record.ExpiryMs != 0 && found.record.ExpiryMs <= nowMs {

@@ -20,9 +20,10 @@ import (
 type Sweep struct {
 	// misses counts the job's round trips for nodes of the collection.
 	misses uint64
-	// elements and bytes are the totals of the leaves that the job has had to fetch.
+	// elements and bytes are the total number of elements and the total size of the leaves that the job has had to
+	// fetch.
 	elements, bytes uint64
-	// next is the rank at which the next segment begins.
+	// next is the rank of the element at which the next read-ahead request begins.
 	next uint64
 	// passedArgs counts the leading arguments of the script that have been searched or looked up.
 	passedArgs int
@@ -31,19 +32,20 @@ type Sweep struct {
 	needsRanks bool
 }
 
-// NoteNode records a node that a miss has returned, to estimate the size of the collection.
+// NoteNode records a node that the job has had to fetch. The recorded nodes serve to estimate the size of the
+// collection.
 func (s *Sweep) NoteNode(number uint64, data []byte) {
 	if tree.IsValue(number) {
 		return
 	}
-	leaf, _ := tree.Measure(data) // The job's op reports a corrupt node.
+	leaf, _ := tree.Measure(data) // Ignore the error. If the node is corrupt, the job's own op reports that.
 	s.elements += leaf.Elements
 	s.bytes += leaf.Bytes
 }
 
 // AfterMiss records that an encoded op has had to fetch a node. It returns the ops whose nodes the job should now
-// prefetch, if any. t and head are the collection's type and top-level record, as its shard stores them. args are the
-// arguments of the script.
+// prefetch, if any. The first two parameters are the collection's type and top-level record, as its shard stores
+// them. The last parameter holds the arguments of the script.
 func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte) []collection.Op {
 	s.misses++
 	if code := collection.CodeOf(missed); code != collection.ZScore && code != collection.ZMScore && !s.needsRanks {
@@ -93,7 +95,8 @@ func (s *Sweep) nextSegments(t collection.Type, head []byte) (ops []collection.O
 		if s.needsRanks {
 			ops = append(ops, collection.DumpOp(s.next, count))
 		}
-		// A sorted set also holds its members by name. Cursors only approximate ranks, so these segments overlap.
+		// A sorted set also has an index by member name, which ZScan reads. A cursor only approximates a rank, so
+		// each scan reads an eighth more and overlaps the next.
 		if t == collection.SortedSet {
 			cursor := collection.Cursors / length * s.next
 			ops = append(ops, collection.Op{Code: collection.ZScan, Ints: []int64{int64(cursor), int64(count + count/8)}})

@@ -16,8 +16,10 @@ import (
 
 // activity is what the clients of one namespace do on this router, for INFO, LATENCY and MONITOR.
 type activity struct {
-	commands []commandCounts            // by command.index
-	monitors atomic.Pointer[[]*monitor] // nil without any; replaced under mu
+	commands []commandCounts // the counters of each command, indexed by command.index
+	// monitors lists the MONITOR connections, and is nil if there are none. The list is replaced while the mutex is
+	// held.
+	monitors atomic.Pointer[[]*monitor]
 	lookups  lookupTotals
 	// connections counts the connections that have entered the namespace. The second counter is for the connections
 	// that the namespace's quota has refused.
@@ -25,17 +27,17 @@ type activity struct {
 	second                atomic.Int64 // Unix time of the last command; changed under mu
 
 	mu     sync.Mutex
-	errors map[string]int64 // by code
+	errors map[string]int64 // the number of error replies for each error code, such as ERR
 	slow   slowest
-	// callsBefore counts all commands before the Unix time in the field "second". rate counts only the commands of
-	// the last second before that time.
+	// callsBefore counts all commands before the Unix time in the field "second". The field rate counts only the
+	// commands of the last second before that time.
 	callsBefore, rate int64
 	peakBytes         uint64 // the highest used_memory that INFO has shown
 }
 
 type commandCounts struct{ calls, micros, rejected, failed atomic.Int64 }
 
-// slowest describes the commands that SLOWLOG has recorded. It is zero without any.
+// slowest summarizes the commands that SLOWLOG has recorded. The zero value means that there are none.
 type slowest struct {
 	at              time.Time
 	latest, longest time.Duration
@@ -47,8 +49,8 @@ type activities struct {
 	byID map[uint64]*activity
 }
 
-// activityOf returns the activity of the namespace with an ID, and creates it if necessary. Whenever it creates
-// one, it drops the activities of removed namespaces.
+// activityOf returns the activity of the namespace with the given ID, and creates it if necessary. Creating an
+// activity also drops the activities of removed namespaces.
 func (s *Server) activityOf(id uint64) *activity {
 	all := &s.activities
 	all.mu.Lock()
@@ -115,8 +117,8 @@ func (c *conn) recordTransaction() {
 	}
 }
 
-// accept counts a command that has passed the checks. A command inside MULTI is counted when it is queued, but
-// MONITOR shows it only once it has run; see runExec.
+// accept counts a command that has passed the checks, and shows it to MONITOR. A command inside MULTI is counted when
+// it is queued, but is shown only once EXEC has run it.
 func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	m.commands[cmd.index].calls.Add(1)
 	if queued := c.tx.open && !cmd.immediate; !queued && !cmd.runsQueue {
@@ -124,8 +126,8 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	}
 }
 
-// beginReply counts a call's hits, misses and time, just before its reply is written. took is how long its batch
-// has waited for the shards.
+// beginReply counts a command's hits, misses and time, just before its reply is written. The duration argument is how
+// long the command's batch has waited for the shards.
 func (m *meter) beginReply(c *call, took time.Duration, refs []ref, responses []*kvpb.Response) {
 	m.replying = c.cmd
 	m.lookups.add(lookupsOf(c.cmd, refs, responses))
@@ -161,7 +163,7 @@ func (m *meter) fail(text string) {
 	if !plain || code == "" || len(code) > maxErrorCodeBytes || m.errors[code] == 0 && len(m.errors) >= maxErrorCodes {
 		code = "ERR"
 	}
-	m.errors[strings.Clone(code)]++ // the key must not keep the whole text
+	m.errors[strings.Clone(code)]++ // Copy the code, so that the map's key does not keep the whole error text in memory.
 }
 
 func (a *activity) recordSlow(took time.Duration) {
@@ -179,7 +181,7 @@ func (a *activity) beginSecond(second int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	last := a.second.Load()
-	if second == last || second == last-1 { // another connection has read the clock a moment later
+	if second == last || second == last-1 { // Another connection has already begun this second, or the next second.
 		return
 	}
 	var calls int64

@@ -79,7 +79,8 @@ func (c *conn) redirect(in invocation) string {
 	return ""
 }
 
-// keySlot is the CRC-16/XMODEM of a key, or of its tag. It has nothing to do with the key's shard.
+// keySlot returns a key's Redis Cluster slot, from the CRC-16/XMODEM of the key or its hash tag. The slot has nothing
+// to do with the key's shard.
 func keySlot(key []byte) int64 {
 	_, rest, _ := bytes.Cut(key, []byte("{"))
 	if tag, _, closed := bytes.Cut(rest, []byte("}")); closed && len(tag) > 0 {
@@ -146,7 +147,7 @@ func (t topology) writeSlots(w *wire.Writer) {
 		w.Text(n.host)
 		w.Int(n.port)
 		w.Text(n.id)
-		w.Dict(0) // further names
+		w.Dict(0) // the node's additional endpoints, of which there are none
 	}
 }
 
@@ -176,7 +177,8 @@ func (t topology) writeShards(w *wire.Writer) {
 	}
 }
 
-// writeNodes lists this router even while it does not serve, because libraries look for "myself".
+// writeNodes writes the reply of CLUSTER NODES. It lists this router even while the router does not serve clients,
+// because libraries look for the node with the flag "myself".
 func (t topology) writeNodes(w *wire.Writer) {
 	var text strings.Builder
 	for _, n := range t.nodes {
@@ -188,7 +190,8 @@ func (t topology) writeNodes(w *wire.Writer) {
 	w.Verbatim(text.String())
 }
 
-// describe returns a line of CLUSTER NODES. There is no cluster bus, so its port and its times are zero.
+// describe returns a node's line of CLUSTER NODES. There is no cluster bus, so the bus port and the ping and pong
+// times are zero.
 func (t topology) describe(n clusterNode) string {
 	flags, master, slots := "slave", t.nodes[0].id, ""
 	if n == t.nodes[0] {

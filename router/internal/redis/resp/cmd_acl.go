@@ -106,7 +106,7 @@ func runACLGetUser(c *conn, w *wire.Writer, args [][]byte) {
 	w.Text("passwords")
 	w.Array(len(u.Record().Passwords))
 	for _, s := range u.Record().Passwords {
-		w.Text(s.Id) // never the hash
+		w.Text(s.Id) // show the password's ID, and never its hash
 	}
 	for _, text := range []string{
 		"commands", aclCommands(u), "keys", strings.Join(aclPatterns(patterns, false), " "), "channels", strings.Join(aclPatterns(patterns, true), " "), "selectors",
@@ -164,7 +164,8 @@ func aclPatterns(grants []*pdpb.Grant, channels bool) (patterns []string) {
 	return patterns
 }
 
-// aclPattern is the inverse of parsePattern. No rule can hold white space, so that appears as "?".
+// aclPattern formats a grant as an ACL rule, such as ~prefix*. It is the inverse of parsePattern. A rule cannot
+// contain white space, so such a byte appears as "?".
 func aclPattern(g *pdpb.Grant) string {
 	pattern := []byte(map[access.Right]string{access.Read: "%R", access.Write: "%W"}[access.RightsOf(g)])
 	if g.Channel {
@@ -210,7 +211,8 @@ func runACLSetUser(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// secretOf returns the user's stored hash of a password, or a new one.
+// secretOf returns the stored hash of a password if the user already has that password. Otherwise it computes a new
+// hash.
 func (c *conn) secretOf(user, password string) (*pdpb.Secret, error) {
 	g := c.server.config.Guard
 	s, err := g.Authenticator().Find(c.ctx, access.Find(g.Policy().Record().Users, user).GetPasswords(), password)

@@ -20,7 +20,7 @@ const (
 	allCategories = readCategory | writeCategory | adminCategory | pubsubCategory
 )
 
-// categoryNames is in the order of the bits.
+// categoryNames holds the name of each category, in the order of the category bits.
 var categoryNames = []string{"@read", "@write", "@admin", "@pubsub"}
 
 // ruleSet is a user's rights in the form that Redis keeps: patterns and command categories separately.
@@ -32,7 +32,7 @@ var categoryNames = []string{"@read", "@write", "@admin", "@pubsub"}
 //
 // @admin is kept only while it has an effect, so that adding a pattern alone never makes an administrator.
 type ruleSet struct {
-	patterns []*pdpb.Grant // their rights are not yet limited by the categories
+	patterns []*pdpb.Grant // the key and channel patterns, before the categories restrict their rights
 	allowed  category
 }
 
@@ -90,7 +90,7 @@ func categoriesOf(g *pdpb.Grant) (c category) {
 	return c
 }
 
-// find returns the pattern with the scope of g, or nil.
+// find returns the pattern that covers the same keys or channels as the given grant, or nil.
 func (s *ruleSet) find(g *pdpb.Grant) *pdpb.Grant {
 	for _, p := range s.patterns {
 		if sameScope(p, g) {
@@ -100,7 +100,7 @@ func (s *ruleSet) find(g *pdpb.Grant) *pdpb.Grant {
 	return nil
 }
 
-// add merges the rights of g into the pattern of its scope.
+// add merges a grant's rights into the pattern for the same keys or channels, and creates that pattern if necessary.
 func (s *ruleSet) add(g *pdpb.Grant) {
 	p := s.find(g)
 	if p == nil {

@@ -19,9 +19,9 @@ type ruleEdit struct {
 	secretOf func(password string) (*pdpb.Secret, error)
 
 	before, rules ruleSet
-	inferred      bool    // see rulesOf
+	inferred      bool    // the user's earlier rules had to be inferred from the grants (rulesOf)
 	named         ruleSet // the patterns and categories that this call mentions
-	changed       bool    // a rule concerned rights
+	changed       bool    // this call has a rule about keys, channels or commands
 }
 
 func applyRules(u *pdpb.User, rules [][]byte, secretOf func(string) (*pdpb.Secret, error)) error {
@@ -112,7 +112,8 @@ func (e *ruleEdit) right(rule string) error {
 
 func (e *ruleEdit) commands(rule string) error {
 	switch rule {
-	case "+@connection", "+@transaction", "+@scripting", "+ping", "+info", "+select": // every user has these
+	// Every user may run these commands already.
+	case "+@connection", "+@transaction", "+@scripting", "+ping", "+info", "+select":
 		return nil
 	case "-@dangerous":
 		rule = "-@admin"
@@ -172,8 +173,8 @@ func (e *ruleEdit) finish() error {
 	return nil
 }
 
-// needsLostRule reports whether the call's effect on a pattern depends on earlier rules that cannot be recovered
-// from the user's grants. For example, a grant to read may stem from "~a +@read" or from "%R~a +@all".
+// needsLostRule reports whether the effect of this ACL SETUSER on a pattern depends on earlier rules that cannot be
+// recovered from the user's grants. For example, a grant to read may stem from "~a +@read" or from "%R~a +@all".
 func (e *ruleEdit) needsLostRule(p *pdpb.Grant) bool {
 	if e.named.find(p) != nil {
 		return e.named.allowed == 0 && access.RightsOf(e.rules.limit(p)) == 0

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// connectionCommands concern the connection alone.
+// connectionCommands returns the commands that concern only the connection, such as PING and ECHO.
 func connectionCommands() []command {
 	const handshake = "noscript loading stale fast no_auth allow_busy"
 	return []command{
@@ -125,7 +125,7 @@ func clientCommand() command {
 	}
 }
 
-// help lists subcommands in the form of Redis.
+// help returns the handler of a HELP subcommand, which writes the given lines in Redis's format.
 func help(name string, lines ...string) func(*conn, *wire.Writer, [][]byte) {
 	return func(_ *conn, w *wire.Writer, _ [][]byte) {
 		w.Array(len(lines) + 3)
@@ -142,7 +142,9 @@ func help(name string, lines ...string) func(*conn, *wire.Writer, [][]byte) {
 }
 
 func runPing(c *conn, w *wire.Writer, args [][]byte) {
-	if len(args) <= 2 && w == &c.writer && c.subscribeOnly() { // a script has its own writer
+	// A subscribed RESP2 connection gets the reply in the form of a message. A script, which has its own writer, gets
+	// the ordinary reply.
+	if len(args) <= 2 && w == &c.writer && c.subscribeOnly() {
 		w.Push(2, "pong")
 		w.Bulk(bytes.Join(args[1:], nil))
 		return
@@ -162,7 +164,7 @@ func runEcho(_ *conn, w *wire.Writer, args [][]byte) { w.Bulk(args[1]) }
 func runQuit(_ *conn, w *wire.Writer, _ [][]byte) { w.OK() }
 
 func runReset(c *conn, w *wire.Writer, _ [][]byte) {
-	c.flush() // earlier replies keep their mode
+	c.flush() // Flush first, so that earlier replies are handled under the previous CLIENT REPLY mode.
 	c.endTransaction()
 	c.endSubscriptions()
 	c.endTracking()
@@ -223,7 +225,7 @@ func runHello(c *conn, w *wire.Writer, args [][]byte) {
 	w.Array(0)
 }
 
-// parseHello reads AUTH and SETNAME.
+// parseHello reads the options AUTH and SETNAME of HELLO.
 func parseHello(args [][]byte) (name []byte, credentials *access.Credentials, errText string) {
 	for i := 2; i < len(args); i++ {
 		left := len(args) - 1 - i

@@ -16,11 +16,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// killFilter holds the options of CLIENT KILL. As in Redis, an option that is repeated replaces
-// its earlier value. An unset one matches every connection.
+// killFilter holds the options of CLIENT KILL. As in Redis, an option that is repeated replaces its earlier value. An
+// option that is not set matches every connection.
 type killFilter struct {
 	id                    int64
-	ageSeconds            int64 // of MAXAGE: younger connections stay
+	ageSeconds            int64 // the MAXAGE option; connections below this age are not closed
 	addr, localAddr, user *string
 	ofType                func(*conn) bool
 	typeName              string
@@ -64,15 +64,15 @@ func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail
 	}
 	killed = len(others)
 	if !f.skipSelf && f.matches(c) {
-		c.quit = true // after the reply
+		c.quit = true // close this connection after the reply
 		killed++
 	}
 	target := fmt.Sprintf("%s: %s", f.describe(), plural.Of(killed, "connection"))
 	if len(others) > 0 {
 		c.caller.AuditAlways(action, target)
 	} else {
-		// No other connection was closed. With AuditAlways, any client of a cluster without authentication could fill
-		// the log.
+		// No other connection was closed, so use the ordinary Audit. If this case used AuditAlways, any client of a
+		// cluster without authentication could fill the audit log.
 		c.caller.Audit(action, target, nil)
 	}
 	return killed, nil
@@ -177,7 +177,7 @@ func (f *killFilter) describe() string {
 // Kill implements load.Session. Requests that have started still finish, without a reply.
 func (c *conn) Kill() {
 	c.killed.Store(true)
-	_ = socketOf(c.net).Close() // it may have been closed already
+	_ = socketOf(c.net).Close() // the socket may have been closed already
 	c.onClose()
 }
 

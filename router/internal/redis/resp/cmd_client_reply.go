@@ -5,7 +5,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// replyMode is the state of CLIENT REPLY. Unless it is repliesOn, flush discards the replies.
+// replyMode is the state of CLIENT REPLY. In every mode except repliesOn, conn.flush discards the replies.
 type replyMode uint8
 
 const (
@@ -16,7 +16,7 @@ const (
 )
 
 func runClientReply(c *conn, w *wire.Writer, args [][]byte) {
-	c.flush() // earlier replies keep the earlier mode
+	c.flush() // Flush first, so that earlier replies are handled under the previous mode.
 	switch wire.Lower(args[2]) {
 	case "on":
 		c.replies = repliesOn
@@ -42,12 +42,12 @@ func (c *conn) advanceReplyMode() {
 		c.executeBatch()
 		c.flush()
 		c.replies = repliesOn
-	case repliesOn, repliesOff: // until the client changes it
+	case repliesOn, repliesOff: // these modes last until the client changes the mode
 	}
 }
 
-// setReplyMode changes the mode, and returns the previous one. Pushes turn replies on temporarily, because
-// CLIENT REPLY does not silence them.
+// setReplyMode changes the CLIENT REPLY mode, and returns the previous mode. The code that writes push messages uses
+// it to turn replies on temporarily, because CLIENT REPLY does not silence pushes.
 func (c *conn) setReplyMode(mode replyMode) replyMode {
 	previous := c.replies
 	if mode != previous {

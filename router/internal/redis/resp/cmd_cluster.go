@@ -32,7 +32,8 @@ func standaloneCommands() []command {
 	}
 }
 
-// clusterSubcommands are not rows of the table, because outside cluster mode every subcommand gets the same error.
+// clusterSubcommands holds the subcommands of CLUSTER. They are not in the command table, because outside cluster
+// mode every subcommand gets the same error.
 var clusterSubcommands = map[string]struct {
 	arity int
 	run   func(*conn, *wire.Writer, [][]byte)
@@ -92,7 +93,7 @@ func runRole(c *conn, w *wire.Writer, _ [][]byte) {
 		w.Array(3)
 		w.Text("master")
 		w.Int(0)   // replication offset
-		w.Array(0) // replicas
+		w.Array(0) // an empty list of replicas
 		return
 	}
 	host, port, _ := net.SplitHostPort(master)

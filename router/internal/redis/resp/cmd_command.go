@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// The version of Redis whose commands and replies are served. Clients choose their
-// commands by it.
+// redisVersion is the version of Redis whose commands and replies the router serves. Clients use the version to
+// decide which commands to send.
 const redisVersion = "7.4.0"
 
-// commandCommand is COMMAND, which describes the table to clients.
+// commandCommand returns COMMAND, which describes the command table to clients.
 func commandCommand() command {
 	sub := func(name string, arity int, since, complexity, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		return command{

@@ -14,7 +14,7 @@ import (
 // eventsSetting is the one setting that clients can change.
 const eventsSetting = "notify-keyspace-events"
 
-// configCommand reports the settings that Redis has too.
+// configCommand returns CONFIG, which reports those of the router's settings that Redis has too.
 func configCommand() command {
 	sub := func(name string, arity int, flags, categories, since, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		return command{
@@ -26,7 +26,7 @@ func configCommand() command {
 		}
 	}
 	get := sub("get", -3, "admin noscript loading stale", "admin dangerous", "2.0.0", "Get settings by pattern", runConfigGet)
-	get.anyUser = true // libraries read it at the start, and it holds no secret
+	get.anyUser = true // Libraries send CONFIG GET when they start, and its reply holds no secret.
 	set := sub("set", -4, "admin noscript loading stale", "admin dangerous", "2.0.0", "Set "+eventsSetting+" on all routers", nil)
 	set.Tips = "request_policy:all_nodes response_policy:all_succeeded"
 	set.alone = runConfigSet
@@ -42,14 +42,14 @@ func configCommand() command {
 	}
 }
 
-// settings returns the names and values in a namespace, sorted.
+// settings returns the names and values that CONFIG GET shows in a namespace, sorted by name.
 func (s *Server) settings(n guard.Namespace) [][2]string {
 	databases := int64(1)
 	if s.config.Guard.HasKeyspaces() {
 		databases = keyspace.Databases
 	}
 	return [][2]string{
-		{"appendonly", "no"}, // acknowledged writes are in Raft logs instead
+		{"appendonly", "no"}, // there is no AOF; acknowledged writes are in Raft logs instead
 		{"databases", itoa(databases)},
 		{"maxclients", itoa(int64(s.config.MaxClients))},
 		{"maxmemory", fmt.Sprint(s.quotaOf(n).GetStorageBytes())},
@@ -115,8 +115,8 @@ func errConfigSet(name []byte, why string) string {
 	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
-// setEvents changes notify-keyspace-events, and returns the error reply or "". Libraries set it whenever they
-// start, so any user may ask for events that are already sent. Such a request has no effect, unless the user has
+// setEvents changes notify-keyspace-events, and returns the error reply or "". Libraries write this setting whenever
+// they start, so any user may ask for events that are already sent. Such a request has no effect, unless the user has
 // the permission to narrow the setting.
 func (c *conn) setEvents(classes eventClasses) (errText string) {
 	s := c.server

@@ -5,26 +5,26 @@ import (
 	"sync"
 )
 
-// keyCounter counts keys with one scan at a time. Callers that arrive during a scan share the
-// next one, so a count is never older than its request.
+// keyCounter counts keys with one scan at a time. Callers that arrive during a scan share the next scan, so a count
+// is never older than its request.
 type keyCounter struct {
 	walking sync.Mutex // held while a scan runs
 
 	mu   sync.Mutex
-	next *countResult // the scan not yet started; nil without waiters
+	next *countResult // the result of the next scan, which has not started; nil if no caller waits for it
 }
 
-// countResult is the result of a scan, valid once done is closed.
+// countResult is the result of a scan that counts keys. It is valid once the channel in the field done is closed.
 type countResult struct {
 	done    chan struct{}
 	waiters int
-	stop    func() // set once it has begun
+	stop    func() // cancels the scan; nil until the scan has begun
 	keys    int64
 	err     error
 }
 
-// count returns the number of keys. The first waiter calls walk, which is canceled once the
-// contexts of all waiters have ended.
+// count returns the number of keys. Of the callers that share a scan, the first runs the given function. The scan is
+// canceled once the contexts of all those callers have ended.
 func (t *keyCounter) count(ctx context.Context, walk func(context.Context) (int64, error)) (int64, error) {
 	t.mu.Lock()
 	first := t.next == nil

@@ -50,7 +50,9 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		return
 	}
 	if err := l.deleteSpans(what.Prefix(), spans); err != nil {
-		l.conn.batch.order.inDoubt = l.conn.batch.order.on // a late step could delete what later commands write
+		// If the connection's commands are ordered, run no further command. A step of the failed deletion may still
+		// arrive, and could delete what later commands write.
+		l.conn.batch.order.inDoubt = l.conn.batch.order.on
 		w.Fail("UNKNOWN some keys may have been deleted, for the others: " + commands.TextOfError(err))
 		return
 	}

@@ -76,7 +76,7 @@ func runWait(c *conn, w *wire.Writer, args [][]byte) {
 // section is a part of INFO.
 type section struct {
 	name string
-	rows func(*Server) []string // name, value, name, value, ...
+	rows func(*Server) []string // returns the fields as a flat list: name, value, name, value, ...
 	// ownRows, if set, is used instead of the field rows for a client in a namespace. Such a client must not learn
 	// what the clients of other namespaces do.
 	ownRows func(*conn) []string
@@ -183,7 +183,7 @@ func (s *Server) infoClients() []string {
 	}
 }
 
-// infoPersistence is what clients poll until a server is ready. They wait for
+// infoPersistence returns the Persistence section of INFO, which clients poll until a server is ready. They wait for
 // loading_eta_seconds before they ask again.
 func (s *Server) infoPersistence() []string {
 	if s.config.Store.Ready() {

@@ -15,7 +15,8 @@ import (
 // commandTotals is a sum of commandCounts.
 type commandTotals struct{ calls, micros, rejected, failed int64 }
 
-// commandTotals returns the counts that a connection may see, by command.index.
+// commandTotals returns the statistics of each command, summed over the namespaces that the connection may see. The
+// result is indexed by command.index.
 func (c *conn) commandTotals() []commandTotals {
 	totals := make([]commandTotals, len(c.server.table.rows))
 	for _, a := range c.visibleActivities() {
@@ -88,7 +89,7 @@ func (c *conn) infoTraffic() []string {
 // databases.
 func (c *conn) infoKeyspace(named bool) (rows []string) {
 	var visible []int
-	readable, _ := c.caller.ReadableSpans() // none after an error
+	readable, _ := c.caller.ReadableSpans() // after an error, no keys count as readable
 	monitors := c.caller.Monitors()
 	for db := range keyspace.Databases {
 		if monitors || readable.Covers(spansOf(c.namespace.Database(db))) {
@@ -131,7 +132,7 @@ func latencyCommand() command {
 	}
 	latest := sub("latest", 2, "nondeterministic_output request_policy:all_nodes response_policy:special",
 		"Get the latest and the longest slow command's time", runLatencyLatest)
-	latest.anyUser = true // exporters read it, and it holds no secret
+	latest.anyUser = true // Metrics exporters send LATENCY LATEST, and its reply holds no secret.
 	usage := sub("help", 2, "", "List the subcommands", help("LATENCY",
 		"LATEST", "Get when the latest slow command ended, its time and the longest time, in milliseconds.", "RESET [<event> ...]", "Forget them."))
 	usage.Flags, usage.Categories = "loading stale", ""

@@ -49,7 +49,8 @@ func (c *conn) namespaceBytes(named bool) uint64 {
 	return size.Total().Bytes
 }
 
-// infoContext bounds the wait of one section for the shards.
+// infoContext bounds how long one section of INFO waits for the shards. The argument says that the client has named
+// the sections, which allows a longer wait.
 func infoContext(named bool) (context.Context, context.CancelFunc) {
 	if named {
 		return context.WithTimeout(context.Background(), namedCountWait)
@@ -88,7 +89,7 @@ func (c *conn) infoRemovals(named bool) []string {
 	return []string{"expired_keys", fmt.Sprint(expired), "evicted_keys", fmt.Sprint(evicted)}
 }
 
-// lookupTotals is a sum of lookups. It is safe for concurrent use.
+// lookupTotals sums up keyspace hits and misses. It is safe for concurrent use.
 type lookupTotals struct{ hits, misses atomic.Int64 }
 
 func (t *lookupTotals) add(l commands.Lookups) {
@@ -115,6 +116,6 @@ func lookupsOf(cmd *command, refs []ref, responses []*kvpb.Response) (found comm
 	return found
 }
 
-// countsLookups reports whether the reads of a command count as keyspace hits and misses. The reads of WATCH do not.
-// cmd is nil for a chunk of a large MGET, whose reads count.
+// countsLookups reports whether the reads of a command count as keyspace hits and misses. The reads of WATCH do not
+// count. The argument is nil for a chunk of a large MGET, whose reads do count.
 func countsLookups(cmd *command) bool { return cmd == nil || cmd.Plan != nil || cmd.runsQueue }

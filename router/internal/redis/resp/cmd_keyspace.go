@@ -88,12 +88,12 @@ func (l *listing) randomKey() ([]byte, error) {
 	}
 	picked, err := l.beside(between(first[0], last[0]), rand.N(2) == 0)
 	if picked == nil {
-		picked = first[0] // those keys were deleted meanwhile
+		picked = first[0] // the keys beyond the random point were deleted meanwhile
 	}
 	return picked, err
 }
 
-// beside picks one of the keys that follow a point in a direction.
+// beside picks a random key among the keys just after a point, or just before it if the argument reverse is true.
 func (l *listing) beside(point []byte, reverse bool) ([]byte, error) {
 	var picked []byte
 	for range randomPages {
@@ -120,14 +120,14 @@ func (l *listing) beside(point []byte, reverse bool) ([]byte, error) {
 func (l *listing) keysOf(r keyRange) ([][]byte, error) {
 	var keys [][]byte
 	err := l.scan(r, func(key []byte, _ collection.Type) bool {
-		keys = append(keys, bytes.Clone(key)) // the caller may append to it
+		keys = append(keys, bytes.Clone(key)) // copy the key, because the caller may append to it
 		return len(keys) < r.limit
 	})
 	return keys, err
 }
 
-// between returns a random key between first and last. It is uniform in the eight bytes that follow their common
-// prefix.
+// between returns a random key between the two given keys. The eight bytes after their common prefix are uniformly
+// distributed.
 func between(first, last []byte) []byte {
 	n := 0
 	for n < len(first) && n < len(last) && first[n] == last[n] {

@@ -12,10 +12,10 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// monitor is a connection that sees the commands of its namespace on this router.
+// monitor is a connection that runs MONITOR, and sees the commands of its namespace on this router.
 //
-// Other connections queue lines and never wait. The monitor's own connection checks the rights for
-// each line when it writes it, because that check may wait for a password hash.
+// Other connections only queue lines, and never wait. The permission check for a line may wait for a password hash,
+// so the monitor's own connection makes that check when it writes the line.
 type monitor struct {
 	activity  *activity
 	namespace uint64 // the namespace's ID
@@ -24,12 +24,12 @@ type monitor struct {
 
 	mu      sync.Mutex
 	lines   []*monitorLine
-	bytes   int // of lines, charged to buffers
+	bytes   int // the size of the queued lines, which is charged to m.buffers
 	skipped int // counts the commands that were dropped after the last queued line
 	closed  bool
 }
 
-// monitorLine is one command. Monitors share it.
+// monitorLine is the line that MONITOR shows for one command. All monitors share the same line.
 type monitorLine struct {
 	text  string
 	bytes int
@@ -132,7 +132,7 @@ func newMonitorLine(n namespace, db *commands.Database, client string, in invoca
 func describeCommand(text []byte, cmd *command, args [][]byte) string {
 	for i, arg := range args[:min(len(args), maxMonitoredArgs)] {
 		switch {
-		case i > 0 && cmd.needs.public: // AUTH and HELLO
+		case i > 0 && cmd.needs.public: // hide the arguments of commands such as AUTH and HELLO
 			arg = []byte("(redacted)")
 		case len(arg) > maxMonitoredArgBytes:
 			arg = fmt.Appendf(nil, "%s... (%d more bytes)", arg[:maxMonitoredArgBytes], len(arg)-maxMonitoredArgBytes)
@@ -221,6 +221,6 @@ func (l *monitorLine) visibleTo(c *conn) bool {
 	case len(l.keys) > 0:
 		return !slices.ContainsFunc(l.keys, func(key []byte) bool { return !c.caller.MayRead(key) })
 	}
-	readable, _ := c.caller.ReadableSpans() // none after an error
+	readable, _ := c.caller.ReadableSpans() // after an error, no keys count as readable
 	return readable.Covers(spansOf(l.database))
 }

@@ -18,23 +18,24 @@ import (
 
 // transaction is what a connection has collected for its next EXEC (T6).
 //
-// Nothing is locked, and nothing reaches a store between MULTI and EXEC. WATCH reads the versions
-// of its keys, and EXEC sends them as comparisons together with the queued commands; see execution.
-// A missing key has no version, so noticeKey covers that case.
+// Nothing is locked, and nothing reaches a store between MULTI and EXEC. WATCH reads the versions of its keys, and
+// EXEC sends those versions as comparisons together with the queued commands (the type execution). A missing key has
+// no version, so conn.noticeKey covers that case.
 //
-// Replies that change a transaction are written before MULTI is parsed, so the batching of a
-// pipeline has no effect on it. Once open, it stays open until EXEC, DISCARD or RESET even after
-// an error, because the client's remaining commands would otherwise run one by one.
+// Some commands, such as WATCH, change the transaction when their reply is written. Those replies are written before
+// MULTI is parsed, so the batching of a pipeline does not affect the transaction. After MULTI, the transaction stays
+// open until EXEC, DISCARD or RESET even after an error, because the client's remaining commands would otherwise run
+// one by one.
 type transaction struct {
 	open    bool // between MULTI and EXEC
 	aborted bool // a command could not be queued
-	expired bool // it was aborted for being idle
+	expired bool // the transaction was aborted because it was idle for too long
 	queue   []invocation
 
 	watched   map[string]*kvpb.Compare
 	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
 
-	bytes int // of queue and watched, charged to the budget
+	bytes int // the size of the queued commands and watched keys, which is charged to Server.budget
 	// lasting is how many of the transaction's bytes are also charged, until EXEC, to the user's share of
 	// Server.lasting. That budget bounds memory that clients can hold indefinitely.
 	lasting int
@@ -111,7 +112,9 @@ func runWatch(c *conn, q wire.Command) {
 		c.addReply(commands.Fails("ERR WATCH inside MULTI is not allowed"), q.Bytes)
 		return
 	}
-	if c.batch.order.on { // a shared request may return no versions
+	// In an ordered pipeline, run the earlier commands first. A request that WATCH shared with them might return no
+	// versions.
+	if c.batch.order.on {
 		c.executeBatch()
 	}
 	keys := q.Args[1:]
@@ -155,8 +158,9 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string)
 }
 
 // noticeKey is called with each key, including its database prefix, that the client sees to exist. If WATCH found
-// that key missing, the next EXEC fails. EXEC's own check only requires the key to be absent. It would pass if the
-// key were deleted again, and would commit what the client has derived from the key.
+// that key missing, the next EXEC fails. EXEC's own check is not enough, because it only requires the key to be
+// absent. If the key were deleted again, that check would pass, and EXEC would commit what the client has derived
+// from the key.
 func (c *conn) noticeKey(key []byte) {
 	if c.tx.watched[string(key)].GetCondition().GetAbsent() {
 		c.tx.watchLost = true
@@ -169,20 +173,21 @@ func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
 		for key := range req.job.FoundKeys() {
 			c.noticeKey([]byte(key))
 		}
-	case batch != nil: // MSETNX
+	case batch != nil: // an atomic batch, such as MSETNX
 		for i, w := range req.Request.GetBatchWrite().GetWrites() {
 			if batch.Applied || showsKey(commands.NthResponse(batch, i)) {
 				c.noticeKey(write.Of(w).Key)
 			}
 		}
-	case showsKey(response), req.group != nil && response.GetPut().GetApplied(): // MSET may return no versions
+	// An atomic MSET may return no versions, so an applied put counts too.
+	case showsKey(response), req.group != nil && response.GetPut().GetApplied():
 		c.noticeKey(req.Key)
 	}
 }
 
-// showsKey reports whether the key of a request may have existed before or after it.
+// showsKey reports whether, according to a response, the key may have existed before or after the request.
 func showsKey(response *kvpb.Response) bool {
-	if txn := response.GetTxn(); txn != nil { // IFNE
+	if txn := response.GetTxn(); txn != nil { // a write with IFNE is sent as a Txn
 		return txn.Succeeded || slices.ContainsFunc(txn.Answers, func(a *kvpb.TxnAnswer) bool { return showsKey(write.FromTxn(a)) })
 	}
 	r := write.ResultOf(response)
@@ -196,7 +201,8 @@ func runUnwatch(c *conn, _ [][]byte) (errText string) {
 
 // enqueue keeps a command for EXEC.
 func (c *conn) enqueue(cmd *command, q wire.Command) {
-	c.server.budget.Release(budget.Cost(q.Bytes)) // the transaction is charged instead
+	// From here on, the command's memory is charged as part of the transaction.
+	c.server.budget.Release(budget.Cost(q.Bytes))
 	q.Bytes = 0
 	if cmd.notInMulti {
 		c.reject(q, errNotInMulti)
@@ -238,8 +244,8 @@ func (c *conn) endTransaction() {
 	c.tx, c.batch.observe = transaction{}, nil
 }
 
-// expireTransaction frees a transaction and makes its EXEC fail. The connection stays inside MULTI if it was, because
-// the client's further commands would otherwise run one by one.
+// expireTransaction frees a transaction and makes its EXEC fail. A connection that is inside MULTI stays there,
+// because the client's further commands would otherwise run one by one.
 func (c *conn) expireTransaction() {
 	open := c.tx.open
 	c.endTransaction()
@@ -248,8 +254,8 @@ func (c *conn) expireTransaction() {
 
 func replyQueued(w *wire.Writer, _ []*kvpb.Response) { w.Simple("QUEUED") }
 
-// reject answers a command that can be neither run nor queued. As in Redis, a
-// rejected EXEC ends the transaction, and any other command aborts it.
+// reject answers a command that can be neither run nor queued. As in Redis, a rejected EXEC ends the transaction. Any
+// other command that is rejected inside MULTI makes the later EXEC fail.
 func (c *conn) reject(q wire.Command, why string) {
 	is := func(name string) bool { return len(q.Args) > 0 && bytes.EqualFold(q.Args[0], []byte(name)) }
 	switch {

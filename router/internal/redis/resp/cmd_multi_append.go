@@ -12,9 +12,9 @@ import (
 )
 
 // An EXEC normally becomes a job if one of its commands could exceed a limit (X31). But a job commits only the last
-// value of a string, so an APPEND in it causes the keyspace event of a SET. If only APPEND could exceed a limit, the
-// EXEC therefore tries to remain a Txn. It checks the lengths of the strings first, and compares their versions as if
-// they were watched.
+// value of a string, so an APPEND in a job causes the keyspace event of a SET. If only APPEND could exceed a limit,
+// the router therefore tries to send the EXEC as a Txn. The router checks the lengths of the strings first, and the
+// Txn compares their versions as if they were watched.
 
 // tryAppends tries to run an EXEC with APPEND commands as a Txn. It returns true if it has done so and written the
 // reply. Otherwise it has had no effect.
@@ -70,7 +70,7 @@ func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 // compareIfShort reads the keys, which include their database prefix. It returns a version comparison for each key
 // whose value has at most maxBytes.
 func (c *conn) compareIfShort(keys [][]byte, maxBytes int) (compares []*kvpb.Compare) {
-	c.executeBatch() // a request that is shared with earlier writes may return no versions
+	c.executeBatch() // Run the earlier commands first. A request that is shared with earlier writes may return no versions.
 	for _, key := range keys {
 		head := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 		collect := func(_ *wire.Writer, responses []*kvpb.Response) {

@@ -22,12 +22,12 @@ import (
 //   - A limit could refuse one command, and a Txn would still apply the others (X31).
 type execution struct {
 	eval.Transaction
-	database *commands.Database // of the next step
+	database *commands.Database // the database in which the next queued command is planned
 	needJob  bool
-	local    bool // a step may change how later commands are planned
+	local    bool // a queued command, such as SELECT, may change how the commands after EXEC are planned
 }
 
-// runExec shows monitors the commands that have run and then the EXEC, as Redis does.
+// runExec serves EXEC. As in Redis, MONITOR shows the transaction's commands first and then the EXEC.
 func runExec(c *conn, q wire.Command) {
 	c.startExec(q)
 	if c.meter.monitors.Load() != nil {
@@ -48,7 +48,7 @@ func (c *conn) startExec(q wire.Command) {
 	default:
 		tx := c.tx
 		c.server.lasting.Release(tx.owner, tx.lasting)
-		c.tx = transaction{} // the batch releases its bytes
+		c.tx = transaction{} // the batch will release the memory of the queued commands
 		x := &execution{database: c.database}
 		x.Watched = slices.Collect(maps.Values(tx.watched))
 		c.addPlan(x.plan(c, tx.queue), tx.bytes)
@@ -65,7 +65,8 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	}
 	monitored := c.meter.monitors.Load() != nil
 	for _, in := range queue {
-		if errText := c.permit(c.database, in.cmd, in.args); errText != "" { // rights may have changed
+		// The user's rights may have changed since the command was queued.
+		if errText := c.permit(c.database, in.cmd, in.args); errText != "" {
 			return commandPlan{reply: commands.Fails(eval.AbortedBecause + errText)}
 		}
 		if monitored {
@@ -80,7 +81,8 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		return x.asTxns(c, form == execute.TxnOverAnyKeys)
 	}
 	if !x.needJob && x.tryAppends(c) {
-		return commandPlan{reply: func(*wire.Writer, []*kvpb.Response) {}} // it only releases the queued commands
+		// The reply is already written. This empty plan only releases the memory of the queued commands.
+		return commandPlan{reply: func(*wire.Writer, []*kvpb.Response) {}}
 	}
 	return c.planJob(c.jobs.TransactionJob(&x.Transaction))
 }
@@ -111,8 +113,9 @@ func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 		s = eval.ScriptStep(call)
 		x.needJob = true
 	default:
-		if in.cmd.loadsScript { // for an EVALSHA that follows
-			_ = c.server.evaluator.Compile(c.caller.Owner(), in.args[2]) // the command itself reports an error
+		if in.cmd.loadsScript { // Cache the script now, so that a later EVALSHA in this transaction finds it.
+			// Ignore a compile error here. SCRIPT LOAD reports it when it runs.
+			_ = c.server.evaluator.Compile(c.caller.Owner(), in.args[2])
 		}
 		s.Reply = func(w *wire.Writer, _ []*kvpb.Response) { in.run(c, w) }
 		s.Publishes = in.cmd.preview != nil
@@ -121,7 +124,7 @@ func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 	return s
 }
 
-// run runs a command that has no plan.
+// run runs a command that the connection serves itself, instead of planning requests for it.
 func (in invocation) run(c *conn, w *wire.Writer) {
 	switch {
 	case in.cmd.local != nil:
@@ -133,7 +136,8 @@ func (in invocation) run(c *conn, w *wire.Writer) {
 	}
 }
 
-// errCrossSlot refuses a transaction over several hashes below level.Transactions.
+// errCrossSlot returns the error reply for a transaction over several hashes, in a cluster whose feature level is
+// below level.Transactions.
 func errCrossSlot(keys [][]byte, maySplit bool) string {
 	other := slices.IndexFunc(keys, func(key []byte) bool { return partition.Of(key) != partition.Of(keys[0]) })
 	text := fmt.Sprintf("CROSSSLOT the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", keys[0], keys[other])
@@ -143,7 +147,7 @@ func errCrossSlot(keys [][]byte, maySplit bool) string {
 	return text + "; a higher feature level of the cluster allows any keys"
 }
 
-// asTxns plans the EXEC as a single Txn if anyKeys is set, and otherwise as one Txn for each hash. Only
+// asTxns plans the EXEC as a single Txn if the argument anyKeys is true, and otherwise as one Txn for each hash. Only
 // Config.SplitMulti can lead to more than one Txn.
 func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	var txns []commands.KeyRequest

@@ -16,7 +16,7 @@ var (
 	errMessageTooLarge = fmt.Sprintf("ERR the message has more than %d bytes, the maximum: split it", pubsub.MaxPayloadBytes)
 )
 
-// NewHub returns the hub for a server with this Config.MaxHeldBytes.
+// NewHub returns the Pub/Sub hub for a server. The argument is the server's Config.MaxHeldBytes.
 func NewHub(maxHeldBytes int64) *pubsub.Hub {
 	maxHeldBytes = cmp.Or(maxHeldBytes, defaultMaxHeldBytes)
 	return pubsub.NewHub(maxHeldBytes/2, matchesChannel)
@@ -30,7 +30,7 @@ func matchesChannel(pattern, channel []byte) bool {
 	switch {
 	case !bytes.Equal(patternSpace, channelSpace):
 		return false
-	case len(channel) == 0: // in Redis not even * matches it
+	case len(channel) == 0: // in Redis, not even the pattern * matches the empty channel name
 		return len(pattern) == 0
 	}
 	return commands.Glob(pattern).Matches(channel)
@@ -46,7 +46,7 @@ func cutNamespace(full []byte) (prefix, name []byte) {
 // family is the commands of one kind of subscription, such as PSUBSCRIBE and PUNSUBSCRIBE.
 type family struct {
 	kind        pubsub.Kind
-	prefix      string // of its commands and pushes
+	prefix      string // the start of the family's command and push names, such as "p" in psubscribe
 	noun, since string
 }
 
@@ -67,7 +67,8 @@ func channelCommands() []command {
 			c.Since = f.since
 			c.Group = "pubsub"
 			c.Categories = "pubsub"
-			if f.kind == pubsub.ShardChannel { // cluster clients route by these positions
+			// Cluster clients route a command by its key positions, so shard channels are declared as keys.
+			if f.kind == pubsub.ShardChannel {
 				c.Keys = commands.AllKeys
 				if c.Arity > 0 {
 					c.Keys = commands.OneKey

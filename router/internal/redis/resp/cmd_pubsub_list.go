@@ -72,7 +72,8 @@ func runNumPat(c *conn, w *wire.Writer, _ [][]byte) {
 	w.Int(int64(len(names)))
 }
 
-// listNames returns the subscribed names of the connection's namespace. It takes at most one pattern.
+// listNames returns the channels or patterns that have subscribers in the connection's namespace. The last argument
+// holds at most one pattern, which filters the result.
 func (c *conn) listNames(kind pubsub.Kind, patterns [][]byte) (names [][]byte, errText string) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_LIST_MATCHING, Kind: kind}
 	switch {

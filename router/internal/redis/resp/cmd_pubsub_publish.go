@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// publishing holds the messages whose receivers are not counted yet. Their replies are inserted
-// before the next flush, so a pipeline shares its round trips to the other routers.
+// publishing holds a connection's published messages whose receivers have not been counted yet. The replies with
+// those counts are inserted into the output just before the next flush. The PUBLISH commands of a pipeline thus share
+// their round trips to the other routers.
 type publishing struct {
 	calls []publication
 	bytes int
@@ -47,7 +48,8 @@ func (f family) previewPublish(c *conn, w *wire.Writer, args [][]byte) {
 // places among the buffered replies.
 func (c *conn) completePublishing() {
 	others, copied := bytes.Clone(c.writer.Buf), 0
-	w := wire.Writer{Buf: c.writer.Buf[:0]} // a writer without Flush, because flush calls this method
+	// This writer has no Flush callback, because conn.flush itself calls this method.
+	w := wire.Writer{Buf: c.writer.Buf[:0]}
 	for _, p := range c.publishing.calls {
 		if receivers := p.call.Wait().Count; p.at >= 0 {
 			wire.Put(&w, others[copied:p.at])

@@ -13,9 +13,9 @@ const errTooManySubscriptions = "ERR no memory for more subscriptions: unsubscri
 // subscriber is the state of a connection with subscriptions.
 type subscriber struct {
 	*pubsub.Subscriber
-	policy <-chan struct{} // Guard.Changed when the subscriptions were last checked
+	policy <-chan struct{} // policy is the result of Guard.Changed at the last permission check of the subscriptions.
 
-	eventNames int  // subscriptions that get keyspace events
+	eventNames int  // the number of subscriptions that get keyspace events
 	listening  bool // the connection is registered for keyspace events
 	// readable holds the keys that the user could read at the last check. It is used only for keyspace events.
 	readable guard.Spans
@@ -76,7 +76,8 @@ func (f family) unsubscribe(c *conn, w *wire.Writer, args [][]byte) {
 			if removed && f.getsEvents(name) {
 				c.subscriber.eventNames--
 			}
-			if c.batch.empty() { // otherwise this is inside the reply of EXEC
+			// A batch that is not empty means that EXEC is writing its reply, which messages must not interrupt.
+			if c.batch.empty() {
 				c.writeMessages()
 			}
 		}

@@ -67,7 +67,7 @@ func writeKeys(w *wire.Writer, keys [][]byte) {
 	}
 }
 
-// resumeKey returns the smallest possible key that is above the first argument and not below start.
+// resumeKey returns the smallest possible key that is above the first argument and not below the second.
 func resumeKey(after, start []byte) []byte {
 	next := append(after, 0)
 	if bytes.Compare(next, start) < 0 {
@@ -79,7 +79,8 @@ func resumeKey(after, start []byte) []byte {
 // rangeOf returns the key range that holds all matches of a pattern.
 func rangeOf(g commands.Glob) keyRange {
 	prefix := g.Prefix()
-	prefix = prefix[:min(len(prefix), commands.MaxKeyBytes)] // no key is longer, and none will match
+	// Cut the prefix to the maximum key length. A pattern with a longer prefix matches no key anyway.
+	prefix = prefix[:min(len(prefix), commands.MaxKeyBytes)]
 	return keyRange{start: prefix, end: kvpb.PrefixEnd(prefix)}
 }
 

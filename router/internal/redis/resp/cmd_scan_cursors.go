@@ -39,7 +39,7 @@ type position struct {
 	id        uint64
 	namespace uint64 // the namespace's ID
 	after     string // the last key that was looked at
-	from      uint64 // the previous cursor, 0 at the start
+	from      uint64 // the previous cursor of the same scan, or 0 for the scan's first cursor
 }
 
 const cursorTagBits, cursorRandomBits = 12, 40
@@ -53,8 +53,8 @@ func newCursors(mesh *pubsub.Mesh, most, maxBytes int) *cursors {
 	return &cursors{mesh: mesh, tag: cursorTagOf(mesh.ID()), max: most, maxBytes: maxBytes, byID: map[uint64]*fairlru.Item[position]{}}
 }
 
-// cursorTagOf returns the leading bits of all cursors of a router. All releases must compute the same tag. Two
-// routers may share one.
+// cursorTagOf returns the tag of a router, which forms the leading bits of all its SCAN cursors. All releases must
+// compute the same tag. Two routers may have the same tag.
 func cursorTagOf(router string) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(router))) % (1 << cursorTagBits)
 }
@@ -71,7 +71,8 @@ func (c *cursors) add(owner string, p position) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.id = c.draw()
-	weight := max(1, len(p.after), c.maxBytes/c.max) // a short key still uses up one of the c.max cursors
+	// The weight has a minimum, because even a cursor with a short key counts towards the limit c.max.
+	weight := max(1, len(p.after), c.maxBytes/c.max)
 	c.byID[p.id] = c.order.Push(owner, p, weight)
 	c.bytes += len(p.after)
 	for len(c.byID) > c.max || c.bytes > c.maxBytes && len(c.byID) > 1 {

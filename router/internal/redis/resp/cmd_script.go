@@ -41,7 +41,8 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 	c.addPlan(c.planJob(c.jobs.ScriptJob(call)), q.Bytes)
 }
 
-// parseEval returns the call of a script that begins in a database, or the error reply.
+// parseEval parses an EVAL or EVALSHA, whose script starts in the given database. It returns the call or the error
+// reply.
 func (c *conn) parseEval(in invocation, db *commands.Database) (call *eval.Call, errText string) {
 	call, errText = c.jobs.ParseCall(eval.Request{
 		Args: in.args, BySHA: in.cmd.bySHA, ReadOnly: in.cmd.HasFlag("readonly"), Database: db, Proto: c.writer.Proto,
@@ -74,14 +75,14 @@ func scriptCommand() command {
 				Name: "flush", Arity: -2, Flags: "noscript", Tips: everywhere,
 				Summary: "Remove all stored scripts",
 			},
-			alone: runScriptFlush, adminOnly: true, // it affects other users
+			alone: runScriptFlush, adminOnly: true, // SCRIPT FLUSH affects other users
 		},
 		{
 			Row: commands.Row{
 				Name: "kill", Arity: 2, Flags: "noscript allow_busy", Tips: "request_policy:all_shards response_policy:one_succeeded",
 				Summary: "Stop the slow scripts of this router",
 			},
-			alone: runScriptKill, adminOnly: true, // it affects other users
+			alone: runScriptKill, adminOnly: true, // SCRIPT KILL affects other users
 		},
 		{
 			Row: commands.Row{Name: "help", Arity: 2, Flags: "loading stale", Summary: "List the subcommands"},
@@ -104,7 +105,8 @@ func scriptCommand() command {
 	}
 }
 
-// functionCommand answers like a Redis without functions. Test harnesses flush them to reset a server.
+// functionCommand returns FUNCTION, which answers like a Redis that has no functions loaded. Test harnesses send
+// FUNCTION FLUSH to reset a server.
 func functionCommand() command {
 	subs := []command{
 		{

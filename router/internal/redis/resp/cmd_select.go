@@ -58,10 +58,10 @@ func (c *conn) showDatabase(db *commands.Database) {
 	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
 }
 
-// selectingCaller returns the caller whose permission SELECT checks. It returns nil, so that SELECT succeeds,
-// until the router knows whether the cluster has databases. Clients select when they connect, and some would
-// ignore an error and use database 0. If the database turns out not to exist, followNamespace refuses their
-// later commands.
+// selectingCaller returns the caller whose permission SELECT checks. Until the router knows whether the cluster
+// supports multiple databases, the result is nil, so that SELECT succeeds. Clients send SELECT when they connect, and
+// some would ignore an error and use database 0. If the database turns out not to exist, followNamespace refuses
+// their later commands.
 func (c *conn) selectingCaller() *guard.Caller {
 	if c.caller.AuthorizeDatabases("select").GetReason() == kvpb.Reason_REASON_NOT_READY {
 		return nil
@@ -78,7 +78,9 @@ func (x *execution) planSelect(c *conn, in invocation) eval.Step {
 	}
 	x.database = db
 	return eval.Step{Reply: func(w *wire.Writer, _ []*kvpb.Response) {
-		if x.local { // otherwise the transaction ends in the database in which it began
+		// If x.local is false, the transaction ends in the database in which it began, so the connection need not
+		// switch.
+		if x.local {
 			c.planIn(db)
 		}
 		c.showDatabase(db)

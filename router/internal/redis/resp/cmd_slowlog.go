@@ -11,12 +11,12 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// slowLog holds the last commands that waited long for their shards. It keeps no values.
-// Under overload every command is slow, so recording one neither allocates nor formats.
+// slowLog holds the latest commands that waited long for their shards, without their values. Under overload every
+// command is slow, so recording a command must be cheap: it neither allocates nor formats.
 type slowLog struct {
 	mu      sync.Mutex
 	entries [maxSlowEntries]slowEntry // a ring, indexed by ID
-	firstID int64                     // the first since the last reset
+	firstID int64                     // the ID of the first entry since the last SLOWLOG RESET
 	nextID  int64
 }
 

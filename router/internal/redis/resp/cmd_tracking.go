@@ -44,7 +44,8 @@ func trackingCommands() []command {
 
 // trackingMode holds the options of CLIENT TRACKING ON, apart from the prefixes.
 type trackingMode struct {
-	redirect                         int64 // the ID of a connection; zero means none
+	// redirect is the ID of the connection that receives the invalidations. It is zero without REDIRECT.
+	redirect                         int64
 	broadcast, optIn, optOut, noLoop bool
 }
 
@@ -98,9 +99,9 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 	return mode, prefixes, errText
 }
 
-// parseRedirect reads the connection ID after REDIRECT. It treats another user's connection as missing, because
-// pushes would disturb that connection's replies. It also treats a connection as missing if it has sent no command,
-// because its client cannot have learned its ID.
+// parseRedirect reads the connection ID after REDIRECT. Another user's connection counts as missing, because pushes
+// would disturb that connection's replies. A connection that has sent no command counts as missing too, because its
+// client cannot have asked for the ID.
 func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
 	id, ok := wire.ParseInt(arg)
 	if !ok {
@@ -132,7 +133,7 @@ func (c *conn) enableTracking(mode trackingMode, prefixes []string) (errText str
 		}
 		return withShare(errPrefixMemory, c.server.tracking.PrefixRoom(), owner)
 	}
-	if !c.batch.empty() { // inside EXEC, whose reads have run by now
+	if !c.batch.empty() { // The command is inside EXEC, whose reads have already run. Tell the client to flush its cache.
 		c.tracker.Flush()
 	}
 	c.tracker.trackingMode = mode
@@ -248,7 +249,7 @@ func (t *tracker) flags() []string {
 
 // trackingInfo is what CLIENT LIST shows of a tracker.
 type trackingInfo struct {
-	letters  string // its flags; empty without tracking
+	letters  string // the tracking flags of CLIENT LIST, such as "tB"; empty without tracking
 	redirect int64
 }
 

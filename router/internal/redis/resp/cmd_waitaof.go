@@ -53,8 +53,8 @@ func parseWaitAOF(args [][]byte) (needsLocal bool, errText string) {
 	return local == 1, errText
 }
 
-// syncedDisks returns how many disks have synced a write when it is acknowledged. It goes by the durability that
-// the placement driver has last reported as certain.
+// syncedDisks returns how many disks have synced a write when the write is acknowledged. The result is based on the
+// durability that the placement driver has last reported as certain.
 func (s *Server) syncedDisks() int {
 	policy := s.config.Guard.Policy()
 	if policy == nil {

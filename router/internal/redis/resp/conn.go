@@ -69,7 +69,8 @@ type conn struct {
 	slot    *listen.Slot
 	// jobs creates the scripts and other jobs of the connection, in its current database.
 	jobs *eval.Session
-	// quotaWait lets all commands of a batch share one wait for a quota's usage to be counted.
+	// quotaWait records when the batch's commands arrived. One count of a quota's usage that begins after that time
+	// serves the quota checks of all those commands.
 	quotaWait guard.Wait
 	role      connRole
 
@@ -86,9 +87,10 @@ type conn struct {
 	jobWait   jobWait
 	meter     meter
 	planner   commands.Planner
-	namespace namespace  // see conn_namespace.go
+	namespace namespace  // the namespace in which the connection works (conn_namespace.go)
 	hold      guard.Hold // delays the namespace's removal while commands are under way
-	// database is the database of the next command. Commands that are already in the batch may use another.
+	// database is the database of the next command. Commands that are already in the batch may use a different
+	// database.
 	database   *commands.Database
 	quit       bool // close after the pending replies
 	tx         transaction
@@ -99,24 +101,24 @@ type conn struct {
 	// pushing is set while the connection's goroutine reads, and a second goroutine owns the writer to send pushes.
 	pushing      bool
 	publishing   publishing
-	err          error // set once the connection has failed, as in a write
+	err          error // set once the connection has failed, for example in a write to the socket
 	readDeadline readDeadline
-	stall        *time.Timer   // starts read-ahead
-	stalled      chan struct{} // signaled when read-ahead has ended
+	stall        *time.Timer   // starts to read input in the background if a write or scan blocks
+	stalled      chan struct{} // signaled when the background read has ended
 	onClose      func()        // cancels clientCtx
 
-	// Used by other connections for CLIENT LIST and CLIENT KILL.
+	// Other connections use the following fields for CLIENT LIST and CLIENT KILL.
 	killed     atomic.Bool
 	queued     atomic.Int64 // commands since MULTI; -1 outside a transaction
 	active     atomic.Int64 // when the last command came, unix ms
 	last       atomic.Pointer[command]
-	blocked    atomic.Pointer[blockedCall] // nil unless it waits in a blocking command
+	blocked    atomic.Pointer[blockedCall] // nil unless the connection waits in a blocking command
 	mu         sync.Mutex
 	clientInfo clientInfo
 
-	// Used by connections that redirect their invalidations to this one.
+	// Other connections use the following fields to redirect their invalidations to this connection.
 	inbox       atomic.Pointer[inbox] // nil until an invalidation is redirected here
-	interrupted bool                  // see interruptRead; guarded by mu
+	interrupted bool                  // interruptRead has cut the current read short; guarded by c.mu
 }
 
 // clientInfo is the metadata that a client has set.
@@ -126,7 +128,7 @@ type clientInfo struct {
 	namespace                 uint64 // the namespace's ID
 	db                        int
 
-	channels, patterns, shardChannels int // subscriptions
+	channels, patterns, shardChannels int // the number of subscriptions of each kind
 	tracking                          trackingInfo
 }
 
@@ -202,8 +204,8 @@ func (c *conn) runOnce() bool {
 // ending reports whether the connection closes after the pending replies.
 func (c *conn) ending() bool { return c.quit || c.err != nil || c.batch.order.inDoubt }
 
-// awaitRoom delays reading a large argument while the memory budget is scarce. A connection that already holds part
-// of the budget is not delayed, because it could end up waiting for its own memory.
+// awaitRoom delays reading a large argument while Server.budget is short of memory. A connection that already holds
+// part of that budget is not delayed, because it could end up waiting for its own memory.
 func (c *conn) awaitRoom() {
 	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.chunks) > 0 {
 		return
@@ -211,14 +213,14 @@ func (c *conn) awaitRoom() {
 	if !c.server.budget.AwaitRoom(c.ctx, c.reader.Announced) {
 		c.reader.SkipCommand(wire.ErrTooMuchHeld)
 	}
-	c.reader.Milestones++ // the wait does not count against the client
+	c.reader.Milestones++ // Restart the timeout for the rest of the command, because the client did not cause this wait.
 }
 
 // readDeadline bounds the wait for the rest of a command. A partial command holds shared
 // memory, and its client may be dead.
 type readDeadline struct {
 	set       bool // there is a deadline
-	milestone int  // reader.milestones when the deadline was set; -1 between commands
+	milestone int  // the value of reader.Milestones when the deadline was set; -1 between commands
 }
 
 // read reads more input, with a deadline if a command is incomplete or the connection holds memory.
@@ -236,9 +238,10 @@ func (c *conn) read() bool {
 		_ = c.net.SetReadDeadline(time.Time{})
 	}
 	if c.server.stopping.Load() {
-		return false // the deadline that Stop set may just have been overwritten
+		// Do not read. The code above may have overwritten the deadline with which Server.Stop wakes the connection.
+		return false
 	}
-	// Compute this before c.fill, which clears the deadline if it writes pushes at its end.
+	// Compute this before calling c.fill, which may clear the read deadline when it writes pushes.
 	idle := !begun && c.readDeadline.set
 	err := c.fill()
 	if err != nil && errors.Is(err, os.ErrDeadlineExceeded) && c.resumeRead() {
@@ -313,7 +316,7 @@ func (c *conn) dispatch(q wire.Command) {
 	}
 }
 
-// start queues, plans or runs a command that has passed the checks, as its row says.
+// start queues, plans or runs a command that has passed the checks. The command's row in the table decides how.
 func (c *conn) start(cmd *command, q wire.Command) {
 	switch {
 	case c.tx.open && !cmd.immediate:
@@ -356,7 +359,8 @@ func isHTTP(name []byte) bool {
 	return bytes.EqualFold(name, []byte("post")) || bytes.EqualFold(name, []byte("host:"))
 }
 
-// plan adds a command to the batch. group is nil unless its requests must take effect together.
+// plan adds a command to the batch. The argument group is nil unless the command's requests must take effect
+// together.
 func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	if cmd.Solo {
 		c.executeBatch()
@@ -410,7 +414,8 @@ func (c *conn) flush() {
 	c.writer.Reset()
 }
 
-// send writes a chunk of the replies, and reads ahead if the write blocks.
+// send writes a chunk of the replies. If the write blocks, the connection's input is buffered in the background
+// meanwhile.
 func (c *conn) send(chunk []byte) (int, error) {
 	written := c.socket.TryWrite(chunk)
 	if written == len(chunk) {
@@ -419,7 +424,7 @@ func (c *conn) send(chunk []byte) (int, error) {
 	timeout := c.server.config.WriteTimeout
 	switch _, secure := c.net.(*tls.Conn); {
 	case c.pushing, !c.server.dropsSlowClients():
-	case secure: // TryWrite does not try to write to a TLS connection
+	case secure: // TryWrite writes nothing to a TLS connection, so it is not known yet whether the socket is full.
 		timeout = fullSocketTime
 	default:
 		c.server.config.Log.Warn("disconnecting a Redis client", "client", c.net.RemoteAddr(), "cause", errOverdrawn,

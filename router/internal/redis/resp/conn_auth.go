@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// The texts of Redis. Clients compare them.
+// These error texts are the same as in Redis, because clients match on them.
 const (
 	errWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
 	errNoPassword = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
@@ -26,13 +26,13 @@ const errUsersWithheld = "WRONGPASS this router cannot check credentials, becaus
 // needs is what a command requires apart from rights on keys and channels. The zero value
 // requires authentication.
 type needs struct {
-	public    bool // runs without authentication
+	public    bool // the command runs without authentication
 	admin     bool
-	metered   bool // counts towards the quotas of rates
+	metered   bool // the command counts towards the rate quotas
 	onlyReads bool
 }
 
-// classify derives the needs of a command and its subcommands from their rows.
+// classify sets the field needs of a command and its subcommands, from their flags and options in the command table.
 func (c *command) classify() {
 	usesData := c.HasFlag("write") || c.HasFlag("readonly") || c.Group == "scripting"
 	c.needs = needs{
@@ -77,16 +77,20 @@ func (c *conn) limitCommands() {
 	}
 }
 
-// admit checks and charges a command that the client has sent. Like the permit methods, it
+// admit checks the permissions for a command that the client has sent, and charges it to the user's rate quotas. It
 // returns the error reply or "".
 func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.permitCommand(cmd); errText != "" {
 		c.quit = c.mustReconnect()
 		return errText
 	}
-	if !cmd.needs.public { // a login may follow, and change the namespace
+	// A command such as AUTH does not count the connection for a namespace yet, because a login may still change the
+	// namespace.
+	if !cmd.needs.public {
 		if errText := c.claimSlot(); errText != "" {
-			c.quit = true // after a refused MULTI, its commands could run one by one
+			// Close the connection. If the refused command was MULTI, the commands after it could otherwise run one
+			// by one.
+			c.quit = true
 			return errText
 		}
 	}
@@ -103,7 +107,8 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 			return commands.RefusalText(d)
 		}
 	}
-	if c.tx.open || cmd.permitChannels != nil { // inside MULTI a refusal must fail the whole transaction
+	// Inside MULTI, check the command before it is queued, because a refusal must fail the whole transaction.
+	if c.tx.open || cmd.permitChannels != nil {
 		if errText := c.permit(c.database, cmd, args); errText != "" {
 			return errText
 		}
@@ -145,7 +150,8 @@ func (t *transaction) admitted() bool {
 	return false
 }
 
-// permit checks a command that has not been planned. Any goroutine may call the permit methods.
+// permit checks all permissions for a command that has not been planned yet, and returns the error reply or "". Any
+// goroutine may call it.
 func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte) string {
 	if errText := c.permitCommand(cmd); errText != "" {
 		return errText
@@ -161,7 +167,8 @@ func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte) string
 	return c.permitRequests(cmd.Name, p.Requests)
 }
 
-// permitCommand checks all but the keys and channels.
+// permitCommand checks that the user may run a command, whatever its keys and channels are. It returns the error
+// reply or "".
 func (c *conn) permitCommand(cmd *command) string {
 	switch {
 	case cmd.needs.public:
@@ -176,7 +183,8 @@ func (c *conn) permitCommand(cmd *command) string {
 	return commands.RefusalText(d)
 }
 
-// permitRequests checks all requests of a command before one starts, so a refusal has no effect.
+// permitRequests checks the permissions and quotas for all requests of a command before any request starts, so a
+// refused command has no effect.
 func (c *conn) permitRequests(name string, requests []commands.KeyRequest) string {
 	if c.quotaWait.Arrived.IsZero() {
 		c.quotaWait.Arrived = time.Now()
@@ -216,7 +224,9 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	if p == nil || len(p.Record().Users) > 0 {
 		restore := c.caller.SaveLogin()
 		d := c.caller.Login(action, credentials)
-		if d == nil { // a refusal leaves the connection open, because libraries repeat a failed HELLO as AUTH
+		// If the namespace's connection limit refuses this login, the connection stays open, because libraries repeat
+		// a failed HELLO as AUTH.
+		if d == nil {
 			return c.claimSlotOrRestore(restore)
 		}
 		if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
@@ -230,7 +240,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	if credentials.User != access.DefaultUser || !c.server.needsNoPassword() {
 		return errWrongPass
 	}
-	c.caller.Logout() // as in Redis, any password fits a user that has none
+	c.caller.Logout() // as in Redis, any password is accepted for a user without a password
 	return ""
 }
 

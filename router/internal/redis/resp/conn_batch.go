@@ -54,26 +54,29 @@ type batch struct {
 	refs  []ref
 	slots []*slot // slots[used:] are kept for reuse by the next batch
 	used  int
-	// reserved is the number of requests, beyond the free ownRequests, for which memory is reserved in b.buffers.
+	// reserved is the number of requests for which memory is reserved in b.buffers. The first ownRequests requests of
+	// a batch need no reservation.
 	reserved int
 	begun    int // how many slots have been started
 	// byKey finds the slot of a key by the key's hash. It covers only slots[:indexed]. It is filled lazily, because
 	// most batches have one command and never need it.
-	byKey      map[uint64]*slot
-	indexed    int
-	order      totalOrder
-	tags       tagOrder
-	owners     hashOwners
-	returning  returningWrites
-	growth     batchGrowth
-	dropsJobs  bool // jobs fail without running, because the client has left
-	waited     bool // the batch has waited for a response since it last read the clock
-	lastWanted int  // the bytes that the last call which got noMemory would have needed
+	byKey     map[uint64]*slot
+	indexed   int
+	order     totalOrder
+	tags      tagOrder
+	owners    hashOwners
+	returning returningWrites
+	growth    batchGrowth
+	dropsJobs bool // jobs fail without running, because the client has left
+	waited    bool // the batch has waited for a response since it last read the clock
+	// lastWanted is the memory, in bytes, that was needed by the last command whose response was dropped for lack of
+	// memory.
+	lastWanted int
 
-	small      atomic.Int64 // bytes of the values of small responses
+	small      atomic.Int64 // the total size of the values in the batch's small responses
 	missing    atomic.Int64
-	wakeOnEach atomic.Bool   // the goroutine waits for one slot, not for all
-	completed  chan struct{} // capacity 1
+	wakeOnEach atomic.Bool   // the connection waits for a single response, so every response must wake it
+	completed  chan struct{} // wakes the connection when responses have arrived; its capacity is 1
 	timer      *time.Timer
 	responses  []*kvpb.Response // a reused buffer for the responses of one call
 }
@@ -82,8 +85,8 @@ type batch struct {
 type call struct {
 	cmd   *command // nil for a chunk of a command with many keys
 	reply commands.Reply
-	refs  int // number of its entries in batch.refs
-	held  int // bytes of the command
+	refs  int // the number of the command's entries in batch.refs
+	held  int // the size of the command, which is charged to Server.budget
 	// publishes is set if writing the reply publishes a message.
 	publishes bool
 }
@@ -98,12 +101,12 @@ type ref struct {
 // slot holds one request that the batch sends to a store, and later its response.
 type slot struct {
 	batchRequest
-	at       int                     // its place in the batch
-	merged   *kvpb.BatchWriteRequest // set if it carries several writes
-	reads    *kvpb.TxnRequest        // set if it carries several reading ops
+	at       int                     // the slot's index in batch.slots
+	merged   *kvpb.BatchWriteRequest // set if the slot carries several writes to one key
+	reads    *kvpb.TxnRequest        // set if the slot carries several read ops on one key
 	response atomic.Pointer[kvpb.Response]
-	held     int // bytes of the response
-	wanted   int // bytes that the response needed, even if the budget refused them
+	held     int // the bytes that are charged to s.heldIn for the response
+	wanted   int // the bytes that the response needed, even if that memory was not available
 	heldIn   *budget.Budget
 	respond  func(*kvpb.Response)
 }
@@ -143,8 +146,8 @@ func (b *batch) add(p commandPlan, c call) bool {
 	return true
 }
 
-// admits reports whether a command may join the batch. It must fit, and none of its requests may be able to overtake
-// an earlier request on the same key.
+// admits reports whether a command may join the batch. The batch must have space for the command, and none of the
+// command's requests may be able to overtake an earlier request on the same key.
 func (b *batch) admits(p *commandPlan) bool {
 	if !b.hasRoom(p) {
 		return false
@@ -177,9 +180,11 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	case s.Known != nil, s.WholeTag:
 		return false
 	case s.group != req.group:
-		return false // a group fails as a whole, and may return no versions
+		// The requests of an atomic command such as MSET fail together and may return no versions, so other commands
+		// cannot share them.
+		return false
 	case s.Level != req.Level && !b.executor.HasCollections():
-		return false // a shard that lacks the feature level for one write would refuse both
+		return false // If the two writes were merged, a shard that lacks the feature level for one write would refuse both.
 	case s.Write && req.Write && req.ShowsPrevious && s.HasPrevious:
 		return false // one response cannot hold several large values
 	case s.Write && req.Write:
@@ -234,7 +239,7 @@ func (b *batch) find(key []byte) *slot {
 	return b.byKey[maphash.Bytes(b.seed, key)]
 }
 
-// push takes another slot for a request.
+// push puts a request into a new slot at the end of the batch.
 func (b *batch) push(req batchRequest) ref {
 	if b.used == len(b.slots) {
 		s := &slot{}
@@ -253,7 +258,7 @@ func (b *batch) push(req batchRequest) ref {
 	return ref{s, 0}
 }
 
-// fill is the response callback. It may run on any goroutine.
+// fill stores the response to a slot's request, and wakes the connection if necessary. It may run on any goroutine.
 func (b *batch) fill(s *slot, r *kvpb.Response) {
 	s.wanted = s.valueBytes(r)
 	if !b.hold(s, s.wanted) {
@@ -266,7 +271,7 @@ func (b *batch) fill(s *slot, r *kvpb.Response) {
 	}
 }
 
-// valueBytes is what the values of a response take.
+// valueBytes returns the memory that the values in a response take.
 func (s *slot) valueBytes(r *kvpb.Response) int {
 	if s.WholeTag || s.Ops {
 		return r.SizeVT()
@@ -324,7 +329,9 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 			responses = append(responses, response)
 			at++
 		}
-		if b.waited && c.refs > 0 { // commands that only waited for their turn to reply are not slow
+		// Only a command that has waited for a response can count as slow, and not one that has only waited for its
+		// turn to reply.
+		if b.waited && c.refs > 0 {
 			b.waited = false
 			took = time.Since(began)
 			if took >= slowAfter && c.cmd != nil {
@@ -366,8 +373,8 @@ func (b *batch) start(upTo int) {
 	}
 }
 
-// awaitAll waits for all responses, at most for coalesceDelay. With a single command there is
-// no limit, because no other reply is delayed.
+// awaitAll waits for all responses of the batch, but at most for coalesceDelay. If the batch has a single command,
+// the wait has no limit, because it delays no other reply.
 func (b *batch) awaitAll() {
 	if b.missing.Load() == 0 {
 		return
@@ -389,7 +396,8 @@ func (b *batch) awaitAll() {
 	}
 }
 
-// await waits for one response and keeps the window of requests full.
+// await waits for the response to one request. It first starts further requests, so that the maximum number is in
+// flight.
 func (b *batch) await(r ref) *kvpb.Response {
 	s := r.slot
 	b.start(s.at + window)

@@ -12,24 +12,26 @@ import (
 
 // chain lets a pipeline that alternates between jobs and other commands share commits (X28).
 //
-// A batch cannot order a request with a job, so each switch between the two would cost a commit. A chain runs
-// all its commands as jobs instead, which follow each other through one queue. It has three steps:
+// A batch cannot order a request with a job, so each switch between the two would cost a commit. A chain runs all its
+// commands as jobs instead, which follow each other through one queue. It has three steps:
 //
-//  1. begin starts to collect commands when a switch has ended a short batch.
-//  2. execute passes them to execute.Executor.RunChain, if they switch often enough for that to pay.
-//  3. It writes the replies of the commands that have run. The others go to the batch, as if there had been
-//     no chain. So a command never gets a refusal that it has only met by being a job.
+//  1. The method begin starts to collect commands when such a switch has ended a short batch.
+//  2. The method execute passes the commands to execute.Executor.RunChain, if they switch often enough for that to
+//     pay.
+//  3. The same method writes the replies of the commands that have run. The other commands go to the batch, as if
+//     there had been no chain. So a client never sees a refusal that its command got only because it ran as a job.
 //
 // The batch is empty while the chain has commands. The connection's goroutine owns the chain.
 type chain struct {
 	conn *conn
 	// collecting is set while new commands go to the chain instead of the batch.
 	collecting bool
-	// user is the user of all commands. A new policy can change it between two commands.
+	// user is the user of all commands in the chain. A new access policy can change a connection's user between two
+	// commands.
 	user   string
 	links  []link
 	growth batchGrowth
-	// requests counts the requests of all links, which are charged to Server.buffers.
+	// requests counts the requests of all commands in the chain. Their memory is charged to Server.buffers.
 	requests int
 }
 
@@ -78,7 +80,7 @@ func (ch *chain) admits(p *commandPlan, cmd *command) bool {
 		return false
 	case p.job != nil, len(p.requests) == 0:
 		return true
-	case cmd.Plan == nil && !cmd.runsQueue: // WATCH needs versions
+	case cmd.Plan == nil && !cmd.runsQueue: // WATCH needs the versions of keys, which a job does not return
 		return false
 	}
 	var ops []*kvpb.TxnOp
@@ -93,13 +95,15 @@ func (ch *chain) admits(p *commandPlan, cmd *command) bool {
 			ops = append(ops, write.ToTxn(req.Request))
 		}
 	}
-	// A job commits only the last value of a string, as a SET, and keyspace events would show that.
+	// A job commits only the last value of a string, as a SET. Keyspace events would thus differ for a command that
+	// writes a key twice or edits a string, so such a command stays out of the chain.
 	c := ch.conn
 	return !overwrites(&kvpb.TxnRequest{ThenOps: ops}) &&
 		(!slices.ContainsFunc(ops, execute.EditsString) || !c.server.eventClassesOf(c.namespace.Name).enabled())
 }
 
-// execute ends the chain, and reports whether all its commands have run. Otherwise some are left in the batch.
+// execute ends the chain, and reports whether all its commands have run. The commands that have not run are moved to
+// the batch.
 func (ch *chain) execute() (ranAll bool) {
 	c, links, requests := ch.conn, ch.links, ch.requests
 	*ch = chain{conn: c}
@@ -135,8 +139,8 @@ func (ch *chain) moveToBatch(l link) {
 	}
 }
 
-// answer writes the reply of a command that has run in the chain. It goes through the batch, which counts and records
-// each reply. The time waited is attributed only to the chain's first command.
+// answer writes the reply of a command that has run in the chain. The reply goes through the batch, which counts and
+// records each reply. The time waited is attributed only to the chain's first command.
 func (ch *chain) answer(l link, began time.Time, first bool) {
 	c, b := ch.conn, ch.conn.batch
 	c.executeBatch()
@@ -148,12 +152,14 @@ func (ch *chain) answer(l link, began time.Time, first bool) {
 	}
 	b.calls = append(b.calls, l.call)
 	b.begun, b.waited = b.used, first
-	b.returning.count = 0 // the slots do not know the size of their responses
+	// Keep b.returning from adapting its limit to this batch, because these slots have not recorded the size of their
+	// responses.
+	b.returning.count = 0
 	b.writeReplies(&c.writer, began)
 }
 
-// switchesOf estimates how often the links switch between jobs and other commands. Without a chain, each switch
-// would end a batch.
+// switchesOf estimates how often a sequence of commands switches between jobs and other commands. Without a chain,
+// each switch would end a batch.
 func switchesOf(links []link) (n int) {
 	var last *commandPlan
 	for i := range links {
@@ -192,7 +198,7 @@ func (ch *chain) run(links []link) []execute.Link {
 			}
 		}
 	}
-	c.flush() // the replies of the previous batch
+	c.flush() // send the replies of the previous batch before waiting
 	c.server.executor.RunChain(c.batch.client, &c.server.budget, all)
 	return all
 }

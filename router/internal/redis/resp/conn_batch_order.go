@@ -12,25 +12,29 @@ import (
 
 // tagOrder keeps a pipeline's transactions and scripts in order with its other commands (X19).
 //
-// A transaction shares a batch only with commands of other hashes. So does a concurrent job, which is
-// expected to stay within one hash. Concurrent jobs of one hash and user do share it, because the runner
-// keeps their order. If one leaves its hash after all, hashOwners decides.
+// A transaction shares a batch only with commands of other hashes. The same holds for a concurrent job, which is a
+// job that is expected to stay within one hash. Concurrent jobs of the same hash and user may share a batch, because
+// the runner keeps their order. If such a job needs another hash after all, hashOwners decides whether it may use
+// that hash.
 //
-// Any other job is exclusive, and may use every key. It shares a batch only with the exclusive jobs next to
-// it, and each follows the one before through one queue of the runner. A job that declares no key
-// has no queue until it has run, so it runs alone.
+// Any other job is exclusive, and may use every key. It shares a batch only with the exclusive jobs next to it in the
+// pipeline, and they all go in order through one queue of the runner. A job that declares no key has no queue until
+// it has run, so it runs alone.
 //
 // A batch of plain commands computes no hashes.
 type tagOrder struct {
-	active  bool // the batch has a WholeTag request
-	unknown bool // the batch has a WholeTag request whose tag is unknown
+	active  bool // the batch has a transaction or job (KeyRequest.WholeTag)
+	unknown bool // the batch has a transaction or job whose hash tag is unknown
 	hasJobs bool // the batch has a job
 	// user is the user of the batch's jobs. A new access policy can change a connection's user between two commands.
-	user          string
-	lastExclusive *eval.Job    // if set, the batch has only exclusive jobs
-	unclassified  *eval.Script // the first script that is exclusive only because it has never run
-	uses          map[partition.Hash]tagUse
-	indexed       int // how many slots have been entered into o.uses
+	user string
+	// lastExclusive is the batch's last job that may use any key. If it is set, the batch has only such jobs.
+	lastExclusive *eval.Job
+	// unclassified is the batch's first script that counts as using any key only because it has never run on this
+	// router.
+	unclassified *eval.Script
+	uses         map[partition.Hash]tagUse
+	indexed      int // how many slots have been entered into o.uses
 }
 
 type tagUse uint8
@@ -70,7 +74,7 @@ func (req *batchRequest) keys() iter.Seq[[]byte] {
 	}
 }
 
-// admits reports whether a request may run concurrently with the slots.
+// admits reports whether a request may run concurrently with the requests in the given slots.
 func (o *tagOrder) admits(slots []*slot, req *batchRequest) bool {
 	switch {
 	case !o.active && !req.WholeTag, len(slots) == 0:
@@ -96,7 +100,7 @@ func (o *tagOrder) admits(slots []*slot, req *batchRequest) bool {
 	return true
 }
 
-// add records a WholeTag request.
+// add records a transaction or job that joins the batch.
 func (o *tagOrder) add(req *batchRequest) {
 	o.active = true
 	o.unknown = o.unknown || req.tagUnknown()
@@ -122,16 +126,16 @@ func (o *tagOrder) add(req *batchRequest) {
 // only a hash that no other command has declared or begun to use. The jobs' goroutines share the table.
 type hashOwners struct {
 	mu sync.Mutex
-	// owners maps each hash in use to the hash that the commands which use it have declared. It is nil until a job
-	// needs an undeclared hash.
+	// owners maps each hash in use to its owner. An owner is identified by the hash that its commands have declared.
+	// The map is nil until a job needs an undeclared hash.
 	owners map[partition.Hash]partition.Hash
 }
 
 var errOutOfOrder = kvpb.Errorf(kvpb.Reason_REASON_BUSY,
 	"the script used a key that it had not declared, with the tag of another command of its pipeline; nothing was written: send it again")
 
-// enter reserves a further hash for the jobs whose declared hash equals home. It fails if any other command of the
-// batch uses the further hash.
+// enter reserves a further hash (the last argument) for the jobs that have declared the hash in the argument home. It
+// fails if any other command of the batch uses the further hash.
 func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -150,7 +154,7 @@ func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	return nil
 }
 
-// hasOtherHash reports whether a command has declared a hash other than home.
+// hasOtherHash reports whether a request in the slots has declared any hash other than the given one.
 func hasOtherHash(slots []*slot, home partition.Hash) bool {
 	for _, s := range slots {
 		for key := range s.keys() {

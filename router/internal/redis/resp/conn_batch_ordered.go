@@ -49,7 +49,7 @@ type totalOrder struct {
 // run describes the requests of a batch that share a Txn.
 type run struct {
 	commands, operations, bytes int
-	first                       []byte // the first key
+	first                       []byte // the first key of the shared Txn
 	hash                        partition.Hash
 	manyHashes                  bool
 }
@@ -102,8 +102,8 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	return true
 }
 
-// repeatsLastRead reports whether a request and the one before it both read a part of the same string, as GETBIT does.
-// Each would fetch the whole string, so they share one response.
+// repeatsLastRead reports whether a request and the batch's last request both read a part of the same string, as
+// GETBIT does. Each request would fetch the whole string, so they share one response.
 func (b *batch) repeatsLastRead(req *batchRequest) bool {
 	if req.Extract == nil || req.Known != nil || b.used == 0 {
 		return false
@@ -112,7 +112,7 @@ func (b *batch) repeatsLastRead(req *batchRequest) bool {
 	return last.Extract != nil && b.canShare(last, req)
 }
 
-// withoutRunning changes a command so that it does not run, and replies with notRun.
+// withoutRunning changes a command so that it does not run. The command then replies with the error notRun.
 func withoutRunning(p commandPlan, c call) (commandPlan, call) {
 	if p.job != nil { // End the job, so that its reply frees any memory that is left from an earlier run in a chain.
 		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(notRun.GetError()))
@@ -133,8 +133,8 @@ func (b *batch) followsJobs(p *commandPlan) bool {
 }
 
 // extend returns the description of the batch's shared Txn with one more command, and whether one Txn can still hold
-// all the commands. If needsVersions is true, the Txn must stay within one hash, because a transaction over several
-// hashes returns no versions.
+// all the commands. If the argument needsVersions is true, the Txn must stay within one hash, because a transaction
+// over several hashes returns no versions.
 func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool) {
 	if p.job != nil || len(p.requests) == 0 {
 		return r, false
@@ -157,7 +157,8 @@ func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool)
 	return r, !r.manyHashes || !needsVersions && !o.confined()
 }
 
-// addTxn adds the operations of an EXEC, unless they depend on comparisons.
+// addTxn counts the operations of an EXEC towards the batch's shared Txn. It returns false if they do not fit, or if
+// the EXEC has comparisons, as after WATCH.
 func (o *totalOrder) addTxn(r *run, txn *kvpb.TxnRequest) bool {
 	if len(txn.Compare) > 0 {
 		return false
@@ -193,7 +194,7 @@ func (b *batch) sendRun() bool {
 	txn, writes, ops := joinSlots(slots, b.order.run.operations)
 	var response *kvpb.Response
 	if len(txn.ThenOps) > 0 {
-		b.flush() // the replies of the previous batch
+		b.flush() // send the replies of the previous batch before waiting
 		response = b.awaitTxn(txn, writes, ops)
 		if execute.RunsPerCommand(response) {
 			return false
@@ -247,7 +248,7 @@ func (b *batch) awaitTxn(txn *kvpb.TxnRequest, writes, ops bool) *kvpb.Response 
 	return <-responses
 }
 
-// overwrites reports whether a Txn writes a key twice, unless both are ops on a collection.
+// overwrites reports whether a Txn writes some key twice. Repeated ops on a collection do not count.
 func overwrites(txn *kvpb.TxnRequest) bool {
 	onlyOps := map[string]bool{}
 	for _, op := range txn.ThenOps {

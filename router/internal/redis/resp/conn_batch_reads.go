@@ -20,13 +20,14 @@ func (s *slot) addRead(req *commands.KeyRequest) ref {
 	return ref{s, len(s.reads.ThenOps) - 1}
 }
 
-// nthRead returns the response to one op, and charges its memory if the op has run alone.
+// nthRead returns the response to one of the read ops that share a slot. If the op had to be sent again by itself,
+// the memory of its response is charged to the slot.
 func (b *batch) nthRead(s *slot, all *kvpb.Response, n int) *kvpb.Response {
 	response, ranAlone := b.executor.NthRead(b.client, s.reads, all, n)
 	if !ranAlone {
 		return response
 	}
-	s.heldIn.Release(s.held) // the previous op's reply is written
+	s.heldIn.Release(s.held) // the previous op's reply has been written, so release its memory
 	s.held = 0
 	s.wanted = response.SizeVT()
 	if !b.hold(s, s.wanted) {

@@ -34,22 +34,23 @@ type blockedCall struct {
 	conn *conn
 	cmd  *command
 	args [][]byte
-	// awaited has each of Keys with its database prefix. An element is nil if the key is invalid in the database.
+	// awaited holds each key of the command with its database prefix. An element is nil if the key is invalid in the
+	// database.
 	awaited [][]byte
 	waiter  waiter
 
-	output   *wire.Writer // the reply
-	versions []uint64     // of the keys, as the last try saw them; nil if unknown
+	output   *wire.Writer // holds the command's reply in memory
+	versions []uint64     // the version of each key that the last attempt saw; nil if unknown
 	expired  <-chan time.Time
 	policy   <-chan struct{} // closed when the rights must be checked again
 
-	// Used by CLIENT UNBLOCK on other connections.
-	unblock   chan string   // capacity 1; the error to reply with, or "" for null
+	// CLIENT UNBLOCK uses the following fields from other connections.
+	unblock   chan string   // receives the error to reply with, or "" for a null reply; its capacity is 1
 	ended     chan struct{} // closed when the outcome is known
-	unblocked bool          // CLIENT UNBLOCK has ended the command; valid once ended is closed
+	unblocked bool          // CLIENT UNBLOCK has ended the command; valid once b.ended is closed
 }
 
-// block runs a command whose row can block.
+// block runs a command that can block, such as BLPOP.
 func (c *conn) block(cmd *command, q wire.Command) {
 	how := cmd.Blocks(q.Args)
 	if how == nil {
@@ -72,7 +73,8 @@ func (c *conn) block(cmd *command, q wire.Command) {
 	}
 	b.runWhileConnected(q.Bytes)
 	if reply := b.output.Buf; len(reply) > 0 {
-		// Charge the reply even beyond the budget, because dropping it would lose the popped element.
+		// Charge the reply's memory even if that exceeds Server.budget. Dropping the reply would lose the popped
+		// element.
 		c.server.budget.ForceAcquire(budget.Cost(len(reply)))
 		c.writer.Raw(reply)
 		c.server.budget.Release(budget.Cost(len(reply)))
@@ -92,8 +94,8 @@ func storableKeys(db *commands.Database, keys [][]byte) [][]byte {
 	return full
 }
 
-// runWhileConnected runs the command under a context that ends when the client disconnects. A request that still
-// waits in the router is then cancelled. One that has reached a store is awaited.
+// runWhileConnected runs the command under a context that ends when the client disconnects. A disconnect cancels a
+// request that still waits in the router. A request that has reached a store is still awaited.
 func (b *blockedCall) runWhileConnected(commandBytes int) {
 	c := b.conn
 	ctx := c.ctx
@@ -115,7 +117,8 @@ func (b *blockedCall) run(commandBytes int) {
 		b.expired = timer.C
 	}
 	b.policy = c.server.config.Guard.Changed()
-	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args)) { // the other keys need rights too
+	// An attempt may use only the first key, so check the rights for all keys now.
+	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args)) {
 		return
 	}
 	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.awaited, commandBytes)
@@ -142,8 +145,9 @@ func (b *blockedCall) run(commandBytes int) {
 	}
 }
 
-// reserveWaiter charges the memory of a blocked command. Such commands may wait forever, so together they get
-// only a part of the budget. commandBytes counts towards that part, but is already charged to the budget itself.
+// reserveWaiter charges the memory of a blocked command. Such commands may wait forever, so together they get only a
+// part of Server.budget. The command's own size, the last argument, counts towards that part, but is already charged
+// to Server.budget itself.
 func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
 	places := len(keys)*placeBytes + 2*commands.ArgBytes(keys)
 	if s.waits.bytes.Exceeds(owner, places+commandBytes) {
@@ -215,8 +219,8 @@ func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]by
 	c.batch.execute(b.output)
 }
 
-// tryAgain runs the command again after a wakeup, like b.try. wakeups holds the positions of the keys that may have
-// changed.
+// tryAgain runs the command again after a wakeup, like b.try. The argument holds the positions of the keys that may
+// have changed.
 func (b *blockedCall) tryAgain(wakeups []int) (done bool) {
 	done = b.try(wakeups[0] == 0)
 	if !done || b.NeedsKey || !bytes.HasPrefix(b.output.Buf, []byte("-WRONGTYPE")) {
@@ -226,7 +230,8 @@ func (b *blockedCall) tryAgain(wakeups []int) (done bool) {
 	return b.anyHasType(wakeups) && b.try(false)
 }
 
-// anyHasType reports whether one of these keys has, or may have, the type that the command waits for.
+// anyHasType reports whether a key at one of the given positions has, or may have, the type that the command waits
+// for.
 func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
 	b.execute(b.args, func(p *commands.Planner, _ [][]byte) commands.Reply {
 		for _, nth := range wakeups {
@@ -238,7 +243,7 @@ func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
 			})
 		}
 	})
-	return found || len(b.output.Buf) > 0 // a refusal
+	return found || len(b.output.Buf) > 0 // any output means that the reads were refused
 }
 
 // versionsSeen returns the version of each key that an attempt of a blocking command has seen, or nil if the versions

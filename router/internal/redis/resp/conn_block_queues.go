@@ -37,10 +37,10 @@ type waitQueues struct {
 	store Store
 	bytes budget.Shared // the memory of blocked commands and their queue entries
 
-	blocked    atomic.Int64 // clients whose first try has found nothing
-	emptyTries atomic.Int64 // tries after the first that have found nothing
-	failures   atomic.Int64 // Waits that have failed
-	abandoned  atomic.Int64 // pops for a client that had left
+	blocked    atomic.Int64 // the number of blocked clients, whose first attempt has found nothing
+	emptyTries atomic.Int64 // how often a blocked client was woken and found nothing
+	failures   atomic.Int64 // how many Wait requests to the stores have failed
+	abandoned  atomic.Int64 // how many blocking commands took an element while their client left
 
 	mu   sync.Mutex
 	keys map[string]*waitKey
@@ -62,7 +62,7 @@ type waitQueue struct {
 
 	begun     int64           // counts the retries that this queue's wakeups have started
 	lastEmpty int64           // the sequence number of the last retry that found nothing
-	yielding  map[*place]bool // the places to wake when lastEmpty changes
+	yielding  map[*place]bool // the waiters to wake when a retry of this queue finds nothing
 }
 
 // waiter is a blocked command. It has at most one attempt in flight, which answers all wakeups that it had received
@@ -70,7 +70,7 @@ type waitQueue struct {
 type waiter struct {
 	caller *guard.Caller // the user who is charged for the waiter's Wait requests
 	places []*place
-	woken  chan struct{} // capacity 1
+	woken  chan struct{} // signaled when the waiter is woken; its capacity is 1
 }
 
 // place is the entry of one waiter in one queue.
@@ -79,8 +79,10 @@ type place struct {
 	nth     int // the position of the queue's key among the command's keys
 	queue   *waitQueue
 	element *list.Element
-	trying  bool  // the try in flight uses the queue's wakeup
-	awaits  int64 // awaits is the sequence number of the queue's retry that must go before this waiter, or 0.
+	trying  bool // the waiter's attempt in flight is in response to this queue's wakeup
+	// awaits is the sequence number of a retry by another waiter in this queue, which must go before this waiter. It
+	// is 0 if there is no such retry.
+	awaits int64
 }
 
 func (w *waiter) wake() {
@@ -96,7 +98,7 @@ func (t *waitQueues) join(w *waiter, keys [][]byte, id commands.QueueID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for nth, name := range keys {
-		if commands.InvalidKey(name) { // it will never exist
+		if commands.InvalidKey(name) { // an invalid key will never exist
 			continue
 		}
 		q := t.queue(name, id)
@@ -141,8 +143,8 @@ func (t *waitQueues) begin(w *waiter) (wakeups []int) {
 }
 
 // yield lets earlier waiters go first. A command pops from its first non-empty key, which may come before the keys
-// that have woken this waiter. For each such earlier key, yield wakes the queue if another waiter is ahead in it. It
-// returns true if this waiter must wait, because one of those other waiters may still find an element.
+// that have woken this waiter. For each such earlier key, the method wakes the key's queue if another waiter is ahead
+// there. It returns true if this waiter must wait, because one of those other waiters may still find an element.
 func (w *waiter) yield() (waits bool) {
 	beforeWakeup := false
 	for _, p := range slices.Backward(w.places) {
@@ -163,8 +165,8 @@ func (w *waiter) yield() (waits bool) {
 	return waits
 }
 
-// foundNothing ends an attempt that has found no element. versions holds the version that the attempt saw for each
-// key, or is nil if they are unknown.
+// foundNothing ends an attempt that has found no element. The last argument holds the version that the attempt saw
+// for each key, or is nil if the versions are unknown.
 func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	var starts []func()
 	t.mu.Lock()
@@ -192,7 +194,8 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	}
 }
 
-// releaseYielding wakes the waiters that have yielded to the queue. It is called after a try has found nothing.
+// releaseYielding wakes the waiters that have let this queue's first waiter go before them. It is called after an
+// attempt has found nothing.
 func (q *waitQueue) releaseYielding() {
 	q.lastEmpty = q.begun
 	for p := range q.yielding {
@@ -226,7 +229,7 @@ func (t *waitQueues) startWait(ctx context.Context, k *waitKey, seen uint64) {
 	})
 }
 
-// wake ends the Wait of a key.
+// wake is called when a key's Wait request has ended. It records the key's version, and wakes each queue of the key.
 func (t *waitQueues) wake(k *waitKey, version uint64) {
 	t.mu.Lock()
 	cancel := k.cancel
@@ -239,7 +242,7 @@ func (t *waitQueues) wake(k *waitKey, version uint64) {
 	cancel()
 }
 
-// leave removes a waiter from its queues, and passes its wakeups on.
+// leave removes a waiter from its queues. Where it was this waiter's turn to retry, the next waiter is woken instead.
 func (t *waitQueues) leave(w *waiter) {
 	var cancels []context.CancelFunc
 	t.mu.Lock()

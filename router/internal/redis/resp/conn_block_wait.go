@@ -9,7 +9,7 @@ import (
 
 const errUnblocked = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
 
-// announce shows the client as blocked until end is called.
+// announce shows the client as blocked until the returned function is called.
 func (b *blockedCall) announce() (end func()) {
 	c := b.conn
 	b.unblock = make(chan string, 1)
@@ -50,7 +50,8 @@ func (b *blockedCall) allKeys() []int {
 	return positions
 }
 
-// await waits for something to happen, and reports whether the command goes on.
+// await waits for a wakeup, a new access policy, or an event that ends the command, such as its timeout. It reports
+// whether the command goes on.
 func (b *blockedCall) await() (goesOn bool) {
 	c := b.conn
 	select {
@@ -68,7 +69,8 @@ func (b *blockedCall) await() (goesOn bool) {
 		}
 	case <-c.clientCtx.Done():
 	case <-c.server.stopped:
-		c.quit = true // without a reply, as in Redis: libraries then send the command to another router
+		// Close the connection without a reply, as Redis does. Libraries then send the command to another router.
+		c.quit = true
 	}
 	return false
 }
@@ -76,7 +78,7 @@ func (b *blockedCall) await() (goesOn bool) {
 // mayTry reports whether the client is still there, and still has its rights.
 func (b *blockedCall) mayTry() bool {
 	c := b.conn
-	if c.err != nil || c.hungUp() { // watchHangUp may not have noticed it yet
+	if c.err != nil || c.hungUp() { // watchHangUp may not have noticed the disconnect yet
 		c.onClose()
 	}
 	if c.clientCtx.Err() != nil {
@@ -87,8 +89,8 @@ func (b *blockedCall) mayTry() bool {
 		c.quit = c.mustReconnect()
 		return false
 	}
-	// Check the namespace separately, because while authentication is off no permission check would notice the
-	// change.
+	// Check separately whether the user's namespace has changed. While authentication is off, no permission check
+	// would notice that.
 	if n, known := c.caller.Namespace(); known && n.ID != c.namespace.ID {
 		b.refuse(errNamespaceChanged)
 		c.quit = true
@@ -97,8 +99,9 @@ func (b *blockedCall) mayTry() bool {
 	return true
 }
 
-// pushWhileBlocked hands the writer to a second goroutine, which sends pushes until stop is called. stop waits for
-// that goroutine. If the client is not reading the pushes, stop calls onStall first.
+// pushWhileBlocked hands the writer to a second goroutine, which sends pushes. The returned function stops that
+// goroutine and waits for it. If the client is not reading the pushes, the function calls its argument onStall before
+// it waits any longer.
 func (c *conn) pushWhileBlocked() (stop func(onStall func()) (stalled bool)) {
 	if c.subscriber == nil && c.tracker == nil && c.inbox.Load() == nil {
 		return func(func()) bool { return false }
@@ -147,8 +150,9 @@ func runClientUnblock(c *conn, w *wire.Writer, args [][]byte) {
 	w.Truth(unblocked)
 }
 
-// unblock ends a blocking command. If an attempt of the command is in flight, it waits for the attempt, and returns
-// false if the attempt has completed the command. Any goroutine but the connection's own may call it.
+// unblock ends a blocking command. If an attempt of the command is in flight, the method waits for the attempt, and
+// returns false if the attempt has completed the command. Any goroutine but the connection's own may call this
+// method.
 func (c *conn) unblock(errText string) bool {
 	b := c.blocked.Load()
 	if b == nil {

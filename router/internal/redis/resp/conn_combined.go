@@ -8,15 +8,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 )
 
-// Combined configures a server that shares its process with a store. Redis clients could make that store lose
-// its leaderships or run out of memory, so two further rules apply.
+// Combined configures a server that shares its process with a store. Redis clients could make that store lose its
+// leaderships or run out of memory, so two further rules apply.
 //
-// Connections yield the core. Go has no priorities, and lets a goroutine run for 10 ms. Raft would wait for a
-// second at each step behind a hundred connections that always have input, or room for output.
+// First, connections yield the CPU often. Go has no priorities, and lets a goroutine run for 10 ms. Behind a hundred
+// connections that never block, each step of Raft would wait for a second.
 //
-// The values that writes return are bounded. They cannot be refused once they arrive, and so overdraw
-// Config.MaxHeldBytes. From half of MaxOverdraftBytes on, commands like GETDEL are refused before they run.
-// Beyond all of it, a client whose socket is full is disconnected, as by Redis's maxmemory-clients.
+// Second, the values that writes return are bounded. Such values cannot be refused once they arrive, so they can push
+// memory above Config.MaxHeldBytes. Once the excess reaches half of MaxOverdraftBytes, commands like GETDEL are
+// refused before they run. Above MaxOverdraftBytes, a client whose socket is full is disconnected, as by Redis's
+// maxmemory-clients.
 type Combined struct {
 	MaxOverdraftBytes int64
 }
@@ -29,7 +30,7 @@ const (
 
 var errOverdrawn = errors.New("unread replies exceed the router's memory")
 
-// yielder counts the work of one goroutine, in bytes of replies.
+// yielder makes a goroutine yield the CPU after a fixed amount of work, which it measures in bytes of replies.
 type yielder struct{ bytes int }
 
 func (y *yielder) add(s *Server, bytes int) {

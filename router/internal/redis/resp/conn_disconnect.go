@@ -15,9 +15,9 @@ var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and
 
 var errClientGone = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the client disconnected while the command waited; nothing was written")
 
-// jobWait measures how long the jobs of the current input have waited for each other. The runner drops a waiting job
-// whose client has left, but it does not see a job until the earlier batches have ended. So between batches the
-// connection itself must check whether the client has left.
+// jobWait measures how long the jobs in a connection's buffered input have waited for each other. The runner drops a
+// waiting job whose client has left, but the runner does not see a job until the earlier batches have ended. So
+// between batches the connection itself must check whether the client has left.
 type jobWait struct{ began time.Time }
 
 // clientIsGone reports, before a batch with jobs, whether the client has left. It tests the connection by
@@ -44,7 +44,7 @@ func (c *conn) startReadAhead() {
 	c.stall.Reset(stallTime)
 }
 
-// clearReadDeadline removes the deadline that was for the connection's own read.
+// clearReadDeadline removes the socket's read deadline, if conn.read has set one.
 func (c *conn) clearReadDeadline() {
 	if c.readDeadline.set {
 		c.readDeadline = readDeadline{}

@@ -22,7 +22,7 @@ func (c *conn) hungUp() bool {
 	return err != nil || closed
 }
 
-// rawConn returns nil if the connection is no socket.
+// rawConn returns the connection's raw socket, below any TLS layer. It returns nil if the connection is not a socket.
 func (c *conn) rawConn() syscall.RawConn {
 	nc := c.net
 	if secure, ok := nc.(*tls.Conn); ok {
@@ -48,10 +48,10 @@ func peerClosed(fd uintptr) bool {
 	}
 }
 
-// watchHangUp cancels clientCtx when the client hangs up. It begins to watch once stallTime has passed, and ends when
-// stop is called. The connection must not read meanwhile. Read-ahead would notice a hang-up too, but would need a
-// buffer for each of thousands of blocked clients. If interruptRead is called meanwhile, watchHangUp calls the given
-// callback.
+// watchHangUp cancels c.clientCtx when the client hangs up. It begins to watch once stallTime has passed, and ends
+// when the returned function is called. The connection must not read meanwhile. Reading in the background would
+// notice a hang-up too, but would need a buffer for each of thousands of blocked clients. If interruptRead is called
+// meanwhile, watchHangUp calls the given callback.
 func (c *conn) watchHangUp(interrupted func()) (stop func()) {
 	raw := c.rawConn()
 	if raw == nil {

@@ -25,7 +25,8 @@ func (c *call) describeTo(j *eval.Job) {
 	}
 }
 
-// yieldToScripts delays the batch, at most once, if it writes to a tag whose scripts keep conflicting.
+// yieldToScripts delays the batch, at most once, if the batch writes to a hash that scripts have claimed after
+// repeated conflicts.
 func (c *conn) yieldToScripts() {
 	if !c.server.runner.HasClaims() {
 		return
@@ -69,7 +70,7 @@ func (t *table) invocationOf(in eval.Invocation) invocation {
 // jobConn is the part of a connection that its jobs use. It implements eval.Conn, which documents the methods.
 type jobConn struct {
 	conn *conn
-	// database was selected when the jobs were sent.
+	// database is the database that was selected when the client sent the jobs.
 	database *commands.Database
 }
 
@@ -99,7 +100,9 @@ func (jc jobConn) Preview(w *wire.Writer, in eval.Invocation) {
 
 func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in eval.Invocation) (refusal string, err error) {
 	l := &listing{conn: jc.conn, database: db, name: in.Command.Name, job: j}
-	if !j.DeclaresKeys() { // such a job is queued by the first key that it uses
+	// A job without declared keys joins a queue only when it uses its first key, so read a placeholder key before
+	// scanning.
+	if !j.DeclaresKeys() {
 		l.exists(db.Key([]byte{0}))
 	}
 	if l.err == nil {
@@ -110,7 +113,7 @@ func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in ev
 
 func (jc jobConn) EnterHash(home, hash partition.Hash) error {
 	b := jc.conn.batch
-	if b.empty() { // the job is part of a chain, so nothing runs beside it
+	if b.empty() { // The batch is empty if the job runs in a chain, so no other command of the pipeline runs concurrently.
 		return nil
 	}
 	return b.owners.enter(b.slots[:b.used], home, hash)

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// The reader charges the bytes of a command, and the writer needs no more than its buffer. This
-// file charges what lies between them: requests and their responses.
+// This file charges the memory of a command's requests and their responses. The protocol reader charges the bytes of
+// the command itself, and the reply writer needs no more than its buffer.
 
 const (
 	errTooManyKeys     = "ERR so many keys need more memory than this router has for commands: send fewer at once, or raise --redis-max-held-bytes"
@@ -22,8 +22,8 @@ const (
 // key's own length.
 const fullKeyBytes = 128
 
-// chargePlan charges the requests that a command will become, by the key positions of its row.
-// It returns the error reply or "".
+// chargePlan charges the memory of the requests that a command will become. It estimates their number from the
+// command's keys, and returns the error reply or "".
 func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
 	held, keys := &q.Bytes, cmd.countKeys(q.Args)
 	switch {
@@ -37,9 +37,10 @@ func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
 	case cmd.runsScript && c.database.Keyspace != (keyspace.Keyspace{}):
 		keys = (len(cmd.keysOf(q.Args))*fullKeyBytes + commands.ArgBytes(cmd.keysOf(q.Args))) / requestBytes
 	case cmd.Summarize != nil && !c.tx.open:
-		return "" // planMultiKey decides
+		return "" // planMultiKey charges the memory, or runs the command in chunks
 	}
-	if keys <= ownRequests || c.caller.Err() != nil { // an unknown caller's command is not planned
+	// The command of an unauthenticated caller is not planned, and so needs no memory for requests.
+	if keys <= ownRequests || c.caller.Err() != nil {
 		return ""
 	}
 	return c.chargeKeys(held, keys)
@@ -70,7 +71,8 @@ func (b *batch) reserve(requests int) bool {
 	if missing <= 0 {
 		return true
 	}
-	missing = max(missing, ownRequests) // so that a pipeline seldom touches the shared counter
+	// Reserve for several requests at once, so that a pipeline seldom touches the shared counter of b.buffers.
+	missing = max(missing, ownRequests)
 	if !b.buffers.TryAcquire(missing * requestBytes) {
 		return false
 	}
@@ -78,7 +80,8 @@ func (b *batch) reserve(requests int) bool {
 	return true
 }
 
-// hold charges the n bytes of values in a response. It may run on any goroutine.
+// hold charges n bytes of memory for the values in a slot's response, and reports whether it could. It may run on any
+// goroutine.
 func (b *batch) hold(s *slot, n int) bool {
 	if n == 0 {
 		return true
@@ -106,14 +109,14 @@ func (b *batch) hold(s *slot, n int) bool {
 // to the size of the responses that it has seen.
 type returningWrites struct {
 	count int
-	extra int // allowed beyond minReturningWrites
+	extra int // how many such writes a batch may have in addition to minReturningWrites
 }
 
 func (req *batchRequest) returnsValues() bool { return req.Write && (req.HasPrevious || req.WholeTag) }
 
 func (r *returningWrites) full() bool { return r.count >= minReturningWrites+r.extra }
 
-// adapt sets the limit of the next batch.
+// adapt sets the next batch's limit on writes that return values, from the size of this batch's responses.
 func (r *returningWrites) adapt(answered []*slot) {
 	if r.count == 0 {
 		return
@@ -147,7 +150,7 @@ func (c *conn) releaseIdleMemory() {
 	}
 }
 
-// trim frees what an empty batch keeps for the next one.
+// trim frees the slices and the map that an empty batch keeps for reuse.
 func (b *batch) trim() {
 	b.calls, b.refs = nil, nil
 	b.slots, b.responses = nil, nil

@@ -10,12 +10,12 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// A command that finds no memory gets TRYAGAIN only if it could fit once others have ended.
+// A command that is refused for lack of memory gets TRYAGAIN only if it could fit once other commands have ended.
 
-// noMemory replaces a response for which there is no room.
+// noMemory is the error that replaces a response for which there is no memory.
 var noMemory = commands.Refused(kvpb.Reason_REASON_BUSY, wire.TooMuchHeld)
 
-// neverFits returns the error text for a command that needs more memory than a whole budget has.
+// neverFits returns the error text for a command that needs more memory than the given limit allows in total.
 func neverFits(cmd *command, what string, limit int64) string {
 	subject := "the command"
 	if cmd != nil {
@@ -25,7 +25,7 @@ func neverFits(cmd *command, what string, limit int64) string {
 }
 
 // errNoRoom returns the error reply for a command that could not get the given total of memory. The reply advises a
-// retry only if that total can ever fit the budget.
+// retry only if that total can ever fit into Server.budget.
 func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	if s.budget.Exceeds(bytes) {
 		return "ERR " + neverFits(cmd, "commands and replies", s.budget.Max)
@@ -33,8 +33,8 @@ func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	return wire.ErrTooMuchHeld
 }
 
-// explainRefusals checks a call that got noMemory, a response that advises a retry. If the call's responses can never
-// fit the budget together, it replaces the first noMemory with a permanent error.
+// explainRefusals checks a command that got the response noMemory, which advises a retry. If the command's responses
+// together can never fit into b.budget, the first noMemory is replaced with a permanent error.
 func (b *batch) explainRefusals(c *call, refs []ref, responses []*kvpb.Response) {
 	first := slices.Index(responses, noMemory)
 	if first < 0 {

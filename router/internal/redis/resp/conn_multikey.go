@@ -38,7 +38,8 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 		c.batch.add(commandPlan{requests: requests}, chunk)
 		c.executeBatch()
 		if !c.server.budget.TryGrow(held, q.Bytes+s.ValueBytes) {
-			c.addReply(commands.Fails(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held) // only reads have values
+			// Only reads return values, so this refusal cannot follow a write.
+			c.addReply(commands.Fails(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held)
 			return
 		}
 		held = q.Bytes + s.ValueBytes

@@ -12,11 +12,11 @@ const (
 
 // keyGroup makes a command such as MSET or MGET atomic (X15).
 //
-// The command is planned as one request per key, and each takes a slot of the batch as usual. So
-// order, rights, memory, WATCH and tracking need not know of groups. The slots only start together,
-// as one execute.Command.
+// The command is planned as one request per key, and each request takes a slot of the batch as usual. So the code for
+// ordering, permissions, memory, WATCH and tracking needs no special case. The only difference is that the slots
+// start together, as one execute.Command.
 type keyGroup struct {
-	slots []*slot // consecutive in the batch
+	slots []*slot // the slots of the command's requests, which are consecutive in the batch
 }
 
 // planMultiKey plans a command whose keys are independent.

@@ -21,7 +21,7 @@ func (c *conn) followNamespace(cmd *command) string {
 	switch {
 	case !known && (cmd.needs.metered || cmd.Group == "pubsub"):
 		return errLoading // the command must not fall back to the root namespace
-	case !known, mustNotMove && cmd.needs.public: // a login or RESET may follow
+	case !known, mustNotMove && cmd.needs.public: // Do not refuse the command, because a login or RESET may follow.
 		return ""
 	case mustNotMove:
 		c.quit = true

@@ -10,10 +10,10 @@ import (
 // commandPlan is a command that is ready to join a batch.
 type commandPlan struct {
 	requests []commands.KeyRequest
-	job      *eval.Job // if set, it runs in place of the only request
+	job      *eval.Job // if set, this job runs instead of the plan's only request, which is a placeholder
 	group    *keyGroup // if set, the requests take effect together
 	reply    commands.Reply
-	// publishes is set if reply publishes a message.
+	// publishes is set if writing the reply publishes a message.
 	publishes bool
 }
 
@@ -37,7 +37,7 @@ func (c *conn) addPlan(p commandPlan, held int) {
 	}
 }
 
-// executeBatch answers all commands of the chain and the batch.
+// executeBatch runs all commands that the connection has collected in c.chain and c.batch, and writes their replies.
 func (c *conn) executeBatch() {
 	if c.chain.collecting {
 		c.chain.execute()
@@ -59,7 +59,8 @@ type batchRequest struct {
 
 func (p *commandPlan) request(i int) batchRequest { return batchRequest{p.requests[i], p.job, p.group} }
 
-// command describes the slot to the executor, together with the others of its group.
+// command returns the slot's request as an execute.Command. If the slot belongs to an atomic command such as MSET,
+// the result includes the requests of all that command's slots.
 func (s *slot) command(needsVersions bool) execute.Command {
 	switch {
 	case s.job != nil:

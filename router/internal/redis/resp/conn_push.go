@@ -20,7 +20,7 @@ func (c *conn) fill() error {
 			c.flush()
 		}
 		c.endSubscriptions()
-		return c.err // the caller reads again
+		return c.err // no input was read, so the caller will call this method again
 	}
 	if c.subscriber == nil && c.tracker == nil && c.monitor == nil && c.inbox.Load() == nil {
 		return c.reader.Fill()
@@ -36,7 +36,9 @@ func (c *conn) fill() error {
 	close(stop)
 	select {
 	case <-stopped:
-	case <-time.After(stallTime): // the client may send a whole pipeline before it reads
+	// The pushes are stuck, perhaps because the client sends a whole pipeline before it reads. Buffer its input
+	// meanwhile.
+	case <-time.After(stallTime):
 		c.startReadAhead()
 		<-stopped
 		c.stopReadAhead()
@@ -65,7 +67,7 @@ func (c *conn) pushUntil(stop <-chan struct{}) {
 		c.writePushes()
 		c.flush()
 		if c.err != nil {
-			_ = c.net.Close() // ends the read
+			_ = c.net.Close() // ends the read in which the connection's goroutine waits
 			return
 		}
 		if c.tracker != nil {
@@ -84,7 +86,7 @@ func (c *conn) pushUntil(stop <-chan struct{}) {
 	}
 }
 
-// writePushes writes all that is due. The batch must be empty.
+// writePushes writes all pending messages, invalidations and MONITOR lines. The batch must be empty.
 func (c *conn) writePushes() {
 	if c.subscriber != nil {
 		c.writeMessages()

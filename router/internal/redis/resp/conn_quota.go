@@ -5,8 +5,8 @@ import "github.com/miruvor/miruvor/router/internal/tenant/guard"
 // batchGrowth ends a batch before its writes would together exceed a quota of storage by much.
 type batchGrowth struct{ sum guard.PipelineGrowth }
 
-// admits counts a command, and reports whether it may join the batch. The first one always may. What a job
-// writes is not known yet, so it does not count.
+// admits counts a command's writes, and reports whether the command may join the batch. The first command of a batch
+// always may. The writes of a job are not known yet, so they are not counted.
 func (g *batchGrowth) admits(caller *guard.Caller, p *commandPlan, isFirst bool) bool {
 	if isFirst {
 		g.sum.Reset()

@@ -30,7 +30,7 @@ func (e *readAhead) fill() error {
 		n, err := e.from.Read(chunk[len(chunk):cap(chunk)])
 		e.chunks[last] = chunk[:len(chunk)+n]
 		if err != nil {
-			return err // the next read fails too
+			return err // the error need not be stored, because a broken connection fails the next read too
 		}
 	}
 }

@@ -18,8 +18,9 @@ func (c *conn) claimSlot() string {
 	return ""
 }
 
-// claimSlotOrRestore is claimSlot after a login. If the new namespace refuses the connection, it restores the
-// former user and counts the connection for that user's namespace again.
+// claimSlotOrRestore counts the connection against its namespace's connection limit after a login. If the new
+// namespace is at its limit, the method restores the former user, and counts the connection for that user's namespace
+// again.
 func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	wasClaimed := c.slot.Claimed()
 	errText := c.claimSlot()
@@ -28,13 +29,15 @@ func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	}
 	restoreLogin()
 	if wasClaimed {
-		c.claimSlot() // if another connection was faster, the next command gets the refusal
+		// If another connection has taken the place meanwhile, this call fails, and the next command gets the
+		// refusal.
+		c.claimSlot()
 	}
 	return errText
 }
 
-// acquireLasting charges the budget with bytes that a client can hold for as long as it likes. They
-// must fit its user's share too.
+// acquireLasting charges Server.budget with memory that a client can hold indefinitely. The memory must also fit into
+// the user's share of Server.lasting.
 func (s *Server) acquireLasting(owner string, n int) bool {
 	if !s.lasting.TryAcquire(owner, n) {
 		return false

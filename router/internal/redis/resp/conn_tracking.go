@@ -32,8 +32,9 @@ type tracker struct {
 	policy <-chan struct{}
 }
 
-// beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because libraries treat
-// an error as a failure to connect. Until the feed runs, every read is invalidated at once.
+// beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because libraries treat an
+// error as a failure to connect. Until the router follows the changes of keys, every key that the client reads is
+// invalidated at once.
 func (c *conn) beginTracking(broadcast bool) (errText string) {
 	f := &c.server.follower
 	f.acquire()
@@ -66,8 +67,8 @@ func (c *conn) closeTracking() {
 	c.closeInbox()
 }
 
-// beginCommand ends the effect of CLIENT CACHING. As in Redis it lasts through other CLIENT
-// commands and through a transaction.
+// beginCommand is called before each command, and ends the effect of an earlier CLIENT CACHING. As in Redis, that
+// effect lasts through other CLIENT commands and through a transaction.
 func (t *tracker) beginCommand(args [][]byte, inMulti bool) {
 	t.caching = t.caching && (t.afterClient || inMulti)
 	t.afterClient = len(args) > 0 && bytes.EqualFold(args[0], []byte("client"))
@@ -75,7 +76,8 @@ func (t *tracker) beginCommand(args [][]byte, inMulti bool) {
 
 func (t *tracker) tracksReads() bool { return (!t.optIn || t.caching) && (!t.optOut || !t.caching) }
 
-// track tracks the keys of a planned command. It returns the reply to use in place of r.
+// track records the keys of a planned command for CLIENT TRACKING. It returns the Reply to use in place of the given
+// Reply.
 func (c *conn) track(cmd *command, requests []commands.KeyRequest, r commands.Reply) commands.Reply {
 	t := c.tracker
 	c.checkTrackingPolicy()
@@ -112,13 +114,14 @@ func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response)
 	failure := response.GetError()
 	switch result := write.ResultOf(response); {
 	case !req.Write, req.Known != nil, failure != nil && failure.Kind == kvpb.Kind_KIND_REFUSED:
-	case req.Request.GetBatchWrite() != nil: // MSETNX
+	case req.Request.GetBatchWrite() != nil: // an atomic batch, such as MSETNX
 		if failure != nil || response.GetBatchWrite().GetApplied() {
 			for _, w := range req.Request.GetBatchWrite().Writes {
 				t.wrote(write.Of(w).Key, 0)
 			}
 		}
-	case failure != nil, req.WholeTag && !response.GetTxn().GetSucceeded(): // IFNE writes in its else branch
+	// A write with IFNE is a Txn that writes if its comparison fails.
+	case failure != nil, req.WholeTag && !response.GetTxn().GetSucceeded():
 		t.wrote(req.Key, 0)
 	case !result.Applied, result.Op == shardcmd.Delete && !result.Existed:
 	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange || result.Op == shardcmd.Collection):
@@ -140,12 +143,13 @@ func (t *tracker) wrote(key []byte, version uint64) {
 	}
 }
 
-// scriptTracking collects the keys that a run of a script uses. Scripts share their reads and may
-// use keys that they have not declared, so a read may have been sent before the script asks for it.
+// scriptTracking collects the keys that a run of a script uses, for CLIENT TRACKING. Scripts share their reads and
+// may use undeclared keys, so a key may have been read before the script asks for it. All keys are therefore tracked
+// as if they had been read before the job was submitted.
 type scriptTracking struct {
 	table       *table
 	tracker     *tracker
-	since       tracking.Moment // before the job was submitted
+	since       tracking.Moment // a moment before the job was submitted, and so before all its reads
 	tracksReads bool
 
 	read, written map[string]bool
@@ -159,7 +163,7 @@ func (c *conn) newScriptTracking() *scriptTracking {
 
 func (s *scriptTracking) BeginRun() { s.read, s.written = map[string]bool{}, map[string]bool{} }
 
-// Record notes the keys of a command, and charges them to the job.
+// Record notes the keys of a command, and charges their memory to the job.
 func (s *scriptTracking) Record(j *eval.Job, db *commands.Database, in eval.Invocation) error {
 	cmd := s.table.rows[in.Command.Index]
 	keys := s.read
@@ -181,7 +185,8 @@ func (s *scriptTracking) Record(j *eval.Job, db *commands.Database, in eval.Invo
 	return nil
 }
 
-// Commit runs before the script's reply is written.
+// Commit passes the keys that the script has read and written to the connection's tracker. It runs before the
+// script's reply is written.
 func (s *scriptTracking) Commit() {
 	for key := range s.read {
 		s.tracker.HasRead([]byte(key), s.since)
@@ -195,7 +200,9 @@ func (c *conn) readableKeys() (policy <-chan struct{}, readable guard.Spans) {
 	policy = c.server.config.Guard.Changed()
 	readable, err := c.caller.ReadableSpans()
 	if err != nil {
-		return nil, nil // the error may go away without a new policy
+		// Return no channel, so that the rights are checked again next time. The error may go away without a new
+		// policy.
+		return nil, nil
 	}
 	return policy, readable
 }
@@ -251,14 +258,15 @@ func (c *conn) mayReadAll(keys []string) bool {
 
 func (c *conn) mayHearOf(key []byte) bool { return c.namespace.owns(key) && c.caller.MayRead(key) }
 
-// sendInvalidation invalidates some full keys, or all if keys is nil.
+// sendInvalidation tells the client that some keys have changed. The keys include their database's prefix. A nil
+// slice invalidates all keys.
 func (c *conn) sendInvalidation(keys []string) {
 	t := c.tracker
 	if t.redirect == 0 {
 		c.writeInvalidation(keys, false)
 		return
 	}
-	c.flush() // the replies must leave first
+	c.flush() // the replies must be sent before the invalidation goes to the other connection
 	if c.server.redirect(t.redirect, keys) {
 		return
 	}
@@ -272,7 +280,8 @@ func (c *conn) sendInvalidation(keys []string) {
 	}
 }
 
-// writeInvalidation writes one message. RESP2 has a form for it only on a connection with subscriptions.
+// writeInvalidation writes one invalidation message. In RESP2, only a redirected invalidation can be sent, and only
+// to a connection with subscriptions.
 func (c *conn) writeInvalidation(keys []string, redirected bool) {
 	mode := c.setReplyMode(repliesOn)
 	defer c.setReplyMode(mode)

@@ -14,13 +14,13 @@ type inbox struct {
 
 	mu       sync.Mutex
 	messages [][]string
-	bytes    int  // of messages, charged to buffers
+	bytes    int  // the size of the queued messages, which is charged to b.buffers
 	all      bool // if set, one invalidation of all keys replaces the messages
 	closed   bool
 }
 
-// redirect queues an invalidation of the keys, or of all keys if keys is nil, for the connection with the given ID.
-// It reports whether that connection exists.
+// redirect queues an invalidation of the keys for the connection with the given ID, and reports whether that
+// connection exists. A nil slice invalidates all keys.
 func (s *Server) redirect(id int64, keys []string) bool {
 	target := s.find(id)
 	if target == nil {
@@ -58,7 +58,7 @@ func (b *inbox) add(keys []string) (open bool) {
 	return true
 }
 
-// take empties the inbox. The caller must release the bytes.
+// take empties the inbox. The caller must release the returned number of bytes from b.buffers.
 func (b *inbox) take() (messages [][]string, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

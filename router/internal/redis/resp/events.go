@@ -17,9 +17,9 @@ const (
 	keyspacePrefix = "__keyspace@"
 	keyeventPrefix = "__keyevent@"
 	eventInfix     = "__:"
-	// eventPatternPrefix must begin a pattern for it to receive keyspace events. A program that subscribes to * wants
-	// only what clients publish. It must not get an event for every write in the cluster, nor be disconnected when
-	// events were lost.
+	// eventPatternPrefix is the prefix that a pattern must have to receive keyspace events. A program that subscribes
+	// to * wants only what clients publish. Such a program must not get an event for every write in the cluster, nor
+	// be disconnected when events were lost.
 	eventPatternPrefix = "__key"
 )
 
@@ -37,7 +37,7 @@ var (
 	eventEvicted = keyEvent{"evicted", classEvicted}
 )
 
-// eventsOf returns the events of a change. The second is usually empty.
+// eventsOf returns the keyspace events of a change. Most changes have one event, and leave the second element empty.
 func eventsOf(c *kvpb.Change) [2]keyEvent {
 	switch {
 	case c.Kind == kvpb.ChangeKind_CHANGE_KIND_EXPIRE:
@@ -86,7 +86,7 @@ func classOfOp(c *kvpb.Change) eventClasses {
 		return classList
 	case kvpb.ValueType_VALUE_TYPE_STREAM:
 		return classStream
-	default: // a type of a later release
+	default: // a collection type that only a later release knows
 		return classGeneric
 	}
 }
@@ -103,7 +103,7 @@ func writeEventName(cause kvpb.ChangeCause) string {
 		return "setrange"
 	case kvpb.ChangeCause_CHANGE_CAUSE_SET_BIT:
 		return "setbit"
-	default: // also a write of a later release
+	default: // this includes kinds of writes that only a later release knows
 		return "set"
 	}
 }
@@ -130,8 +130,8 @@ func (s *Server) publishEvents(changes []*kvpb.Change) {
 	s.stats.events.Add(delivered)
 }
 
-// publishEventsOf publishes the events of one change in the namespace of the changed key. prefixBytes is the length
-// of the key's database prefix.
+// publishEventsOf publishes the events of one change in the namespace of the changed key. The argument prefixBytes is
+// the length of the key's database prefix.
 func (s *Server) publishEventsOf(change *kvpb.Change, k keyspace.Keyspace, prefixBytes int, classes eventClasses) (delivered int64) {
 	hub, namespace := s.config.Mesh.Hub(), string(k.Namespace.Prefix())
 	channel := func(prefix string, name []byte) []byte {
@@ -190,8 +190,8 @@ func (c *conn) endListeningIfUnused() {
 	}
 }
 
-// checkEventRights fails the connection if it gets events and may read fewer keys than before.
-// Otherwise the events of those keys would just stop.
+// checkEventRights fails a connection that gets keyspace events if its user has lost the right to read some keys.
+// Otherwise the events of those keys would stop without the client noticing.
 func (c *conn) checkEventRights() {
 	s := c.subscriber
 	if !s.listening || c.err != nil {
@@ -206,7 +206,8 @@ func (c *conn) checkEventRights() {
 	s.readable = readable
 }
 
-// mayReceiveEvent checks the key of an event. The channel is checked as for any message.
+// mayReceiveEvent reports whether the user may read the key of a keyspace event. The caller checks the right to the
+// channel, as for any message.
 func (c *conn) mayReceiveEvent(key []byte) bool {
 	if c.caller.MayRead(key) {
 		return true

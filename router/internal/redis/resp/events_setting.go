@@ -13,7 +13,8 @@ import (
 // eventClasses is a value of notify-keyspace-events. Each bit stands for a letter of classLetters.
 type eventClasses uint16
 
-// classLetters has the order in which Redis prints them. Routers exchange the bits, so it is fixed.
+// classLetters lists the letters of notify-keyspace-events in the order in which Redis prints them. The order must
+// not change: a letter's position is its bit in eventClasses, and routers exchange those bits.
 const classLetters = access.EventLetters
 
 const (
@@ -29,7 +30,7 @@ const (
 	classNew       eventClasses = 1 << 10
 	classKeyspace  eventClasses = 1 << 11
 	classKeyevent  eventClasses = 1 << 12
-	// classesOfA are those for which the letter A stands.
+	// classesOfA are the event classes for which the letter A stands.
 	classesOfA eventClasses = 1<<10 - 1
 )
 
@@ -51,7 +52,7 @@ func (c eventClasses) String() string {
 	var text []byte
 	if c&classesOfA == classesOfA {
 		text = append(text, 'A')
-		c &^= classesOfA | classNew // as in Redis 7.0
+		c &^= classesOfA | classNew // as in Redis 7.0, the letter n is not printed together with A
 	}
 	for bit := range len(classLetters) {
 		if c&(1<<bit) != 0 {
@@ -67,15 +68,17 @@ func (c eventClasses) enabled() bool {
 	return c&(classKeyspace|classKeyevent) != 0 && c&sent != 0
 }
 
-// eventSetting is this router's copy of notify-keyspace-events for the namespaces that have no stored
-// value (events_stored.go). It starts as the value of the flag.
+// eventSetting is this router's copy of notify-keyspace-events for the namespaces that have no stored value
+// (events_stored.go). It starts as the value of --redis-notify-keyspace-events.
 //
-// Only below level.Settings does CONFIG SET change it. A client may then set it on one router and
-// subscribe on another. So routers exchange their copies, and the one that was set last wins.
+// CONFIG SET changes this copy only if the cluster's feature level is below level.Settings. A client may then change
+// the setting on one router and subscribe on another. So routers exchange their copies, and the copy that was set
+// last wins.
 type eventSetting struct {
 	mu    sync.Mutex
 	value eventClasses
-	stamp uint64 // orders the CONFIG SETs of all routers; zero for the flag
+	// stamp orders the CONFIG SETs of all routers. It is zero while the value comes from the command-line flag.
+	stamp uint64
 }
 
 func (s *eventSetting) classes() eventClasses {
@@ -84,8 +87,8 @@ func (s *eventSetting) classes() eventClasses {
 	return s.value
 }
 
-// set stores a new value. Its stamp is above that of every copy which this router has seen, even if the routers'
-// clocks differ.
+// set stores a new value. The value gets a higher timestamp than every copy that this router has seen, even if the
+// routers' clocks differ.
 func (s *eventSetting) set(value eventClasses) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +123,7 @@ func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	return missed
 }
 
-// syncEvents exchanges the setting with all routers that answer in time.
+// syncEvents exchanges the value of notify-keyspace-events with all routers that answer in time.
 func (s *Server) syncEvents() {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_SHARE_EVENT_SETTING, Payload: s.events.encode()}
 	for _, encoded := range s.config.Mesh.Start(op).Wait().Names {

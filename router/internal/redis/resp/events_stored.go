@@ -19,7 +19,7 @@ import (
 // From level.Settings on, the notify-keyspace-events value of each namespace, including the root, is stored in the
 // access policy. The value therefore reaches all routers, survives their restarts, and is in backups.
 
-// eventClassesOf returns the setting of a namespace, or of the root for the empty name.
+// eventClassesOf returns a namespace's value of notify-keyspace-events. The empty name means the root namespace.
 func (s *Server) eventClassesOf(namespace string) eventClasses {
 	return s.eventClassesUnder(s.config.Guard.Policy(), namespace)
 }
@@ -29,11 +29,12 @@ func (s *Server) eventClassesUnder(p *access.Policy, namespace string) eventClas
 	if !stored {
 		return s.events.classes()
 	}
-	classes, _ := parseEventClasses(text) // the placement driver has checked it
+	classes, _ := parseEventClasses(text) // the placement driver has validated the stored text
 	return classes
 }
 
-// syncEventsOf is syncEvents, unless all the namespaces have a stored value.
+// syncEventsOf exchanges the value of notify-keyspace-events with the other routers, unless each given namespace has
+// its own value in the access policy.
 func (s *Server) syncEventsOf(namespaces ...string) {
 	p := s.config.Guard.Policy()
 	lacksValue := func(namespace string) bool {
@@ -45,9 +46,9 @@ func (s *Server) syncEventsOf(namespaces ...string) {
 	}
 }
 
-// NoticePolicy is called with the previous policy when a new policy has replaced it. silence is how long the router
-// had not heard from the placement driver. After a long silence, subscribers may have missed the events that the new
-// policy turns on, so they are disconnected.
+// NoticePolicy is called with the previous policy when a new policy has replaced it. The second argument is how long
+// the router had not heard from the placement driver. After a long silence, subscribers may have missed the events
+// that the new policy turns on, so they are disconnected.
 func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 	if silence > maxPolicySilence {
 		s.follower.reportGap(func(namespace string) bool {
@@ -56,14 +57,15 @@ func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 	}
 }
 
-// eventStore writes the values of CONFIG SET, one at a time.
+// eventStore writes the values of CONFIG SET notify-keyspace-events to the access policy, one at a time.
 type eventStore struct {
-	turn chan struct{} // a semaphore that also guards fullAt
+	turn chan struct{} // a semaphore that allows one write at a time, and guards the field fullAt
 	// fullAt maps a namespace's ID to the time at which its rate limit allows a full burst of changes again.
 	fullAt map[uint64]time.Time
 }
 
-// set stores the setting of a connection's namespace, whose rights have been checked. It returns the error reply or "".
+// set stores notify-keyspace-events for a connection's namespace, and returns the error reply or "". The caller has
+// checked the user's rights.
 func (e *eventStore) set(c *conn, classes eventClasses) string {
 	config, n := &c.server.config, c.namespace.Namespace
 	isStored := func() bool {
@@ -98,7 +100,8 @@ func (e *eventStore) set(c *conn, classes eventClasses) string {
 	return ""
 }
 
-// admit limits the rate of a namespace's changes.
+// admit reports whether a namespace's rate limit allows another change of notify-keyspace-events, and counts the
+// change if so.
 func (e *eventStore) admit(namespace uint64, now time.Time) bool {
 	maps.DeleteFunc(e.fullAt, func(_ uint64, at time.Time) bool { return !at.After(now) })
 	debt := max(0, e.fullAt[namespace].Sub(now)) + settingInterval
@@ -109,7 +112,7 @@ func (e *eventStore) admit(namespace uint64, now time.Time) bool {
 	return true
 }
 
-// storeEvents returns the edit of the policy.
+// storeEvents returns a function that sets a namespace's notify-keyspace-events in the access policy.
 func storeEvents(n guard.Namespace, classes string) func(*pdpb.AccessPolicy) error {
 	return func(p *pdpb.AccessPolicy) error {
 		if n.IsRoot() {

@@ -12,8 +12,9 @@ import (
 )
 
 // Feed follows the changes of all keys, without their values. It returns when ctx ends, or when it may have missed a
-// change. It calls send from one goroutine. Every change that is committed after the first call of send is delivered.
-// That first call may have no changes. An error with REASON_UNIMPLEMENTED means that the feature level is too low.
+// change. It calls the callback from one goroutine. Every change that is committed after the first call of the
+// callback is delivered. That first call may have no changes. An error with REASON_UNIMPLEMENTED means that the
+// feature level is too low.
 type Feed func(ctx context.Context, send func([]*kvpb.Change)) error
 
 func noFeed(context.Context, func([]*kvpb.Change)) error {
@@ -34,22 +35,23 @@ type follower struct {
 	run   *feedRun // the latest run; it is ending if no connection needs the feed
 	// listeners maps each subscriber of keyspace events to its namespace. Each subscriber keeps the feed running.
 	listeners map[*conn]string
-	listening map[string]int // counts the listeners by namespace; it is replaced, never changed
+	// listening counts the subscribers of keyspace events in each namespace. The map is replaced, and never changed.
+	listening map[string]int
 }
 
-// feedRun is one period in which the feed is needed, from the first acquire to the last release. follower.mu
-// guards its state.
+// feedRun is one period in which connections need the change feed, from the first call of follower.acquire to the
+// last call of follower.release. The mutex follower.mu guards its state.
 type feedRun struct {
 	cancel func()
 	began  time.Time
 	ended  chan struct{}
 
 	following bool
-	err       error         // of the last attempt; nil while following
+	err       error         // the error of the last attempt to follow the changes; nil while the feed runs
 	changed   chan struct{} // closed and replaced whenever the state changes
 }
 
-// acquire makes the feed run until release.
+// acquire keeps the change feed running until f.release is called, and starts the feed if necessary.
 func (f *follower) acquire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -64,7 +66,7 @@ func (f *follower) acquire() {
 	go func() {
 		defer close(r.ended)
 		if previous != nil {
-			<-previous.ended // otherwise both runs would send events
+			<-previous.ended // wait for the previous run of the feed, or both runs would send events
 		}
 		var ticking sync.WaitGroup
 		ticking.Go(func() { f.tick(ctx) })
@@ -140,7 +142,7 @@ func unsupported(err error) bool {
 }
 
 // disconnectListeners closes the connections that subscribe to keyspace events in the affected namespaces. The
-// protocol has no other way to report a gap. It spares namespaces whose events are off, because nothing was
+// protocol has no other way to report missed events. Namespaces whose events are off are spared, because nothing was
 // missed there. The caller holds f.mu.
 func (f *follower) disconnectListeners(affected func(namespace string) bool) {
 	for c, namespace := range f.listeners {
@@ -159,15 +161,15 @@ func (f *follower) tick(ctx context.Context) {
 
 var errFeedLate = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "not every shard has answered yet: try again")
 
-// await waits until the feed runs, or returns why it does not. The caller must have called acquire. If the second
-// argument is false, await waits only for the first attempt to start the feed.
+// await waits until the change feed runs, or returns the reason why the feed does not run. The caller must have
+// called f.acquire. If the second argument is false, the method waits only for the first attempt to start the feed.
 func (f *follower) await(ctx context.Context, needed bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.awaitLocked(ctx, needed)
 }
 
-// awaitLocked releases f.mu while it waits.
+// awaitLocked is like f.await, but the caller holds f.mu. The mutex is released during the wait.
 func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 	r := f.run
 	deadline := r.began.Add(feedStartTime)
@@ -234,14 +236,16 @@ func (f *follower) countListener(namespace string, change int) {
 	}
 }
 
-// listeningNamespaces returns a map that must not be changed.
+// listeningNamespaces returns the number of subscribers of keyspace events in each namespace. The map must not be
+// changed.
 func (f *follower) listeningNamespaces() map[string]int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.listening
 }
 
-// reportGap disconnects the subscribers of some namespaces.
+// reportGap disconnects the subscribers of keyspace events in the affected namespaces, so that they learn that events
+// were missed.
 func (f *follower) reportGap(affected func(namespace string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -254,7 +258,7 @@ func (f *follower) countListeners() int64 {
 	return int64(len(f.listeners))
 }
 
-// failing is 1 while connections need the feed and it does not run.
+// failing returns 1 if connections need the change feed and the feed has failed, and otherwise 0.
 func (f *follower) failing() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -19,24 +19,26 @@ const (
 	defaultMaxCursors     = 65_536
 )
 
-// Connections.
+// Limits and timeouts of connections.
 const (
-	// maxRejecting bounds concurrent rejections. Beyond it, connections close without a reply.
+	// maxRejecting bounds how many excess connections are being sent the max-clients error at once. Further
+	// connections are closed without a reply.
 	maxRejecting = 64
-	// rejectTimeout bounds one rejection.
+	// rejectTimeout bounds the time for sending the max-clients error to one connection.
 	rejectTimeout = time.Second
 	// maxNameBytes bounds each text that a connection keeps about its client.
 	maxNameBytes = 1 << 10
-	// maxReadAhead bounds one connection's read-ahead, in chunks of MaxReadBytes.
+	// maxReadAhead bounds the input that one connection buffers in the background, in chunks of wire.MaxReadBytes.
 	maxReadAhead = 64 << 20 / wire.MaxReadBytes
-	// stallTime is how long an operation may block before read-ahead starts.
+	// stallTime is how long a connection may block, for example in a write, before it starts to buffer its input in
+	// the background.
 	stallTime = 20 * time.Millisecond
-	// halfCloseGrace is how long a scan continues after EOF. Most such clients are gone, but some
-	// half-close after the last command and wait for the reply.
+	// halfCloseGrace is how long a scan continues after the client's input has ended. Usually the client is gone by
+	// then, but some clients close only their sending side after the last command, and wait for the reply.
 	halfCloseGrace = time.Second
-	// After idleTime without input a connection frees what its last pipeline needed.
+	// idleTime is how long a connection must be without input before it frees the buffers of its last pipeline.
 	idleTime = time.Second
-	// With TLS, only a write that takes fullSocketTime shows that the socket is full.
+	// fullSocketTime is how long a write to a TLS connection must block before the socket counts as full.
 	fullSocketTime = 50 * time.Millisecond
 )
 
@@ -56,25 +58,28 @@ const (
 	maxBatchCalls = 1024
 	// Size limit for merging consecutive writes to one key.
 	maxMergedBytes = 256 << 10
-	// coalesceDelay is how long replies wait to be sent with the rest of their batch. After that,
-	// a slow shard delays only the replies that follow its own.
+	// coalesceDelay is how long finished replies wait so that they can be sent with the rest of their batch. After
+	// that time, a command on a slow shard delays only the replies of later commands.
 	coalesceDelay = 5 * time.Millisecond
 	// minSwitches is how often a pipeline must alternate between jobs and other commands before it is worth running
-	// them all as jobs (see chain). That usually takes two commits itself.
+	// all its commands as jobs (the type chain). Each switch costs a commit, but a chain usually takes two commits
+	// too.
 	minSwitches = 2
-	// maxRequestsPerSwitch keeps a pipeline with few jobs out of a chain, because a job takes more CPU time than a request.
+	// maxRequestsPerSwitch bounds a pipeline's requests per switch between jobs and other commands. A pipeline with
+	// more requests does not run all its commands as jobs, because a job takes more CPU time than a request.
 	maxRequestsPerSwitch = 32
-	// minReturningWrites is how many writes that return values, such as GETDEL, a batch may always have; see
-	// returningWrites.
+	// minReturningWrites is how many writes that return values, such as GETDEL, a batch may always have. The type
+	// returningWrites allows more if the values are small.
 	minReturningWrites = 4
-	// requestBytes is about what a planned request takes with its slot and a response without a value.
+	// requestBytes is roughly the memory of one planned request, including its slot in the batch and a response
+	// without a value.
 	requestBytes = 768
 	// ownRequests is how many requests a batch may have without a charge to the memory budget.
 	ownRequests = 32
 	// maxFreeBytes is how many bytes of small values a batch may hold without a charge to the memory budget for
 	// commands.
 	maxFreeBytes = 1 << 20
-	// entryOverhead is roughly what a watched or tracked key takes beside its name.
+	// entryOverhead is roughly the memory that a watched or tracked key takes in addition to its name.
 	entryOverhead = 256
 )
 
@@ -82,7 +87,7 @@ const (
 // value size, because commands can add more bytes than their arguments have, such as the digits of a sum.
 const maxAppendedBytes = commands.MaxValueBytes / 2
 
-// Blocking commands.
+// Limits for blocking commands.
 const (
 	// placeBytes is roughly the memory that a blocked command takes for each key, including the key's Wait request.
 	placeBytes = 1 << 10
@@ -97,15 +102,18 @@ const (
 	// maxPrefixes bounds the CLIENT TRACKING prefixes of one connection, because each prefix is compared with every
 	// other.
 	maxPrefixes = 1024
-	// maxInboxBytes bounds the invalidations that wait for one connection. Beyond it they become a flush.
+	// maxInboxBytes bounds the redirected invalidations that wait for one connection. Above this size they are
+	// replaced by one invalidation of all keys.
 	maxInboxBytes = 1 << 20
 	// inboxKeyBytes is the memory overhead of a key in a redirected invalidation, assuming one message per key.
 	inboxKeyBytes = 64
-	// feedStartTime is how long connections that can do without the feed wait for its start.
+	// feedStartTime is how long a connection waits for the change feed to start, if the connection can also go on
+	// without the feed.
 	feedStartTime = 2 * time.Second
-	// feedWaitTime is how long a subscriber waits for a feed that it needs. An election fits into it.
+	// feedWaitTime is how long a subscriber of keyspace events waits for the change feed to run. It is long enough
+	// for a Raft election.
 	feedWaitTime = 5 * time.Second
-	// The pause after a failure of the feed doubles from the first of these to the second.
+	// The pause after a failure of the change feed starts at minFeedPause, and doubles up to maxFeedPause.
 	minFeedPause = 50 * time.Millisecond
 	maxFeedPause = 2 * time.Second
 	// feedTick is the interval at which clients' caches are flushed while the feed is down, and at which routers
@@ -122,7 +130,7 @@ const (
 	settingInterval = time.Second
 )
 
-// Commands on the server.
+// Limits for commands on a whole database or on the server.
 const (
 	// Size limit of one SCAN call, regardless of COUNT.
 	maxScanBytes = 1 << 20
@@ -136,13 +144,13 @@ const (
 	maxCommandNames = 256
 	// maxPatterns is the number of grants that a user can have.
 	maxPatterns = 256
-	// SLOWLOG has Redis's defaults.
+	// The limits of SLOWLOG equal Redis's defaults.
 	slowAfter      = 10 * time.Millisecond
 	maxSlowEntries = 128
 	maxSlowKey     = 128
 )
 
-// INFO and MONITOR.
+// Limits for INFO and MONITOR.
 const (
 	// maxErrorCodes bounds the distinct error codes that INFO counts, as in Redis. Scripts can invent any number of
 	// codes. Those beyond the limit count as ERR.
@@ -158,6 +166,6 @@ const (
 	maxMonitorBytes = 1 << 20
 	// These bound the arguments that a line of MONITOR shows, and the bytes of each argument.
 	maxMonitoredArgs, maxMonitoredArgBytes = 32, 256
-	// monitorLineBytes is what a line takes beside its text and names.
+	// monitorLineBytes is the memory that a line of MONITOR takes in addition to its text, keys and channel.
 	monitorLineBytes = 128
 )

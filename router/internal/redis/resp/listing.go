@@ -18,11 +18,11 @@ import (
 type listing struct {
 	conn     *conn
 	database *commands.Database
-	name     string // of the command
-	// job is nil outside MULTI and scripts; see listing_job.go.
+	name     string // the command's name
+	// job is the job in which the command runs (listing_job.go). It is nil outside MULTI and scripts.
 	job     *eval.Job
 	err     error  // an error of the job's transaction or scan; it ends the job's run
-	refusal string // the reply to a flush that is not allowed
+	refusal string // the error reply if a FLUSHDB or FLUSHALL is not allowed
 }
 
 // keyRange is a range of a database's keys. Its bounds do not include the database's prefix.
@@ -35,8 +35,8 @@ type keyRange struct {
 // visitFunc gets one key after the other, until it returns false.
 type visitFunc func(key []byte, t collection.Type) bool
 
-// scan visits keys in key order. It skips those that the user may not read, because Redis clients expect
-// SCAN to work without a prefix.
+// scan visits keys in key order. It skips the keys that the user may not read instead of refusing the command,
+// because Redis clients expect SCAN to work without a prefix.
 func (l *listing) scan(r keyRange, visit visitFunc) error {
 	spans, d := l.conn.caller.Readable(l.name)
 	if d != nil {
@@ -54,8 +54,8 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 	})
 }
 
-// scanSpans visits the stored keys, with their database prefix, in the given sorted spans. It uses only the direction
-// and the limit of r.
+// scanSpans visits the stored keys, with their database prefix, in the given sorted spans. Of the keyRange it uses
+// only the direction and the limit.
 //
 // When it meets a key of another database, it skips the range that is reserved for such keys. Cutting those ranges
 // out in advance would make every scan of the root namespace's database 0 ask all shards several times.
@@ -129,7 +129,8 @@ func (l *listing) readCounter(readable guard.Spans) (int64, error) {
 	if l.job != nil || k.Namespace.IsRoot() || read == nil || !readable.Covers(spansOf(k)) {
 		return 0, guard.ErrNoCounters
 	}
-	counters := read(context.Background(), k.Namespace)[0] // it has the router's default deadline
+	// The read gets the router's default deadline, although this context has none.
+	counters := read(context.Background(), k.Namespace)[0]
 	return int64(counters.Counters[k.DB].Keys), counters.Err
 }
 

@@ -22,7 +22,8 @@ import (
 // transaction has used. The keys in its reply become reads of the transaction, so they exist for the later commands.
 // The commit does not check the scanned ranges, so the command may miss a key that another client creates meanwhile.
 
-// exceed writes the reply of a listing that a limit refuses.
+// exceed writes the error reply of a command that a limit refuses. In a job it also records the refusal with
+// Job.NoteLimit.
 func (l *listing) exceed(w *wire.Writer, errText string) {
 	if l.job != nil {
 		l.job.NoteLimit(errText)
@@ -30,7 +31,8 @@ func (l *listing) exceed(w *wire.Writer, errText string) {
 	w.Fail(errText)
 }
 
-// scanInJob visits the full keys of sorted spans, as the job's transaction sees them.
+// scanInJob visits the keys in the given sorted spans, as the job's transaction sees them. The keys include their
+// database's prefix.
 func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) error {
 	compare := bytes.Compare
 	if reverse {
@@ -65,8 +67,8 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 	return err
 }
 
-// scanStores scans the stores for a job. It has a time limit, because the other jobs of the round wait. A
-// failure ends the job, whose other commands must not commit without this one.
+// scanStores scans the stores for a job. The scan has a time limit, because the other jobs of the round wait for it.
+// A failure ends the job, because the job's other commands must not commit without the scanning command.
 func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
 	ctx, cancel := context.WithTimeout(j.Context(), limit)
@@ -84,7 +86,8 @@ func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) 
 	return err
 }
 
-// confirm returns those of the client's keys that exist in the job's transaction. Without a job it returns all.
+// confirm reads the given keys in the job's transaction, and returns those that exist. Outside a job it returns all
+// the keys.
 func (l *listing) confirm(keys [][]byte) [][]byte {
 	if l.job == nil || l.err != nil {
 		return keys
@@ -102,7 +105,8 @@ func (l *listing) exists(full []byte) bool {
 	return response.GetGet().GetFound()
 }
 
-// deleteInJob deletes the keys of spans, whose rights have been checked. The limits of a transaction apply.
+// deleteInJob deletes the keys in the given spans as part of the job's transaction, whose size limits apply. The
+// caller has checked the user's rights.
 func (l *listing) deleteInJob(spans []guard.Span) error {
 	all := *l
 	// This Database filters out no keys, because the spans hold only keys that must be deleted.
@@ -116,8 +120,8 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	if err != nil {
 		return err
 	}
-	// The list may be incomplete. Refuse here, because a job that is allowed more keys would delete the listed keys
-	// and leave the rest.
+	// The scan has stopped at the limit, so the list of keys may be incomplete. Refuse here, because a job that is
+	// allowed more keys would delete the listed keys and leave the rest.
 	if len(keys) > optimistic.MaxKeys {
 		l.err = l.job.Tx().TooManyKeys(optimistic.MaxKeys)
 		return l.err

@@ -10,7 +10,8 @@ import (
 // The dispatcher samples most requests for the load statistics. This file samples the two kinds that it cannot: jobs,
 // whose reads and commit are shared with other jobs, and published messages, which reach no store.
 
-// sampleInJob counts a request of a script or another job. Each run counts, also after a conflict.
+// sampleInJob samples a request of a script or another job for the load statistics. If the job runs again after a
+// conflict, its requests count again.
 func (s *Server) sampleInJob(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response) {
 	if pick, ok := s.config.Recorder.Pick(load.CountKeys(r)); ok {
 		s.config.Recorder.Add(pick, caller, load.Request{Request: r, Response: response, Shard: s.config.ShardOf(key)})

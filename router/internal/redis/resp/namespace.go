@@ -12,7 +12,8 @@ import (
 type namespace struct {
 	guard.Namespace
 	guard *guard.Guard
-	// settled is set from the first command after a login. Only another login may then change the namespace.
+	// settled is set by the first command after a login. From then on, only another login may change the connection's
+	// namespace.
 	settled bool
 }
 
@@ -25,7 +26,7 @@ func (n namespace) owns(full []byte) bool {
 // reservesName reports whether a client in the root has sent a name that begins with the prefix of a namespace.
 func (n namespace) reservesName(name []byte) bool { return n.IsRoot() && !n.owns(name) }
 
-// nameOf returns the name that a full key has in its database.
+// nameOf returns a stored key without the prefix of its namespace and database.
 func (n namespace) nameOf(full []byte) []byte {
 	if !keyspace.Reserved(full) || !n.guard.HasKeyspaces() {
 		return full
@@ -51,7 +52,7 @@ func (n namespace) fullChannels(names [][]byte) [][]byte {
 	return full
 }
 
-// channelName is the reverse of fullChannel.
+// channelName removes the namespace's prefix from a channel or pattern.
 func (n namespace) channelName(full []byte) []byte {
 	name, _ := n.Cut(full)
 	return name

@@ -23,8 +23,8 @@ const errReplaced = "READONLY another router has become the master, and the comm
 
 // Masters knows which router Sentinel names for each namespace.
 type Masters interface {
-	// Master returns the address of a namespace's master, or "" if there is none, and whether that is this router.
-	// It may wait.
+	// Master returns the address of a namespace's master, or "" if there is none. The second result says whether this
+	// router is the master. The call may block.
 	Master(namespace string) (addr string, own bool)
 	// MasterPorts returns the master port of each router that serves clients.
 	MasterPorts() []string
@@ -34,15 +34,15 @@ type Masters interface {
 
 // port says which listener has accepted a connection. The zero value is the Redis port.
 type port struct {
-	followsSentinel bool   // set on the master port
-	replicaOf       string // set on the replica port
+	followsSentinel bool   // true on the port that Sentinel announces as the master's
+	replicaOf       string // on the replica port, the address of the master that the port reports
 }
 
 // connRole is what a connection knows of its router's role.
 type connRole struct {
 	port
 
-	// readsAnywhere is set by READONLY.
+	// readsAnywhere is set by READONLY. In cluster mode, reads are then not redirected to the master.
 	readsAnywhere bool
 	// assumed is the role that the client believes this router to have. It is nil unless the client is connected to
 	// the master port and relies on a role.
@@ -54,11 +54,12 @@ type assumedRole struct {
 	master    bool
 }
 
-// FollowMasters prepares the master port. self is the address at which clients reach that port. It must be called
-// before the server accepts any connection.
+// FollowMasters prepares the port that Sentinel announces as the master's. The second argument is the address at
+// which clients reach that port. Call this method before the server accepts any connection.
 func (s *Server) FollowMasters(m Masters, self string) { s.masters, s.masterAddr = m, self }
 
-// ServeAsMaster is Serve for the master port.
+// ServeAsMaster is like Serve, but for the port that Sentinel announces as the master's. When the master changes, it
+// closes the connections whose clients rely on the old role.
 func (s *Server) ServeAsMaster(ctx context.Context, l net.Listener) error {
 	ended := make(chan error, 1)
 	go func() { ended <- s.accept(ctx, l, port{followsSentinel: true}) }()
@@ -96,7 +97,8 @@ func (c *conn) closeIfOutdated() {
 // router became the master meanwhile, old commands may still wait in its sockets. checkRole refuses them, because
 // they could overwrite what their clients have since written through the new master.
 func (c *conn) checkRole(in invocation) string {
-	if !c.role.followsSentinel || in.cmd.needs.public { // a login may change the namespace
+	// Commands such as AUTH are not checked, because a login may change the namespace, and with it the master.
+	if !c.role.followsSentinel || in.cmd.needs.public {
 		return ""
 	}
 	if c.inClusterMode() {
@@ -135,12 +137,14 @@ func (c *conn) replicaOf() string {
 	if own {
 		return ""
 	}
-	return cmp.Or(master, c.server.masterAddr) // a router that knows no master must not claim the role
+	// A router that knows no master must not claim to be the master, so it reports itself as a replica of its own
+	// address.
+	return cmp.Or(master, c.server.masterAddr)
 }
 
-// reportRole returns the same as replicaOf, and records that the client now relies on that role. ROLE and INFO use
-// it, because clients remember their replies. HELLO does not use it: libraries that ignore the role send HELLO too,
-// and may connect just before this router becomes the master.
+// reportRole returns the master's address if this port calls itself a replica, or else "". It also records that the
+// client now relies on that role. ROLE and INFO use this method, because clients remember their replies. HELLO does
+// not: libraries that ignore the role send HELLO too, and may connect just before this router becomes the master.
 func (c *conn) reportRole() (master string) {
 	master = c.replicaOf()
 	if c.role.followsSentinel && !c.inClusterMode() { // cluster clients learn of a change by MOVED

@@ -41,9 +41,9 @@ type Config struct {
 	Store Store
 	// TLS, if set, encrypts the connections that Serve accepts.
 	TLS *tls.Config
-	// Guard identifies clients and checks their rights. Nil: there are no users.
+	// Guard identifies clients and checks their rights. If it is nil, there are no users.
 	Guard *guard.Guard
-	// EditAccess changes the policy on behalf of a user. It is required with a Guard.
+	// EditAccess changes the access policy on behalf of a user. It is required if the field Guard is set.
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
 	// Mesh carries published messages and scripts to other routers. Its hub must come from NewHub. If Mesh is nil,
 	// messages and scripts stay on this server.
@@ -51,25 +51,28 @@ type Config struct {
 	// Feed serves keyspace events and CLIENT TRACKING. If it is nil, both are refused, as they are when the cluster's
 	// feature level is too low.
 	Feed Feed
-	// KeyspaceEvents is the value of notify-keyspace-events for namespaces that have none. Default: none.
+	// KeyspaceEvents is the value of notify-keyspace-events for namespaces without a value of their own. By default
+	// no events are sent.
 	KeyspaceEvents string
 	// Recorder samples scripts and published messages for load reports, and ShardOf finds the shard of a key. Without
 	// these two fields, scripts and messages are not reported, and when one shard refuses a commit, all scripts in
 	// that commit fail.
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
-	// Size estimates the keys of a namespace, and waits for a count until ctx ends. Nil: INFO shows none.
+	// Size estimates the number of keys in a namespace. It waits for a new count until ctx ends. If it is nil, INFO
+	// shows no keys.
 	Size func(ctx context.Context, n guard.Namespace) keycount.Size
 	// Counters serves DBSIZE in a namespace. If it is nil, DBSIZE scans the keys, as it always does in the root
 	// namespace.
 	Counters guard.ReadCounters
-	// Removals counts the evicted and the expired keys of a namespace, and waits like Size. Nil: INFO shows none.
+	// Removals counts the evicted and the expired keys of a namespace. It waits for a new count until ctx ends. If it
+	// is nil, INFO shows zero for both.
 	Removals func(ctx context.Context, n guard.Namespace) (evicted, expired uint64)
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int
-	// MaxHeldBytes bounds the large commands and replies that all connections
-	// together hold. Default 256 MiB; beyond it they are refused with TRYAGAIN.
+	// MaxHeldBytes bounds the memory of the large commands and replies that all connections together hold. Commands
+	// beyond this limit are refused with TRYAGAIN. Default 256 MiB.
 	MaxHeldBytes int64
 	// Combined is nil unless a store runs in this process.
 	Combined *Combined
@@ -81,20 +84,21 @@ type Config struct {
 	// It also bounds a pause in a large transaction while memory is scarce. Idle connections are
 	// never closed.
 	CommandTimeout time.Duration
-	// MaxCursors bounds the cursors of SCAN that are remembered. Default 65,536;
-	// the one that has not been used for longest is forgotten.
+	// MaxCursors bounds the SCAN cursors that are remembered. Beyond it, cursors of the user who holds the most are
+	// evicted. Default 65,536.
 	MaxCursors int
-	// AllowFlush allows FLUSHALL in the root, and FLUSHDB in its database 0.
+	// AllowFlush allows FLUSHALL in the root namespace, and FLUSHDB in that namespace's database 0.
 	AllowFlush bool
 	// OpenKill lets every client of a cluster without users close the connections of others.
 	OpenKill bool
 	// SplitMulti lets EXEC run one transaction for each tag instead of one over all its keys.
 	SplitMulti bool
-	// MultiKey is how MSET, MGET, DEL and the like treat their keys. Default MultiKeyAtomic.
+	// MultiKey says whether commands such as MSET, MGET and DEL are atomic or run per key. Default MultiKeyAtomic.
 	MultiKey string
 	// Pipelines is whether commands on different keys keep their order. Default PipelinesConcurrent.
 	Pipelines string
-	// Namespace is the namespace of a connection whose user and token name none. Default: the root namespace.
+	// Namespace is the namespace of a connection if neither its user nor its token names one. Default: the root
+	// namespace.
 	Namespace string
 	// Claims receives the claims of all routers' scripts, so that the Store can hold back writes. It may be nil.
 	Claims *optimistic.Claims
@@ -102,7 +106,8 @@ type Config struct {
 	RunTime time.Duration
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
 	RetryTime time.Duration
-	// WideAfterKeys is for tests; see optimistic.Config.
+	// WideAfterKeys is the number of keys beyond which a job's commit compares key ranges instead of single keys.
+	// Only tests set it.
 	WideAfterKeys int
 	// Version appears in INFO and HELLO.
 	Version string
@@ -172,7 +177,7 @@ type Server struct {
 	config  Config
 	table   table
 	budget  budget.Budget // budget bounds the memory that commands need. A command that does not fit is refused.
-	lasting budget.Shared // the part of budget that transactions and blocked commands hold
+	lasting budget.Shared // the part of Server.budget that transactions and blocked commands hold
 	// buffers bounds the memory that only makes connections faster. When it is used up, connections work in smaller
 	// steps.
 	buffers    budget.Budget
@@ -191,24 +196,24 @@ type Server struct {
 	follower   follower
 	waits      waitQueues
 	started    time.Time
-	masters    Masters // nil without a master port
-	masterAddr string  // of this router's master port
+	masters    Masters // nil unless this router has a port that Sentinel announces as the master's
+	masterAddr string  // the address at which clients reach this router's master port
 
 	stopping  atomic.Bool
-	stopped   chan struct{} // closed when stopping is set
+	stopped   chan struct{} // closed when Server.Stop is first called
 	clients   sync.WaitGroup
 	shares    *listen.Shares
 	rejecting chan struct{} // semaphore for connections being rejected
 	mu        sync.Mutex
-	conns     map[int64]*conn // by id
+	conns     map[int64]*conn // the open connections, keyed by their IDs
 	nextID    int64
 
 	httpWarnedAt atomic.Int64 // the minute of the last warning about HTTP
 }
 
-// stats counts since the start.
+// stats holds the server's counters since it started.
 type stats struct {
-	accepted, rejected atomic.Int64 // connections
+	accepted, rejected atomic.Int64 // the numbers of accepted and rejected connections
 	commands, failed   atomic.Int64
 	bytesIn, bytesOut  atomic.Int64
 	cursorsLost        atomic.Int64
@@ -253,7 +258,7 @@ func New(c Config) (*Server, error) {
 		LimitErrors: []string{errTooManyNames, errTooManyCommandNames}, CacheBytes: caches.Scripts, Account: c.Memory.Scripts, Log: c.Log,
 	})
 	s.tracking = tracking.NewTable(caches.Tracking)
-	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // validate has checked it
+	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // Config.validate has checked the value
 	s.eventStore = eventStore{turn: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
 	s.follower = follower{server: s, listeners: map[*conn]string{}, listening: map[string]int{}}
 	c.Mesh.Handle(s.runRelayedOp)
@@ -299,8 +304,8 @@ func (s *Server) accept(ctx context.Context, l net.Listener, p port) error {
 	}
 }
 
-// transient reports whether accepting may work again, such as when all file
-// descriptors were in use.
+// transient reports whether an error of Accept may be temporary, as when all file descriptors are in use. If so, it
+// also returns how long to pause.
 func transient(err error) (time.Duration, bool) {
 	var ne net.Error
 	if errors.As(err, &ne) {
@@ -346,8 +351,8 @@ func (s *Server) admit(ctx context.Context, nc net.Conn, p port) {
 	}()
 }
 
-// reject sends the max-clients error in the background. With TLS the write waits for the
-// handshake, so a silent client would block the accept loop.
+// reject sends the max-clients error in the background. With TLS the write waits for the handshake, so a silent
+// client could otherwise block the accept loop.
 func (s *Server) reject(nc net.Conn) {
 	select {
 	case s.rejecting <- struct{}{}:

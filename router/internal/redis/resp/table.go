@@ -9,26 +9,27 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// command is one row of the command table. COMMAND reads the same rows, so its output matches
-// what is served.
+// command is one row of the command table. The reply of COMMAND is built from the same table, so it matches the
+// commands that the router serves.
 //
-// Prefer a plan in package commands for a new command. The other fields serve commands that need the
-// connection or the server. If a command needs an exception elsewhere, add a field here instead of
-// comparing its name there.
+// For a new command, prefer a plan in package commands. The fields of this struct serve commands that need the
+// connection or the server. If other code must treat a command specially, add a field here instead of comparing the
+// command's name in that code.
 type command struct {
 	commands.Row
-	subs  []command // if it has subcommands
-	index int       // in table.rows
+	subs  []command // the command's subcommands, if any
+	index int       // the command's index in table.rows
 	// inJob is the row as scripts and other jobs see it.
 	inJob eval.Command
 
 	// The permissions and quotas of a command normally follow from its flags. The flags must equal those of Redis,
 	// so a command that needs different treatment sets one of these fields.
-	anyUser   bool  // allowed to every user, despite the admin flag
-	adminOnly bool  // allowed only to administrators, and free of quotas
-	ownOnly   bool  // allowed to every user in a namespace, because it shows only that namespace
-	metered   bool  // counts towards quotas, without the write or readonly flag
-	needs     needs // needs is what classify derives from the flags and the fields above.
+	anyUser   bool // allowed to every user, despite the admin flag
+	adminOnly bool // allowed only to administrators, and free of quotas
+	// ownOnly allows the command to every user in a namespace, because the command shows only that namespace.
+	ownOnly bool
+	metered bool  // the command counts towards quotas, although it has neither the write nor the readonly flag
+	needs   needs // needs holds the requirements that the method classify derives from the flags and the fields above.
 
 	// A command without a plan sets one of these functions:
 	//   - local replies in pipeline order.
@@ -43,28 +44,30 @@ type command struct {
 	lists func(l *listing, w *wire.Writer, args [][]byte)
 	ends  bool // the connection closes after the reply
 
-	runsScript      bool // its keys are only declared: the script decides which it uses
-	selects         bool // it changes the database of the later commands of its transaction or script
-	immediate       bool // runs between MULTI and EXEC too
-	notInMulti      bool // cannot be queued
-	runsQueue       bool // plans all queued commands
-	whileSubscribed bool // runs on a RESP2 connection with subscriptions too
-	loadsScript     bool // its last argument is a script that later commands of its transaction may call
-	bySHA           bool // names its script by the SHA-1 instead of the source
+	runsScript      bool // the command only declares its keys; its script decides which keys to use
+	selects         bool // the command changes the database for the rest of its transaction or script
+	immediate       bool // between MULTI and EXEC, the command runs at once instead of being queued
+	notInMulti      bool // the command is refused between MULTI and EXEC
+	runsQueue       bool // the command runs the commands that MULTI has queued, as EXEC does
+	whileSubscribed bool // the command is allowed even on a RESP2 connection with subscriptions
+	// loadsScript is set if the command's last argument is a script that later commands of its transaction may call.
+	loadsScript bool
+	bySHA       bool // the command names its script by the SHA-1 instead of the source
 
 	// preview lets a script call a command whose effect cannot be undone. It only writes the reply that the script
 	// sees, and may run on any goroutine. The effect comes after the commit, when the command's function in the field
 	// local or alone runs.
 	preview func(c *conn, w *wire.Writer, args [][]byte)
-	// permitChannels checks the arguments after the name, and returns the error reply or "".
+	// permitChannels checks the user's rights to the command's channels, and returns the error reply or "". It gets
+	// the arguments after the command's name.
 	permitChannels func(c *conn, operands [][]byte) string
 }
 
 // table finds commands by name. It is immutable.
 type table struct {
 	byName map[string]*command
-	names  []string   // sorted
-	rows   []*command // with the subcommands
+	names  []string   // the names of the commands, sorted
+	rows   []*command // all commands and subcommands
 }
 
 func newTable() table {
@@ -108,7 +111,7 @@ func dataCommands(rows []commands.Row) (cmds []command) {
 	return cmds
 }
 
-// find looks up a command and checks its arity. errText is the error reply, if any.
+// find looks up a command and checks its arity. The second result is the error reply, or "".
 func (t table) find(args [][]byte) (cmd *command, errText string) {
 	cmd = t.lookup(args[0])
 	if cmd == nil {

@@ -36,14 +36,14 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 	if k.Movable() {
 		specs++
 	}
-	if k.GeoStoreFrom > 0 { // it has two keywords
+	if k.GeoStoreFrom > 0 { // STORE and STOREDIST each need a specification
 		specs++
 	}
 	w.Array(specs)
 	if k.Step > 0 {
 		last := k.Last
 		if last > 0 {
-			last -= k.First // Redis counts it from the first key
+			last -= k.First // Redis gives the last key's position relative to the first key
 		}
 		beginKeySpec(w, c)
 		writeSpec(w, "index", "index", k.First)
@@ -70,7 +70,8 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 		writeSpec(w, "unknown")
 	case k.AfterStreams:
 		beginKeySpec(w, c)
-		writeSpec(w, "keyword", "keyword", "STREAMS", "startfrom", -c.Arity-3) // the shortest form ends with STREAMS key id
+		// The search starts where STREAMS is in the command's shortest form, which ends with "STREAMS key id".
+		writeSpec(w, "keyword", "keyword", "STREAMS", "startfrom", -c.Arity-3)
 		w.Text("find_keys")
 		writeSpec(w, "range", "lastkey", -1, "keystep", 1, "limit", 2)
 	}

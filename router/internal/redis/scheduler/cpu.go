@@ -38,7 +38,8 @@ type cpu struct {
 // use while some of the runs wait for reads.
 func (c *cpu) permitsPerUser() int { return max(8, 2*c.maxSlices) }
 
-// acquire waits for a time slice. It returns false, without a slice, if stop is closed or the run is cancelled.
+// acquire waits for a time slice. It returns false, without a slice, if the given channel is closed or the run is
+// cancelled.
 func (c *cpu) acquire(p *Pacer, stop <-chan struct{}) bool {
 	if c.acquireOrEnqueue(p) {
 		return true
@@ -69,7 +70,7 @@ func (c *cpu) acquireOrEnqueue(p *Pacer) (acquired bool) {
 	return false
 }
 
-// withdraw ends a run's wait for a time slice. It returns false if the run has been granted one meanwhile.
+// withdraw ends a run's wait for a time slice. It returns false if the run has been granted a slice meanwhile.
 func (c *cpu) withdraw(p *Pacer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -6,7 +6,8 @@ import "time"
 const (
 	// MaxJobs bounds the jobs that wait or run on one router.
 	MaxJobs = 1 << 16
-	// maxRunning is the number of run slots of a router. Each run may hold a Lua interpreter.
+	// maxRunning bounds the jobs that run at the same time on a router. Each of them holds a run slot, and may hold a
+	// Lua interpreter.
 	maxRunning = 256
 	// maxUserJobs bounds the jobs of one user, so that an eighth of MaxJobs remains for other users.
 	maxUserJobs = MaxJobs - MaxJobs/8
@@ -21,10 +22,11 @@ const (
 const (
 	// longAfter is the computing time after which a run is a long run. Most scripts take a tenth of that.
 	longAfter = time.Millisecond
-	// maxStall is how long a run waits for a long-run permit while none of its user's long runs finishes.
+	// maxStall is how long a run waits for permission to become a long run, if none of its user's current long runs
+	// finishes meanwhile.
 	maxStall = time.Second
-	// MinChargedWork is the work that takes about a millisecond. A run that has done less is not charged for
-	// its time: if it took long, its goroutine was not scheduled, which is not the user's fault.
+	// MinChargedWork is the amount of work that takes about a millisecond. A run that has done less work is not
+	// charged for its time. If such a run took long, its goroutine was not scheduled, which is not the user's fault.
 	MinChargedWork = 64 << 10
 	// paceWork is the work that a function is assumed to do between two calls of Pace.
 	paceWork = MinChargedWork / 10

@@ -27,11 +27,11 @@ type Pacer struct {
 
 	// resumedAt is when the run started, or last resumed after a wait.
 	resumedAt time.Time
-	// computed is the time that the run has computed before resumedAt.
+	// computed is the time that the run has spent computing before it last resumed.
 	computed time.Duration
-	// charged is the part of computed for which the payer has been charged.
+	// charged is the part of the run's computing time for which the payer has been charged.
 	charged time.Duration
-	// work is the sum of all calls of AddWork, plus paceWork for each call of Pace.
+	// work is the total that was passed to AddWork, plus paceWork for each call of Pace.
 	work int
 	// hasPermit is true while the run holds one of its user's long-run permits.
 	hasPermit bool
@@ -41,9 +41,9 @@ type Pacer struct {
 	granted chan struct{}
 }
 
-// Pace must be called after about every tenth of a millisecond of computing. It may wait for a permit or a
-// time slice, but returns nil as soon as stop is closed or the run is cancelled. It returns an error if the
-// user has too many long runs, and the run must then end.
+// Pace must be called after about every tenth of a millisecond of computing. It may wait for a long-run permit or a
+// time slice, but returns nil as soon as the given channel is closed or the run is cancelled. It returns an error if
+// the user has too many long runs, and the run must then end.
 func (p *Pacer) Pace(stop <-chan struct{}) error {
 	p.work += paceWork
 	if p.mayContinue() {
@@ -121,7 +121,8 @@ func (p *Pacer) Pause() {
 // slice in Pace.
 func (p *Pacer) Resume() { p.resumedAt = time.Now() }
 
-// End releases the time slice, the permit and the run slot of a run. err is what the run has returned.
+// End releases the time slice, the long-run permit and the run slot of a run. The argument is the error that the run
+// has returned.
 func (p *Pacer) End(err error) {
 	// Each call of Pace adds paceWork. A run with less work than that has never called Pace, so it has no time slice
 	// to release. It is not charged either.
@@ -134,8 +135,9 @@ func (p *Pacer) End(err error) {
 	p.scheduler.freeRunSlot(p.user)
 }
 
-// releasePermit returns the run's permit to its user. A run that has failed, for example at its time limit,
-// counts as progress only if it was the user's last long run.
+// releasePermit returns the run's long-run permit to its user. It also tells the runs that wait for a permit that the
+// user's long runs make progress. A run that has failed, for example at its time limit, counts as progress only if it
+// was the user's last long run.
 func (p *Pacer) releasePermit(succeeded bool) {
 	u := p.user
 	<-u.permits

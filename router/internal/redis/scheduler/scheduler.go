@@ -45,13 +45,13 @@ import (
 type Scheduler struct {
 	// jobs counts the jobs between Admit and Dismiss.
 	jobs atomic.Int64
-	// account is nil without a memory ceiling.
+	// account counts the jobs towards the router's overall memory limit. It is nil if there is no such limit.
 	account *budget.Account
 	// runSlots is a semaphore with one element for each run in progress.
 	runSlots chan struct{}
 	cpu      cpu
 
-	// mu guards users and the field jobs of each User.
+	// mu guards the field users, and the field jobs of each User.
 	mu sync.Mutex
 	// users holds, by name, every user that has a job, and some idle ones.
 	users map[string]*User
@@ -67,9 +67,10 @@ type User struct {
 
 	// permits is a semaphore with one element for each of the user's long runs.
 	permits chan struct{}
-	// progress increases when a long run of the user succeeds, and when the last one ends for any reason.
+	// progress increases when a long run of the user succeeds, and when the user's last long run ends for any reason.
 	progress atomic.Int64
-	// stalled is true if a run has waited maxStall for a permit and progress has not increased since.
+	// stalled is true if a run has waited maxStall for a long-run permit, and the field progress has not increased
+	// since.
 	stalled atomic.Bool
 	// waiting holds the user's runs that wait for a time slice. cpu.mu guards it.
 	waiting []*Pacer
@@ -133,11 +134,11 @@ func (s *Scheduler) Jobs() int64 { return s.jobs.Load() }
 // something slow should then give up its slot.
 func (s *Scheduler) Crowded() bool { return len(s.runSlots) > maxRunning/2 }
 
-// Start waits for a run slot and returns the Pacer of the new run. It returns false if no slot became free
-// before the deadline. Otherwise the caller must call End on the Pacer.
+// Start waits for a run slot and returns the Pacer of the new run. It returns false if no slot became free before the
+// deadline. Otherwise the caller must call End on the Pacer.
 //
-// payer is charged for the time that the run computes, and may be nil. Once done is closed, the run no
-// longer waits for a permit or a time slice.
+// The Payer is charged for the time that the run computes, and may be nil. Once the given channel is closed, the run
+// no longer waits for a permit or a time slice.
 func (s *Scheduler) Start(u *User, payer Payer, done <-chan struct{}, deadline time.Time) (Pacer, bool) {
 	if !acquire(u.runSlots, deadline) {
 		return Pacer{}, false

@@ -9,7 +9,7 @@ import (
 )
 
 // call is one call from Lua into a Go function. Arguments are numbered from 1. The Go function pushes its results and
-// returns their number. A method of call that fails raises a Lua error and does not return.
+// returns their number. If a method of this type fails, it raises a Lua error and does not return.
 type call struct {
 	*lua.LState
 	*state
@@ -18,7 +18,7 @@ type call struct {
 
 type functions map[string]func(call) int
 
-// native makes a Lua function that all states can share.
+// native wraps a Go function as a Lua function that all interpreter states can share.
 func native(name string, f func(call) int) *lua.LFunction {
 	return &lua.LFunction{IsG: true, GFunction: func(thread *lua.LState) int {
 		s := thread.Context().(*threadContext).state
@@ -29,7 +29,7 @@ func native(name string, f func(call) int) *lua.LFunction {
 	}}
 }
 
-// library makes a table that scripts cannot change.
+// library returns a Lua table of the given functions. Scripts cannot change the table.
 func library(all functions) *lua.LTable {
 	t := &lua.LTable{Metatable: readOnly}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -100,7 +100,7 @@ func (c call) value(arg int) lua.LValue {
 	return c.Get(arg)
 }
 
-// table returns the first argument.
+// table returns the first argument, and raises a Lua error if that is not a table.
 func (c call) table() *lua.LTable {
 	t, ok := c.Get(1).(*lua.LTable)
 	c.requireType(ok, 1, "table")
@@ -127,7 +127,7 @@ func (c call) textOr(arg int, absent string) string {
 }
 
 func (c call) number(arg int) float64 {
-	c.poll() // parsing a long string takes time
+	c.poll() // check for cancellation, because parsing a long string takes time
 	n, ok := toNumber(c.Get(arg))
 	c.requireType(ok, arg, "number")
 	return n

@@ -26,10 +26,10 @@ var largeCompilation sync.Mutex
 // Script is a compiled script. It is immutable.
 type Script struct {
 	SHA      string
-	Shebang  bool // it starts with #!lua
-	NoWrites bool // it has the flag no-writes
-	AllowOOM bool // it has the flag allow-oom
-	Size     int  // bytes of memory that it holds
+	Shebang  bool // the source starts with #!lua
+	NoWrites bool // the shebang has the flag no-writes
+	AllowOOM bool // the shebang has the flag allow-oom
+	Size     int  // the memory that the compiled script takes, in bytes
 	proto    *lua.FunctionProto
 }
 
@@ -132,7 +132,7 @@ func compile(source, name string) (proto *lua.FunctionProto, err error) {
 	return proto, nil
 }
 
-// refuse ends compile with an error.
+// refuse aborts the compilation with an error. It panics, and the function compile recovers.
 func refuse(line int, format string, args ...any) {
 	panic(fmt.Sprintf("%d: %s", line, fmt.Sprintf(format, args...)))
 }
@@ -161,7 +161,8 @@ func link(p *lua.FunctionProto) {
 			p.Constants[i] = operators.RawGetString(name)
 		}
 	}
-	p.IsVarArg &^= lua.VarArgNeedsArg // see packVarargs
+	// Keep gopher-lua from building the table "arg" of a variadic function. packVarargs builds it instead.
+	p.IsVarArg &^= lua.VarArgNeedsArg
 	p.Code = slices.Clone(p.Code)
 	p.DbgSourcePositions = slices.Clone(p.DbgSourcePositions)
 	p.DbgCalls = nil

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// MaxBytesWithin returns the Config.MaxBytes at which all large runs together fit a budget. It
-// always leaves room for a few copies of the largest value.
+// MaxBytesWithin returns the Config.MaxBytes at which maxLargeRuns runs together fit into the given memory. The
+// result is never too small for a few copies of the largest value.
 func MaxBytesWithin(budgetBytes int64) int64 {
 	return min(max(budgetBytes/maxLargeRuns, 16<<20), DefaultMaxBytes)
 }
@@ -32,10 +32,10 @@ const ErrKilled Error = "ERR Script killed by user with SCRIPT KILL..."
 
 // Config bounds each run. Zero fields take their defaults.
 type Config struct {
-	Timeout  time.Duration // includes the time that commands take
-	MaxBytes int64         // of reachable values, the reply included
-	Log      *slog.Logger  // for redis.log
-	// Account puts the runs under the router's memory ceiling. It may be nil.
+	Timeout  time.Duration // the time limit of a run, including the time that its commands take
+	MaxBytes int64         // the memory limit for a run's reachable Lua values, including its reply
+	Log      *slog.Logger  // receives what scripts write with redis.log
+	// Account counts the runs' memory towards the router's overall memory limit. It may be nil.
 	Account *budget.Account
 }
 
@@ -44,18 +44,18 @@ type Request struct {
 	Keys, Args [][]byte
 	// Proto is the RESP version of the reply, 2 or 3.
 	Proto int
-	// Call runs a command and returns its reply in RESP version proto. It may
-	// keep args and reuse the reply's buffer. An error aborts the run.
+	// Call runs a command and returns its reply in the given RESP version. It may keep the arguments and reuse the
+	// reply's buffer. An error aborts the run.
 	Call func(args [][]byte, proto int) (reply []byte, err error)
 	// Allowed answers redis.acl_check_cmd. Nil allows everything.
 	Allowed func(args [][]byte) (allowed, known bool)
 	// Wide, if set, is called after each command, and reports whether the run uses very many keys. Once it returns
 	// true, the run gets a longer time limit.
 	Wide func() bool
-	// OnLimit, if set, gets each Lua error that a limit on depth raises, even if the script catches it.
-	// Redis's limits are higher.
+	// OnLimit, if set, is called with each Lua error that a limit on nesting depth raises, even if the script catches
+	// the error. Redis has higher limits, so the same script might succeed there.
 	OnLimit func(errText string)
-	// Pacer may be nil.
+	// Pacer shares the CPU between this run and other runs. It may be nil.
 	Pacer Pacer
 	// Owner is the user, or "" if there are no users.
 	Owner string
@@ -68,7 +68,7 @@ type Engine struct {
 	globals, stringMeta                   *lua.LTable
 	states                                sync.Pool
 	largeRuns                             largeRuns
-	memory                                budget.Budget // of small and large runs
+	memory                                budget.Budget // accounts for the memory of all runs, small and large
 	logRate                               *rate.Limiter
 
 	mu      sync.Mutex
@@ -143,8 +143,9 @@ func (s *state) extendIfWide() {
 	s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
 }
 
-// startTimeLimit returns the timer that stops a state's runs. It must not refer to the state, because the runtime can
-// keep a stopped timer until it would have fired, and a dropped state holds all the memory of its last script.
+// startTimeLimit returns the timer that stops the runs of one interpreter state. The timer must not refer to the
+// state. Go's runtime can keep a stopped timer until it would have fired, and would then also keep a discarded state,
+// with all the memory of its last script.
 func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool) *time.Timer {
 	return time.AfterFunc(e.cfg.Timeout, func() {
 		if wide.Load() {
@@ -155,7 +156,8 @@ func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool)
 	})
 }
 
-// end finishes a run. Its state returns to the pool, unless the time limit or Kill may have stopped it.
+// end finishes a run. The interpreter state returns to the pool, unless the time limit or Kill may have stopped the
+// run.
 func (e *Engine) end(s *state) {
 	e.mu.Lock()
 	delete(e.running, s)
@@ -178,7 +180,7 @@ func (e *Engine) Kill(age time.Duration) (killed bool) {
 	return killed
 }
 
-// runMain calls the script and encodes its result. Both count against the limits.
+// runMain calls the script and encodes its result. Both steps count against the run's limits on time and memory.
 func runMain(c call) int {
 	c.globals.RawSetString("KEYS", c.stringList(c.req.Keys))
 	c.globals.RawSetString("ARGV", c.stringList(c.req.Args))

@@ -17,11 +17,12 @@ type largeRuns struct {
 	runBytes int
 
 	mu     sync.Mutex
-	owners []string      // of each run
+	owners []string      // the user of each large run in progress
 	freed  chan struct{} // closed when a large run ends; nil while no run waits
 }
 
-// take returns nil if it has admitted a run. Otherwise the caller tries again when the channel is closed.
+// take tries to admit a large run, and returns nil if it has succeeded. Otherwise it returns a channel, and the
+// caller tries again when that channel is closed.
 func (l *largeRuns) take(owner string) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -38,7 +38,7 @@ func baseLibrary() *lua.LTable {
 	t.RawSetString("_VERSION", lua.LString(lua.LuaVersion))
 	redis := redisLibrary()
 	t.RawSetString("redis", redis)
-	t.RawSetString("server", redis) // its name in Valkey
+	t.RawSetString("server", redis) // Valkey's name for the redis library
 	t.RawSetString("math", mathLibrary())
 	t.RawSetString("os", osLibrary())
 	t.RawSetString("bit", bitLibrary())

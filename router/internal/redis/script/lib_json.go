@@ -14,7 +14,7 @@ var jsonNull lua.LValue = &lua.LUserData{Metatable: lua.LNil}
 // jsonOptions are the settings of cjson. They last for one run.
 type jsonOptions struct {
 	encodeDepth, decodeDepth, digits, sparseRatio, sparseSafe int
-	// Each is "on" or "off"; encodeInvalid may also be "null".
+	// Each of these settings is "on" or "off". The field encodeInvalid may also be "null".
 	encodeInvalid, decodeInvalid, sparseConvert, keepBuffer string
 }
 
@@ -23,7 +23,8 @@ var defaultJSONOptions = jsonOptions{
 	encodeInvalid: "off", decodeInvalid: "on", sparseConvert: "off", keepBuffer: "on",
 }
 
-// The bytes that JSON escapes with a letter, and these letters.
+// escapedBytes are the bytes that JSON writes as a backslash and one character. escapeLetters has those characters,
+// in the same order.
 const (
 	escapedBytes  = "\"\\/\b\f\n\r\t"
 	escapeLetters = `"\/bfnrt`

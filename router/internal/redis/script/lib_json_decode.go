@@ -18,8 +18,8 @@ type jsonDecoder struct {
 	offset int
 	buf    []byte
 
-	// These fields describe the current token. kind is the name that cjson's errors use for the token. For an invalid
-	// token, kind describes the problem.
+	// These fields describe the current token. The field kind is the name that cjson's errors use for the token. For
+	// an invalid token, that field describes the problem.
 	kind   string
 	start  int
 	scalar lua.LValue

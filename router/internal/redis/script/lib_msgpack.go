@@ -100,8 +100,8 @@ func appendPackedNumber(buf []byte, f float64) []byte {
 	}
 }
 
-// appendSized appends n in the narrowest MessagePack type that can hold it. kind is the first type to try, and width
-// is that type's size in bytes.
+// appendSized appends n in the narrowest MessagePack type that can hold it. The argument kind is the first type to
+// try, and the argument width is that type's size in bytes.
 func appendSized(buf []byte, kind byte, width int, n int64) []byte {
 	for n>>(8*width) != 0 && n>>(8*width-1) != -1 {
 		kind, width = kind+1, 2*width
@@ -109,8 +109,8 @@ func appendSized(buf []byte, kind byte, width int, n int64) []byte {
 	return appendInteger(append(buf, kind), uint64(n), width, bigEndian)
 }
 
-// unpackMessages returns the next offset and up to limit values, or just all
-// values if limit and offset are 0.
+// unpackMessages decodes MessagePack values from the given offset on, up to the given limit. The script gets the next
+// offset, followed by the values. If the limit and the offset are both 0, the script gets all values and no offset.
 func (c call) unpackMessages(limit, offset int) int {
 	input, all := c.text(1), limit == 0 && offset == 0
 	if offset < 0 || limit < 0 {
@@ -194,7 +194,8 @@ func (u *unpacker) unpackTable(count uint64, keyed bool, depth int) lua.LValue {
 			key := u.unpack(depth + 1)
 			u.rawSet(t, key, u.unpack(depth+1))
 		} else if v := u.unpack(depth + 1); v != lua.LNil {
-			// The array spans the nils before v, so that the list's length includes v.
+			// Extend the table's array part over any nils before this element, so that the list's length includes the
+			// element.
 			u.charge((i+1-len(arrayOf(t)))*slotBytes + boxBytes)
 			t.RawSetInt(i+1, v)
 		}

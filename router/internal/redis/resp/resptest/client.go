@@ -12,19 +12,21 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
-// Increment is a script without spaces that increments its first key.
+// Increment is a script that increments its first key. It has no spaces, because the helpers of this package split
+// commands at spaces.
 const Increment = "return(redis.call('incr',KEYS[1]))"
 
-// CallArgs makes a script call the command that follows it.
+// CallArgs is a prefix for a command. With this prefix, the command is called from a script.
 const CallArgs = "eval return(redis.call(unpack(ARGV))) 0 "
 
-// FieldExpiryCommands have a test of their own, because Redis has them only since 7.4 or 8.0.
+// FieldExpiryCommands lists the hash commands that Redis has only since 7.4 or 8.0. They have a test of their own for
+// that reason.
 var FieldExpiryCommands = strings.Fields("hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime hsetex hgetex hgetdel")
 
 // NotInScriptsOfRedis70 are the commands that scripts may call only since Redis 7.2.
 var NotInScriptsOfRedis70 = []string{"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
 
-// Exchange sends a pipeline, and checks that its replies equal want, in the form that Brief returns.
+// Exchange sends a pipeline, and compares the replies with the last argument, which has the form that Brief returns.
 func Exchange(t *testing.T, c *redistest.Conn, commands, want string) {
 	t.Helper()
 	c.Send(Commands(commands))
@@ -64,7 +66,7 @@ func Pipeline(commands ...string) string {
 	return b.String()
 }
 
-// Numbered returns n words that begin with prefix and end with a number, separated by spaces.
+// Numbered returns n words, separated by spaces. Each word is the given prefix followed by a number.
 func Numbered(prefix string, n int) string {
 	words := make([]string, n)
 	for i := range words {
@@ -81,7 +83,8 @@ func SubscribeTo(t *testing.T, addr, channel string) *redistest.Conn {
 	return c
 }
 
-// ExpectPushes reads the next answers.
+// ExpectPushes reads the next messages of a connection, and compares them with the given ones, in the form that Brief
+// returns.
 func ExpectPushes(t *testing.T, c *redistest.Conn, want ...string) {
 	t.Helper()
 	for _, push := range want {
@@ -106,11 +109,13 @@ var messagePush = regexp.MustCompile(`^[*>]\d\r\n\$\d\r\n[ps]?message\r\n`)
 // It sorts the results whose order in Redis depends on a hash table.
 func Received(c *redistest.Conn, commands string) []string {
 	var replies, messages []string
-	for range 2 { // a client's own message may follow the replies of its pipeline
+	// Ping twice, because a message that the client has published itself may arrive after the replies of its
+	// pipeline.
+	for range 2 {
 		for r := c.Do("ping", "end"); !strings.HasSuffix(r, "\r\nend\r\n"); r = c.Answer() {
 			if messagePush.MatchString(r) {
 				messages = append(messages, r)
-			} else if !strings.Contains(r, "standalone") { // HELLO names the version and the connection
+			} else if !strings.Contains(r, "standalone") { // skip HELLO's reply, which has the version and connection ID
 				replies = append(replies, r)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// The namespaces of NamespacePolicy. Shop lies in one shard, and Wiki is spread over all.
+// These are the namespaces of NamespacePolicy. Shop lies in one shard, and Wiki is spread over all shards.
 var (
 	Shop = keyspace.Namespace{Name: "shop"}
 	Wiki = keyspace.Namespace{Name: "wiki", Spread: true}
@@ -56,7 +56,7 @@ func GuardWith(grants ...*pdpb.Grant) *guard.Guard {
 	return g
 }
 
-// GuardWithQuota has a quota that never refills.
+// GuardWithQuota returns a guard that enforces a quota. The guard's clock is stopped, so a rate quota never refills.
 func GuardWithQuota(quota *pdpb.Quota) *guard.Guard {
 	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler))
 	g := guard.New(audit, func() time.Time { return time.Unix(1, 0) })
@@ -64,7 +64,7 @@ func GuardWithQuota(quota *pdpb.Quota) *guard.Guard {
 	return g
 }
 
-// CountingGuard returns a guard whose counts always find ten keys of ten bytes.
+// CountingGuard returns a guard that always finds ten keys of ten bytes when it counts the usage of a quota.
 func CountingGuard(t *testing.T) *guard.Guard {
 	g := guard.Open()
 	var counting sync.WaitGroup
@@ -79,7 +79,8 @@ func CountingGuard(t *testing.T) *guard.Guard {
 	return g
 }
 
-// Limit gives a CountingGuard a quota for the whole cluster, or none, and waits until it is enforced.
+// Limit gives a CountingGuard a quota for the whole cluster, and waits until the quota is enforced. Nil removes the
+// quota.
 func Limit(t *testing.T, g *guard.Guard, q *pdpb.Quota) {
 	g.Enforce(&pdpb.AccessPolicy{Quota: q, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 	waittest.Until(t, "the data is counted", func() bool {

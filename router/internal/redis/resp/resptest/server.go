@@ -98,7 +98,7 @@ func NewMesh(t *testing.T, n int) (peers []MeshPeer) {
 		}
 		server := grpc.NewServer(callstream.ServerOptions()...)
 		relaypb.RegisterRelayServer(server, m)
-		go func() { _ = server.Serve(l) }() // It ends with Stop.
+		go func() { _ = server.Serve(l) }() // Serve returns when the peer is stopped.
 		t.Cleanup(server.Stop)
 		t.Cleanup(m.Close)
 		peers = append(peers, MeshPeer{m, server.Stop})
@@ -110,8 +110,8 @@ func NewMesh(t *testing.T, n int) (peers []MeshPeer) {
 	return peers
 }
 
-// InOneRound sends each pipeline on its own connection, in order, while the queue of tag t is
-// blocked. It returns the last reply to each, and the number of commits.
+// InOneRound sends each pipeline on its own connection, in order, while the job queue of the hash tag {t} is blocked.
+// It returns the last reply to each pipeline, and the number of commits.
 func InOneRound(t *testing.T, m *Store, pipelines ...string) (last []string, commits int64) {
 	t.Helper()
 	blocked, open := make(chan struct{}), make(chan struct{})

@@ -22,7 +22,7 @@ import (
 type Store struct {
 	// Data is the shard. A test may read and write it behind the server's back.
 	Data *fsmtest.Store
-	// Old puts the cluster below level.Transactions.
+	// Old simulates a cluster whose feature level is below level.Transactions.
 	Old atomic.Bool
 	// Locked simulates a locked key. It aborts every transaction whose options say to give up at the first lock.
 	Locked atomic.Bool
@@ -85,7 +85,7 @@ func (s *Store) StartTxnInternal(r *kvpb.Request, o transact.Options, respond Re
 }
 
 // Coordinate sends a Txn as a LargeTxn, like the coordinator of a cluster with one shard. A type that wraps Store and
-// overrides Start passes its own method as start.
+// overrides Start passes its own method as the first argument.
 func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options, respond RespondFunc) {
 	if s.Locked.Load() && o.MaxAborts == 1 {
 		respond(transact.Result{Response: Refuse(kvpb.Reason_REASON_BUSY, ""), Conflict: new(partition.Hash(0))})
@@ -110,10 +110,11 @@ func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options,
 	})
 }
 
-// TxnOf returns the Txn of a request in either form, or nil.
+// TxnOf returns the Txn of a Txn or LargeTxn request, and nil for any other request.
 func TxnOf(r *kvpb.Request) *kvpb.TxnRequest { return cmp.Or(r.GetTxn(), r.GetLargeTxn().GetTxn()) }
 
-// ReadEach answers a Txn of gets for a store that invents its values, and responds at once.
+// ReadEach answers a Txn of gets by passing each get to the store's method Start. It is for a fake store that invents
+// its values, and whose Start responds before it returns.
 func ReadEach(s resp.Store, r *kvpb.Request, respond RespondFunc) {
 	result := &kvpb.TxnResponse{Succeeded: true, Applied: true}
 	for _, op := range r.GetTxn().ThenOps {
@@ -128,8 +129,9 @@ func ReadEach(s resp.Store, r *kvpb.Request, respond RespondFunc) {
 func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	var d *kvpb.ErrorDetail
 	switch {
-	case r.GetFetchNodes() != nil, r.GetScanPage() != nil: // only StartInternal lets them through
-	// the commit of a job with very many keys is internal too
+	// These requests are not checked, because only the router itself can send them (StartInternal).
+	case r.GetFetchNodes() != nil, r.GetScanPage() != nil:
+	// The commit of a job with very many keys is not checked either, because the router itself sends it.
 	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)):
 	case r.GetLargeTxn() != nil:
 		d = write.CheckLargeTxn(r.GetLargeTxn())
@@ -178,7 +180,8 @@ func Refuse(r kvpb.Reason, message string) *kvpb.Response {
 	return kvpb.ErrorResponse(kvpb.Detail(r, "%s", message))
 }
 
-// Intercepted is a Store behind a function that may block, or respond in its place.
+// Intercepted is a Store with a function that sees each request first. The function may block, or respond instead of
+// the Store.
 type Intercepted struct {
 	*Store
 	// Before sees each request first, on a goroutine of its own. If it returns a response, the Store is not asked.
@@ -212,7 +215,7 @@ func (s Intercepted) StartTxnInternal(r *kvpb.Request, o transact.Options, respo
 	s.Coordinate(s.StartInternal, r, o, respond)
 }
 
-// StartWait polls the shard. Count and Hold do not see these polls.
+// StartWait polls the shard until the key changes. Store.Count and Store.Hold do not see these polls.
 func (s *Store) StartWait(ctx context.Context, key []byte, seen uint64, respond func(bool, uint64, *kvpb.ErrorDetail)) {
 	wait := &kvpb.Request{Call: &kvpb.Request_Wait{Wait: &kvpb.WaitRequest{Key: key, Version: seen}}}
 	go func() {
@@ -277,7 +280,8 @@ type sessions struct {
 	sequence uint64
 }
 
-// WithSessions returns a store that gives each write a session, so that the shard must keep its result.
+// WithSessions returns a store that gives each write a session, so that the shard must keep the write's result for
+// retries.
 func WithSessions() Intercepted {
 	s := &sessions{Store: NewStore()}
 	var mu sync.Mutex
