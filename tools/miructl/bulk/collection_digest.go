@@ -10,16 +10,16 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Digest is a checksum of a collection's elements that does not depend on how they are divided into pieces. Their
-// order counts only in a list. It leaves out the times of a stream's consumers and pending entries, which an
-// import computes from its own clock.
+// Digest is a checksum of a collection's elements that does not depend on how the elements are divided into pieces.
+// Their order counts only in a list. The checksum leaves out the times of a stream's consumers and pending entries,
+// because an import computes those times from its own clock.
 type Digest struct {
 	Type     client.Type
 	Elements uint64
 	Sum      uint64
 }
 
-// Add takes the next piece.
+// Add adds the elements of the collection's next piece to the digest.
 func (d *Digest) Add(p client.Piece) {
 	d.Type = p.Type
 	var text []byte
@@ -39,7 +39,8 @@ func (d *Digest) Add(p client.Piece) {
 	}
 }
 
-// isTime reports whether a word of a stream's element is a time.
+// isTime reports whether an element of a dumped stream holds a time at the given index. The argument tag is the
+// element's first word, which says what kind of element it is.
 func isTime(tag string, word int) bool {
 	const seen, active, delivered = 3, 4, 4
 	return tag == collection.StreamConsumer && (word == seen || word == active) || tag == collection.StreamPending && word == delivered

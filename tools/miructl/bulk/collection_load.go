@@ -27,7 +27,8 @@ type Collections interface {
 // Outcome is the result of loading a collection.
 type Outcome uint8
 
-// The outcomes. After Kept or Expired the remaining pieces are ignored.
+// The outcomes of a CollectionLoad. Once the outcome is Kept (an existing key was left unchanged) or Expired, the
+// load ignores the remaining pieces.
 const (
 	Unfinished Outcome = iota
 	Written
@@ -36,9 +37,9 @@ const (
 )
 
 const (
-	// maxTakeovers bounds how often the first piece is sent to a key that keeps changing.
+	// maxTakeovers bounds how often a load sends a collection's first piece while other writes keep changing the key.
 	maxTakeovers = 16
-	// clockSlack is how much earlier than this machine the cluster may find that a key has expired.
+	// clockSlack is how far the cluster's clock may be ahead of this machine's, so that a key seems to expire early.
 	clockSlack = time.Minute
 )
 
@@ -53,10 +54,10 @@ type CollectionLoad struct {
 	To     Collections
 	Key    []byte
 	Expiry time.Time
-	// KeepExisting leaves a key that exists as it is, unless it is a half-loaded collection.
+	// KeepExisting makes the load leave an existing key unchanged, unless the key holds a half-loaded collection.
 	KeepExisting bool
 	Options      Options
-	// Done counts the retries.
+	// Done is the Progress in which the load counts its retries.
 	Done *Progress
 
 	Outcome Outcome
@@ -98,7 +99,7 @@ func (l *CollectionLoad) expiry() []client.WriteOption {
 	return []client.WriteOption{client.ExpireAt(l.Expiry)}
 }
 
-// begin writes the first piece, or finds that the key is to be kept.
+// begin writes the collection's first piece, unless the key exists and the field KeepExisting protects it.
 func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 	if p.Last && !l.KeepExisting {
 		_, _, err := l.send(ctx, p, l.expiry()...)
@@ -118,7 +119,8 @@ func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 			condition = client.IfAbsent()
 		case !l.KeepExisting || held.HalfLoaded():
 			condition = client.IfVersion(held.Version)
-		case l.Touched && p.Last && held.equals(p, l.Expiry): // an earlier attempt with an unknown outcome has written it
+		// An earlier attempt with an unknown outcome has written the collection.
+		case l.Touched && p.Last && held.equals(p, l.Expiry):
 			return nil
 		default:
 			l.Outcome = Kept
@@ -128,7 +130,7 @@ func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 	return errDisturbed
 }
 
-// proceed writes a later piece.
+// proceed writes a piece other than the collection's first.
 func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 	inDoubt := false
 	if l.version != 0 { // Version 0 means that the key had already expired when its first piece was written.
@@ -154,7 +156,7 @@ func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 	return errDisturbed
 }
 
-// send writes a piece, with retries. The result unknown is true if a failed attempt may have stored the piece.
+// send writes a piece, with retries. Its second result is true if a failed attempt may have stored the piece.
 func (l *CollectionLoad) send(ctx context.Context, p client.Piece, options ...client.WriteOption) (applied, unknown bool, err error) {
 	w, err := Retry(ctx, l.Options, l.Done, func() (client.Write, error) {
 		w, err := l.To.Load(ctx, l.Key, p, options...)
@@ -180,9 +182,9 @@ type Held struct {
 	first *client.Piece
 }
 
-// Inspect describes a key without reading a string's value. It reads the version before it checks whether a
-// collection is half loaded. If the load completes in between, the version is stale, so a write that is conditional
-// on it fails.
+// Inspect describes a key without reading a string's value. It reads the key's version first, and then checks whether
+// the key holds a half-loaded collection. If the collection's load completes in between, the returned version is
+// stale, so a write that is conditional on that version fails.
 func Inspect(ctx context.Context, in Collections, key []byte) (Held, error) {
 	answer := in.BatchGet(ctx, [][]byte{key}, client.OmitValue())[0]
 	held := Held{Found: answer.Found, Record: answer.Record}
@@ -190,7 +192,7 @@ func Inspect(ctx context.Context, in Collections, key []byte) (Held, error) {
 		return held, answer.Err
 	}
 	for p, err := range in.Dump(ctx, key, client.Source{}) {
-		if errors.Is(err, client.ErrWrongType) { // a string has replaced it
+		if errors.Is(err, client.ErrWrongType) { // a string has replaced the collection meanwhile
 			held.Type = client.TypeString
 			return held, nil
 		}
@@ -213,14 +215,14 @@ func (h Held) equals(whole client.Piece, expiry time.Time) bool {
 	return has == want
 }
 
-// Probes are some keys of the collections that are to be written. Reading them shows whether the cluster supports
-// collections. There are enough to reach every shard of most clusters, because shards adopt a feature level one by
-// one.
+// Probes are some keys of the collections that are to be written. Reading these keys shows whether the cluster
+// supports collections. Shards adopt a feature level one by one, so the list holds enough keys to reach every shard
+// of most clusters.
 type Probes [][]byte
 
 const maxProbes = 64
 
-// Note adds a key, unless there are enough.
+// Note adds a key, unless the list already has maxProbes keys.
 func (p *Probes) Note(key []byte) {
 	if len(*p) < maxProbes {
 		*p = append(*p, key)
@@ -247,7 +249,7 @@ func (p Probes) Check(ctx context.Context, to Collections, o Options, done *Prog
 	return nil
 }
 
-// Retry calls do until it succeeds, fails permanently or has failed for too long.
+// Retry calls the given function until a call succeeds, an error is not retryable, or Options.Patience has passed.
 func Retry[T any](ctx context.Context, o Options, done *Progress, do func() (T, error)) (T, error) {
 	first := true
 	return backoff.Retry(ctx, func() (T, error) {

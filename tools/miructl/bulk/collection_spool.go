@@ -20,13 +20,13 @@ func AppendPiece(b []byte, p client.Piece) []byte {
 	return collection.AppendPiece(b, &whole)
 }
 
-// ParsePiece decodes a piece, whose words point into b.
+// ParsePiece decodes a piece of a collection. The elements of the result share memory with the argument.
 func ParsePiece(b []byte) (client.Piece, error) {
 	p, err := collection.ParsePiece(b)
 	return PieceOf(p), err
 }
 
-// PieceOf converts a piece to the form of the client.
+// PieceOf converts a collection.Piece to the equivalent type of the Go client.
 func PieceOf(p collection.Piece) client.Piece {
 	converted := client.Piece{Type: client.Type(p.Type), Offset: p.Offset, Last: p.Last, Elements: make([]client.Element, len(p.Elements))}
 	for i, e := range p.Elements {
@@ -35,11 +35,11 @@ func PieceOf(p collection.Piece) client.Piece {
 	return converted
 }
 
-// Spool is a temporary file. One goroutine writes it, and after Flush any may read it.
+// Spool is a temporary file. One goroutine writes the file. After Flush, any goroutine may read it.
 type Spool struct {
 	*bufio.Writer
 	file *os.File
-	// End is where the next piece begins.
+	// End is the offset in the file at which AddPiece writes the next piece.
 	End int64
 }
 
@@ -75,7 +75,8 @@ func (s *Spool) AddPiece(p client.Piece) error {
 	return err
 }
 
-// Pieces yields the collection that begins at a position, up to its last piece or an error.
+// Pieces yields the pieces of the collection that begins at the given offset in the file. It stops after the
+// collection's last piece, or after an error.
 func (s *Spool) Pieces(at int64) iter.Seq2[client.Piece, error] {
 	return func(yield func(client.Piece, error) bool) {
 		from := io.NewSectionReader(s.file, at, s.End-at)

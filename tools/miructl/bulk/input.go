@@ -13,7 +13,7 @@ import (
 // Input is the input of kv load and kv verify.
 type Input struct {
 	Records *kvtext.Reader
-	Size    int64 // -1 if it is not known
+	Size    int64 // the size in bytes, or -1 if it is not known
 	Close   func()
 }
 
@@ -68,9 +68,9 @@ func checkRecords(ctx context.Context, records *kvtext.Reader) error {
 	return context.Cause(ctx)
 }
 
-// Interruptible returns a reader that fails when ctx ends. A read of a terminal
-// or a pipe cannot be cancelled, so it runs in a goroutine, which ends with
-// that read or with the process.
+// Interruptible wraps a reader so that reads fail once ctx ends. A read of a terminal or a pipe cannot be cancelled,
+// so a separate goroutine reads the source. After ctx has ended, that goroutine stays until its read returns or the
+// process exits.
 func Interruptible(ctx context.Context, source io.Reader) (_ io.Reader, stop func()) {
 	r, w := io.Pipe()
 	go func() {

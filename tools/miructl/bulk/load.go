@@ -29,7 +29,7 @@ type Records interface {
 	Next() (kvtext.Record, error)
 	// Line returns the position of the last record. Positions start at 1 and increase.
 	Line() int
-	// Bytes is how much was read.
+	// Bytes returns how many bytes of the input were read.
 	Bytes() int64
 }
 
@@ -39,10 +39,10 @@ type Options struct {
 	Inflight int
 	// Timeout bounds one attempt. Default 10 s.
 	Timeout time.Duration
-	// Patience bounds all attempts at one record. Default 1 min. A cluster that
-	// lost its majority for longer ends the run with an error.
+	// Patience bounds the total time of all attempts for one record. Default 1 min. If the cluster has no majority
+	// for longer than that, the run ends with an error.
 	Patience time.Duration
-	// Unit is what errors call a position in the file. Default "line".
+	// Unit is the word that error messages use for a position in the file. Default "line".
 	Unit string
 }
 
@@ -66,7 +66,7 @@ func (o Options) withDefaults() Options {
 type Progress struct {
 	Records atomic.Int64 // records that are done
 	Bytes   atomic.Int64 // bytes that were read from the file
-	Retries atomic.Int64 // attempts after the first
+	Retries atomic.Int64 // repeated attempts, not counting the first attempt of each call
 	Expired atomic.Int64 // records that were skipped because they had expired
 	// Restarts is how often the whole run has started over.
 	Restarts atomic.Int64
@@ -76,7 +76,7 @@ const (
 	// laneDepth is how many records may wait in each lane, which is the queue of one writing goroutine. The buffer
 	// keeps a slow call from blocking the reader of the file at once.
 	laneDepth = 16
-	// waitingBytes bounds the records in all lanes together.
+	// waitingBytes bounds the total size of the records that Load has read but not yet written.
 	waitingBytes = 64 << 20
 	// gracePeriod is how long an interrupted load waits for the writes in flight.
 	// Cancelling them at once would leave all their outcomes unknown.
@@ -85,13 +85,13 @@ const (
 
 // Stopped is the error of a load that ended early.
 type Stopped struct {
-	// Line is where to resume: all records before it are written. Some after it
-	// may be written too.
+	// Line is the line at which to resume. All records before that line are written, and some later records may be
+	// written too.
 	Line int
-	// Unknown is how many records may or may not be written. Progress.Records
-	// counts exactly those that surely are.
+	// Unknown is the number of records whose write has an unknown outcome. Progress.Records counts only the records
+	// that were certainly written.
 	Unknown int
-	// Err is why the record of Line was not written.
+	// Err is the reason why the record at Stopped.Line was not written.
 	Err error
 }
 
@@ -101,11 +101,11 @@ func (s *Stopped) Error() string { return s.Err.Error() }
 // Unwrap returns the cause.
 func (s *Stopped) Unwrap() error { return s.Err }
 
-// Load writes every record that has not expired. It retries unknown outcomes, which is safe as
-// long as no other client writes the key.
+// Load writes every record that has not expired. It retries a write with an unknown outcome, which is safe as long as
+// no other client writes the key.
 //
-// Every error is a *Stopped. After a line fails, the lines before it are still
-// written. When ctx ends, no further write starts.
+// Every error is a *Stopped. If a line fails, Load still writes all earlier lines. When ctx ends, no further write
+// starts.
 func Load(ctx context.Context, to Writer, from Records, o Options, done *Progress) error {
 	l := &load{to: to, options: o.withDefaults(), done: done, room: semaphore.NewWeighted(waitingBytes)}
 	calls, cancel := withGrace(ctx)
@@ -134,7 +134,7 @@ func Load(ctx context.Context, to Writer, from Records, o Options, done *Progres
 	return nil
 }
 
-// withGrace returns a context that ends gracePeriod after ctx.
+// withGrace returns a context that ends later than ctx, by the constant gracePeriod.
 func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(gracePeriod, cancel) })
@@ -173,8 +173,8 @@ func (r numbered) expiry() []client.WriteOption {
 	return nil
 }
 
-// dispatch hands the records to the lanes, and all records of one key to the same lane. The lanes keep receiving
-// after a failure, so a send never blocks for ever.
+// dispatch hands the records to the lanes, which are the queues of the writing goroutines. All records of one key go
+// to the same lane. The goroutines keep receiving after a failure, so a send never blocks for ever.
 func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
 	for !l.stoppedBefore(from.Line() + 1) {

@@ -25,8 +25,8 @@ func ExplainStop(records int64, format kvtext.Format, err error) error {
 	return exit.WithUnknown(err, int64(stopped.Unknown))
 }
 
-// ResumeText tells the user with which flags to resume after some keys were written. After a refusal that would
-// come again, it says to remove the cause first.
+// ResumeText tells the user with which flags to resume after some keys were written. If the cause is a refusal that a
+// retry would get again, the text says to remove the cause first.
 func ResumeText(cause error, flags string) string {
 	if errors.Is(cause, client.ErrRefused) && !Retryable(cause) {
 		return fmt.Sprintf("Remove the cause, and then resume with %s.", flags)

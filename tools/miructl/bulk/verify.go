@@ -20,8 +20,8 @@ type Reader interface {
 	BatchGet(ctx context.Context, keys [][]byte, options ...client.ReadOption) []client.Answer
 }
 
-// Difference is a key that does not hold what the file says. For a collection, Want and Has
-// are a description, such as "a hash".
+// Difference describes a key that does not hold what the file says. For a collection, the fields Want and Has hold a
+// description such as "a hash" instead of a value.
 type Difference struct {
 	Line      int
 	Key, Want []byte
@@ -32,8 +32,8 @@ type Difference struct {
 	HasExpiry  time.Time
 }
 
-// MaxDifferences bounds what a run remembers. A file that differs more than
-// that is not the file that was loaded.
+// MaxDifferences bounds the differences that Verify keeps in memory. A file with more differences is assumed not to
+// be the file that was loaded.
 const MaxDifferences = 100_000
 
 // ErrTooManyDifferences ends a comparison early.
@@ -81,11 +81,11 @@ type batch struct {
 	records []numbered
 	size    int
 	end     int64           // the offset in the file after the last record
-	answers []client.Answer // set before isRead is closed
+	answers []client.Answer // answers has one entry for each record. It is set before the channel isRead is closed.
 	isRead  chan struct{}
 }
 
-// cut divides the file's records into batches, and passes each batch to emit.
+// cut divides the file's records into batches, and passes each batch to the function emit.
 func cut(ctx context.Context, file Records, emit func(*batch) error) error {
 	b := &batch{isRead: make(chan struct{})}
 	for ctx.Err() == nil {
@@ -113,7 +113,7 @@ func cut(ctx context.Context, file Records, emit func(*batch) error) error {
 	return ctx.Err()
 }
 
-// read gets the keys, and retries those with a retryable error.
+// read reads the batch's keys from the cluster, and repeats the reads that fail with a retryable error.
 func (b *batch) read(ctx context.Context, from Reader, o Options, done *Progress) error {
 	b.answers = make([]client.Answer, len(b.records))
 	open := make([]int, len(b.records))
@@ -166,11 +166,11 @@ func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int
 // differences holds the mismatches by key. A later line overrides an earlier one.
 type differences struct {
 	byKey map[string]int
-	all   []Difference // an entry whose Line is zero was overridden by a later line
+	all   []Difference // all lists the differences. An entry's field Line is zero if a later line has overridden the entry.
 	count int
 }
 
-// collect compares the batches in their order.
+// collect compares the records of each batch with the cluster's answers, in the order of the file.
 func collect(ctx context.Context, batches <-chan *batch, done *Progress) (*differences, error) {
 	d := &differences{byKey: make(map[string]int)}
 	for b := range batches {

@@ -16,7 +16,7 @@ import (
 // defaultZone matches the zone names that a plan generates if the administrator has named no zones.
 var defaultZone = regexp.MustCompile(`^z[0-9]+$`)
 
-// Found is a machine of a running cluster. Its Description is zero if it is down.
+// Found is a machine of a running cluster. The field Description is zero if the machine is down.
 type Found struct {
 	Host, Zone  string
 	Description Description
@@ -25,8 +25,8 @@ type Found struct {
 // Adopt rebuilds the administrator's directory from the machines of a running cluster. It creates a new backup key,
 // and begins a rotation to a new CA.
 //
-// The new plan extends the revision history that the machines have. Once a machine has installed a bundle of the new
-// plan, it therefore refuses the bundles of the former directory.
+// The new plan extends the revision history that the machines have, so the bundles of the former directory count as
+// outdated. A machine refuses them once it has installed a bundle of the new plan.
 func (d Dir) Adopt(machines []Found, password string, from authority.Dir) (Result, error) {
 	s, err := adoptedState(machines)
 	if err != nil {
@@ -78,7 +78,8 @@ func adoptedState(machines []Found) (State, error) {
 			members = union(members, d.Setup.Members)
 		}
 	}
-	for _, member := range members { // a machine that is down gets its driver's name from the other machines' lists of members
+	// If a machine is down, the name of its placement driver comes from the member lists of the other machines.
+	for _, member := range members {
 		i := slices.IndexFunc(p.Machines, atHost(hostOf(member)))
 		taken := slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Driver == nameOf(member) })
 		if i >= 0 && !taken && machines[i].Description.Setup == nil {

@@ -16,7 +16,7 @@ type Backup struct {
 	Location string `json:"location"`
 	// Recipient is the public key for which the backup is encrypted. Dir.Init sets it.
 	Recipient string `json:"recipient"`
-	// S3 is nil for a directory.
+	// S3 is nil if the backup goes to a directory.
 	S3 *S3 `json:"s3,omitempty"`
 }
 
@@ -24,9 +24,9 @@ type Backup struct {
 type S3 struct {
 	Endpoint string `json:"endpoint"`
 	Region   string `json:"region,omitempty"`
-	// CA is PEM text that replaces the system's authorities.
+	// CA holds, in PEM, the CA certificates that are trusted instead of the system's.
 	CA string `json:"ca,omitempty"`
-	// Without keys the machines use their instance roles.
+	// If the access keys are empty, the machines authenticate with their instance roles.
 	AccessKeyID     string `json:"access_key_id,omitempty"`
 	SecretAccessKey string `json:"secret_access_key,omitempty"`
 }
@@ -36,8 +36,8 @@ var (
 	systemdSyntax = regexp.MustCompile("[\\s\\pC\"'`\\\\$%]")
 	// unquotable matches what a value in single quotes cannot hold.
 	unquotable = regexp.MustCompile(`[\pC']`)
-	// unsuitableDirs cannot hold a backup. Either the systemd unit hides them from the backup service, or their
-	// contents would be lost no later than the machine's data.
+	// unsuitableDirs lists the directories that cannot hold a backup. The systemd unit hides some of them from the
+	// backup service. The others would not survive the loss of the machine's data.
 	unsuitableDirs = []string{"/home", "/root", "/run", "/tmp", "/var/tmp", "/dev", dataDir}
 )
 
@@ -68,8 +68,8 @@ const (
 	backupSpare = "spare"
 )
 
-// placeBackup chooses machines for the main and the spare backup process, where the plan has none. It takes
-// machines with a placement driver, in the order of the drivers' names.
+// placeBackup assigns a machine to the main and to the spare backup process, unless the plan has already assigned
+// one. The candidates are the machines with a placement driver, in the order of the drivers' names.
 func (p *Plan) placeBackup() {
 	for _, role := range []string{backupMain, backupSpare} {
 		free := slices.DeleteFunc(p.drivers(), func(m Machine) bool { return m.Backup != "" })
@@ -108,7 +108,7 @@ func (b *Backup) arguments() []string {
 	return args
 }
 
-// environment is the file that miruvor-backup.service reads.
+// environment returns the text of the environment file that miruvor-backup.service reads.
 func (b *Backup) environment() string {
 	text := "MIRUVOR_BACKUP=" + strings.Join(b.arguments(), " ") + "\n"
 	if b.S3 != nil && b.S3.AccessKeyID != "" {

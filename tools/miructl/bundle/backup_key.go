@@ -14,21 +14,22 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// Backup returns the continuous backup of the directory's plan, or nil if it has none. The error is
+// Backup returns the settings of the continuous backup, or nil if the directory's plan has no backup. The error is
 // fs.ErrNotExist if there is no plan.
 func (d Dir) Backup() (*Backup, error) {
 	s, err := d.load()
 	return s.Backup, err
 }
 
-// InstalledRecipient returns the backup's public key from this machine's last bundle, even if backup.env was
-// edited since. It returns "" if the key is unknown. Only root can read it.
+// InstalledRecipient returns the backup's public key from this machine's last bundle, even if backup.env was edited
+// since. It returns "" if the key is unknown. Only root can read the file that records the key.
 func InstalledRecipient() string {
 	r, _ := new(Target).readRecord(recordFile)
 	return r.Recipient
 }
 
-// RotateBackupKey makes a new key, and writes bundles that encrypt for it.
+// RotateBackupKey generates a new backup key, and writes bundles that make the machines encrypt the backup with that
+// key.
 func (d Dir) RotateBackupKey() (Result, error) {
 	return d.update(func(s *State) (err error) {
 		if s.Backup == nil {
@@ -52,7 +53,7 @@ func (d Dir) recipient(former *Backup) (string, error) {
 }
 
 // addBackupKey generates a key and puts it at the top of the key file. The former keys stay, so that this one file
-// decrypts every chain.
+// also decrypts all older backups.
 func (d Dir) addBackupKey() (recipient string, err error) {
 	former, _, err := d.readBackupKeys()
 	if err != nil {
@@ -66,8 +67,8 @@ func (d Dir) addBackupKey() (recipient string, err error) {
 	return key.Recipient().String(), durable.WriteFile(d.BackupKey(), text, 0o600)
 }
 
-// checkBackupKey fails if the directory has a key file that cannot decrypt the plan's backup. An administrator
-// would rely on that file.
+// checkBackupKey fails if the directory has a key file that cannot decrypt the plan's backup. Without this check, an
+// administrator would rely on a file that is useless for a restore.
 func (d Dir) checkBackupKey(b *Backup) error {
 	if b == nil {
 		return nil
@@ -80,7 +81,7 @@ func (d Dir) checkBackupKey(b *Backup) error {
 	return err
 }
 
-// readBackupKeys returns the text of the file and its public keys, or nothing if it is missing.
+// readBackupKeys returns the text of the backup key file and its public keys. Both are empty if the file is missing.
 func (d Dir) readBackupKeys() (text string, recipients []string, err error) {
 	raw, err := os.ReadFile(d.BackupKey())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -92,7 +93,8 @@ func (d Dir) readBackupKeys() (text string, recipients []string, err error) {
 	for line := range strings.Lines(strings.TrimPrefix(string(raw), "\ufeff")) {
 		text += strings.TrimSpace(line) + "\n"
 	}
-	keys, _ := age.ParseIdentities(strings.NewReader(text)) // its error may quote a key
+	// The parser's error is dropped, because it may quote a secret key.
+	keys, _ := age.ParseIdentities(strings.NewReader(text))
 	for _, key := range keys {
 		if key, ok := key.(*age.X25519Identity); ok {
 			recipients = append(recipients, key.Recipient().String())

@@ -14,15 +14,15 @@ import (
 const (
 	// format is the version of bundles and of cluster.json.
 	format = 2
-	// firstFormat is the format of release 0.5. A bundle is written in it if that release can install the bundle
-	// correctly.
+	// firstFormat is the format of release 0.5. A bundle is written in this format if that release can install the
+	// bundle correctly.
 	firstFormat = 1
 	// maxBundleBytes bounds a bundle after decompression. The CAs of an S3 server may take 300 KiB.
 	maxBundleBytes = 4 << 20
 )
 
-// Bundle is all that one machine needs. As a file it is JSON in gzip, whose checksum and length
-// expose a copy that is damaged or incomplete.
+// Bundle holds the settings and secrets that one machine needs for its installation. The file is JSON compressed with
+// gzip. The checksum and the length in the gzip format reveal a damaged or incomplete copy.
 type Bundle struct {
 	Format    int       `json:"format"`
 	Host      string    `json:"host"`
@@ -38,11 +38,11 @@ type Bundle struct {
 	Node          KeyPair `json:"node"`
 	AdminPassword string  `json:"admin_password"`
 
-	// Backup is nil unless this machine runs the backup service. The service logs in with the certificate
-	// BackupClient, so that it keeps working after a change of the administrator's password.
+	// Backup is nil unless this machine runs the backup service. The service logs in with the certificate in the
+	// field BackupClient, so a change of the administrator's password does not affect the service.
 	Backup       *Backup `json:"backup,omitempty"`
 	BackupClient KeyPair `json:"backup_client,omitzero"`
-	// Recipient is the public key of the backup, also for machines that do not run it.
+	// Recipient is the public key of the backup. It is set even for machines that do not run the backup service.
 	Recipient string `json:"recipient,omitempty"`
 }
 
@@ -100,7 +100,8 @@ func (b *Bundle) machine() Machine {
 	return m
 }
 
-// services returns the systemd units of the machine in a mode.
+// services returns the systemd units that the machine runs in the given mode. In the mode Combined, the router has no
+// unit of its own.
 func (b *Bundle) services(mode Mode) []string {
 	var units []string
 	if b.machine().Driver != "" {
@@ -124,7 +125,7 @@ func (b *Bundle) encode() ([]byte, error) {
 	return file.Bytes(), err
 }
 
-// jsonOf encodes a struct of this package, which cannot fail.
+// jsonOf encodes a struct of this package as JSON. Encoding these structs cannot fail.
 func jsonOf(v any) []byte {
 	text, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {

@@ -12,7 +12,7 @@ type DepartureKind string
 
 // The kinds of departures.
 const (
-	// Move gives a machine a new address. It keeps its disks.
+	// Move gives a machine a new address. The machine keeps its disks.
 	Move DepartureKind = "move"
 	// Replace gives the roles of a lost machine to an empty one.
 	Replace DepartureKind = "replace"
@@ -25,13 +25,14 @@ const (
 type Departure struct {
 	Kind DepartureKind `json:"kind"`
 	Host string        `json:"host"`
-	// To is the new host. It is empty for Retire, and may equal Host for Replace.
+	// To is the new host. It is empty if the kind is Retire, and may equal the field Host if the kind is Replace.
 	To string `json:"to,omitempty"`
-	// Zone is set if a replacement is in another zone.
+	// Zone is the zone of the replacement machine, if that differs from the zone of the lost machine.
 	Zone string `json:"zone,omitempty"`
 }
 
-// ParseDeparture takes the arguments OLD and, optionally, NEW or NEW=ZONE.
+// ParseDeparture parses the command-line arguments of a departure: the old host and, optionally, the new host as HOST
+// or HOST=ZONE.
 func ParseDeparture(kind DepartureKind, args ...string) (d Departure, err error) {
 	d.Kind = kind
 	if d.Host, err = ParseHost(args[0]); err != nil {
@@ -61,7 +62,8 @@ func (d Departure) String() string {
 	return strings.TrimRight(fmt.Sprintf("miructl cluster %s-machine %s %s=%s", d.Kind, d.Host, d.To, d.Zone), " =")
 }
 
-// Depart changes the plan, and writes all bundles. The departure is unfinished until FinishDeparture.
+// Depart moves, replaces or removes a machine in the plan, and writes all bundles. The departure counts as unfinished
+// until FinishDeparture is called.
 func (d Dir) Depart(departure Departure) (Result, error) {
 	return d.update(func(s *State) (err error) {
 		*s, err = s.After(departure)
@@ -83,7 +85,7 @@ func (s State) Has(d Departure) bool {
 	return slices.Contains(s.Unfinished, d) || !stays && slices.Contains(s.Plan.Departures, d)
 }
 
-// Hosts lists the hosts that get a bundle: the machines of the plan, and the machines that are being retired.
+// Hosts lists the hosts that get a bundle: the machines of the plan, and the machines whose removal is unfinished.
 func (s State) Hosts() []string {
 	hosts := each(s.Plan.Machines, func(m Machine) string { return m.Host })
 	for _, d := range s.Unfinished {
@@ -129,8 +131,8 @@ func (s State) After(d Departure) (State, error) {
 	return s, nil
 }
 
-// checkVacated refuses to reuse a host while the store of its former machine has not been removed. That store is
-// identified only by its address, so it could be confused with the new one.
+// checkVacated refuses to reuse a host while the store of the host's former machine is still in the cluster. That
+// store is identified only by its address, so it could be confused with the store of the new machine.
 func (s State) checkVacated(host string) error {
 	for _, d := range s.Unfinished {
 		if d.Host == host && d.Kind != Move && d.To != d.Host {

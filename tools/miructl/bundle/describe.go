@@ -21,12 +21,12 @@ type Description struct {
 	Cluster   string    `json:"cluster"`
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
-	// HasHost says that Host is still an address of this machine.
+	// HasHost is true if the address in the field Host still belongs to this machine.
 	HasHost bool `json:"has_host"`
 	// HasDriver says that a bundle has started a placement driver here.
 	HasDriver bool      `json:"has_driver"`
 	Mode      ModeState `json:"mode"`
-	// Setup is set only on request, because it has secrets.
+	// Setup contains secrets, so Describe fills it in only on request.
 	Setup *Setup `json:"setup,omitempty"`
 }
 
@@ -35,7 +35,7 @@ type Setup struct {
 	// Host is the host name or IP address that the daemons advertise.
 	Host   string `json:"host"`
 	Driver string `json:"driver,omitempty"`
-	// Members is the driver's initial-cluster.
+	// Members is the placement driver's setting initial-cluster.
 	Members     []string `json:"members,omitempty"`
 	Creation    Creation `json:"creation"`
 	MasterPort  bool     `json:"master_port,omitempty"`
@@ -45,8 +45,9 @@ type Setup struct {
 	Backup      *Backup  `json:"backup,omitempty"`
 }
 
-// Describe reports what is installed on the machine, and changes nothing. If setup is true, it also fills in
-// Description.Setup for Dir.Adopt, and fails if the machine is configured in a way that bundles cannot manage.
+// Describe reports what is installed on the machine, and changes nothing. If the argument setup is true, Describe
+// also fills in Description.Setup for Dir.Adopt, and fails if the machine is configured in a way that bundles cannot
+// manage.
 func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) {
 	r, err := t.readRecord(recordFile)
 	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}

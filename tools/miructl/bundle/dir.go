@@ -34,7 +34,8 @@ const (
 // exists without those that it depends on.
 type Dir string
 
-// Options are the choices of Init. In a directory that has a plan, a zero field keeps its value.
+// Options are the options of Dir.Init. If the directory already has a plan, a field that is zero leaves the plan's
+// value unchanged.
 type Options struct {
 	Creation  Creation
 	CertHosts []string
@@ -58,12 +59,12 @@ type Written struct {
 	Expires  time.Time `json:"expires,omitzero"`
 	// Combined says that the service of the store runs the router too.
 	Combined bool `json:"combined,omitempty"`
-	// Retired says that the bundle stops the services of its machine.
+	// Retired says that the machine is being removed from the cluster, so the bundle stops the machine's services.
 	Retired bool `json:"retired,omitempty"`
 }
 
-// Init plans a cluster of machines, each given as HOST or HOST=ZONE, and writes their bundles. It
-// uses the authority and the secrets that the directory has, and creates those that it lacks.
+// Init plans a cluster of machines, each given as HOST or HOST=ZONE, and writes their bundles. It reuses the CA and
+// the secrets that exist in the directory, and creates any that are missing.
 func (d Dir) Init(machines []string, o Options) (Result, error) {
 	plan, err := newPlan(machines, o)
 	if err != nil {
@@ -133,13 +134,14 @@ func (d Dir) Renew(v authority.Validity) (Result, error) {
 // Bundles brings all bundles up to date.
 func (d Dir) Bundles() (Result, error) { return d.update(func(*State) error { return nil }) }
 
-// CA returns the path of the authorities that clients must trust.
+// CA returns the path of the file with the CA certificates that clients must trust.
 func (d Dir) CA() string { return authority.Dir(d).CA() }
 
-// Profile returns the path of a profile for miructl on the machine that has the directory.
+// Profile returns the path of the directory's miructl profile, which is meant for use on the administrator's machine.
 func (d Dir) Profile() string { return d.path("profile.yaml") }
 
-// BackupKey returns the path of the secret keys that a restore needs, the newest first.
+// BackupKey returns the path of the file with the secret keys that a restore needs. The newest key is first in that
+// file.
 func (d Dir) BackupKey() string { return d.path("backup.key") }
 
 func (d Dir) stateFile() string { return d.path("cluster.json") }
@@ -174,8 +176,8 @@ func (d Dir) updateWith(certs issuer, change func(*State) error) (Result, error)
 	return d.write(s, certs)
 }
 
-// loadOrCreate returns the directory's state, or a new state for the plan if there is none. It refuses a directory
-// with a different plan, because its bundles may already be installed.
+// loadOrCreate returns the directory's state. If the directory has no state yet, it creates a state for the given
+// plan. It refuses a directory that has a different plan, because the bundles of that plan may already be installed.
 func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	s, err := d.load()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -201,8 +203,8 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	return s, nil
 }
 
-// checkNoBundles refuses a directory that has lost its plan. A new plan has a new ID, so the
-// machines would take its bundles for those of another cluster.
+// checkNoBundles refuses a directory that has bundles but has lost its plan. A new plan would get a new ID, so the
+// machines would treat the new bundles as belonging to another cluster.
 func (d Dir) checkNoBundles() error {
 	entries, err := os.ReadDir(string(d))
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".bundle" }) {

@@ -11,14 +11,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
-// versions are the texts of a file that both an administrator and a bundle have changed.
+// versions holds the three texts for the three-way merge of a file that both an administrator and a bundle have
+// changed.
 type versions struct {
-	// base is the text of the previous bundle. It is empty if it is unknown.
+	// base is the file's text as the previous bundle had it, or "" if that text is unknown.
 	base               string
 	installed, bundled string
 }
 
-// keepEdits returns the text that each file gets. It fails if an edit would be lost.
+// keepEdits returns, by path, the text to install for each file, with the administrator's edits merged in. It fails
+// if an edit would be lost.
 func (in *installation) keepEdits(files []file) (texts map[string]string, conflicts error) {
 	texts = map[string]string{}
 	for _, f := range files {
@@ -39,8 +41,9 @@ func (in *installation) withEdits(f file) (string, error) {
 	}
 	installed, err := in.read(f.path)
 	v, delivered := versions{in.record.Bases[f.path], installed, f.text}, in.record.Delivered[f.path]
-	// The record lacks the previous bundle's text, which is the base of the merge. Guess that text from the installed
-	// settings. If the administrator has only added lines or flags, the guess matches the recorded digest.
+	// The base of the merge is the file's text in the previous bundle. If the machine has not recorded that text,
+	// guess it from the installed settings. The guess matches the recorded digest if the administrator has only added
+	// lines or flags.
 	if v.base == "" && f.path == backupEnvFile {
 		v.base = backupEnv{values: parseBackupEnv(installed).values}.String()
 	}
@@ -55,7 +58,8 @@ func (in *installation) withEdits(f file) (string, error) {
 		return installed, nil
 	case in.adopting && f.path == backupEnvFile:
 		v.base = adoptedBackupEnv(installed)
-	case in.adopting && delivered == "": // the file is replaced, and the result names the saved copy
+	// The file is replaced. The installation's result tells the user where the old text was saved.
+	case in.adopting && delivered == "":
 		return f.text, nil
 	}
 	text, err := "", errors.New("the bundle has another new version")
@@ -68,7 +72,8 @@ func (in *installation) withEdits(f file) (string, error) {
 	return text, nil
 }
 
-// mergeAuthorities keeps the CAs that an administrator has added or removed.
+// mergeAuthorities does a three-way merge of the CA file. CAs that an administrator has added stay, and CAs that an
+// administrator has removed do not come back.
 func mergeAuthorities(v versions) (string, error) {
 	split := func(text string) []string {
 		return each(tlsconfig.Certificates([]byte(text)), func(ca *x509.Certificate) string { return string(authority.Encode(ca)) })

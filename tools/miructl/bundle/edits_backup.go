@@ -10,8 +10,8 @@ import (
 
 const (
 	backupVariable = "MIRUVOR_BACKUP"
-	// locationSetting is the name under which the location is stored. The location is a positional argument, and so
-	// has no flag name.
+	// locationSetting is the key of the backup's location in the map backupEnv.values. The location is a positional
+	// argument, and so has no flag name that could serve as the key.
 	locationSetting  = "the location"
 	recipientSetting = "--recipient"
 )
@@ -24,7 +24,7 @@ var plannedSettings = []string{
 
 // backupEnv is the content of backup.env.
 type backupEnv struct {
-	// values has the planned settings and all variables. A flag without a value has "".
+	// values holds, by name, all variables and the flags that a plan can set. A flag without a value is stored as "".
 	values map[string][]string
 	// otherFlags and otherLines hold, verbatim, the flags and lines that a plan never sets.
 	otherFlags, otherLines []string
@@ -52,8 +52,9 @@ func mergeBackupEnv(v versions) (string, error) {
 	return env.String(), nil
 }
 
-// adoptedBackupEnv returns the installed backup.env with only its first recipient, as the base of a merge after an
-// adoption. Further recipients thus count as the administrator's edits, and stay.
+// adoptedBackupEnv returns the base for the first merge of backup.env after `cluster adopt`. That base is the
+// installed file with only its first recipient. Any further recipients thus count as the administrator's edits, and
+// are kept.
 func adoptedBackupEnv(installed string) string {
 	env := parseBackupEnv(installed)
 	recipients := env.values[recipientSetting]

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
-// updatedConfig returns the machine's own miruvor.yaml, updated with the addresses and the mode of the plan. It
-// parses the file only if these have changed. Running daemons discover the placement drivers, so a new list of
-// drivers needs no restart.
+// updatedConfig returns the machine's own miruvor.yaml, updated with the addresses and the Mode of the plan. The file
+// is parsed only if an address or the Mode has changed, or the machine is being adopted. Running daemons discover the
+// placement drivers, so a new list of drivers needs no restart.
 func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 	plan := &in.bundle.Plan
 	members := each(plan.drivers(), Machine.member)
@@ -63,7 +63,8 @@ func (t *Target) readConfig() (*yamledit.File, error) {
 	return config, nil
 }
 
-// moveAddresses replaces the former host, also in addresses that an administrator has added.
+// moveAddresses replaces the machine's former host with its new host in the addresses of miruvor.yaml, including
+// addresses that an administrator has added.
 func (in *installation) moveAddresses(config *yamledit.File) {
 	former := []string{in.record.Host}
 	if in.options.Listen != "" {

@@ -14,7 +14,7 @@ const handshakeTimeout = 5 * time.Second
 // Handshake is what a TLS handshake reveals about a server: its certificate, and the CAs that it trusts.
 type Handshake struct {
 	Cert *x509.Certificate
-	// Authorities are the subjects of the CAs whose certificates it accepts.
+	// Authorities are the subjects of the CAs from which the server accepts client certificates.
 	Authorities [][]byte
 }
 
@@ -37,7 +37,7 @@ func Probe(ctx context.Context, addr string) (h Handshake, err error) {
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err == nil {
 		conn.Close()
-	} else if h.Cert == nil || h.Authorities == nil { // if both were received, the error is only about the missing client certificate
+	} else if h.Cert == nil || h.Authorities == nil { // with both fields set, the error is only about the missing client certificate
 		return h, err
 	}
 	return h, nil
@@ -47,8 +47,8 @@ func (h Handshake) subjects() []string {
 	return slices.Sorted(slices.Values(each(h.Authorities, func(subject []byte) string { return string(subject) })))
 }
 
-// subjectsOf returns the subjects that a server which trusts these CAs lists in a TLS handshake. A subject appears
-// once for each certificate, because a CA may keep its name when it gets a new key.
+// subjectsOf returns the CA subjects that a server lists in a TLS handshake if the server trusts the given CAs. Two
+// certificates with the same subject are both listed, because a CA may keep its name when it gets a new key.
 func subjectsOf(authorities []*x509.Certificate) []string {
 	subjects := map[string]string{}
 	for _, ca := range authorities {

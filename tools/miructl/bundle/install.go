@@ -17,13 +17,14 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// oneMachineMark identifies the default miruvor.yaml of the system package. That file is back if the package was
-// purged and installed again.
+// oneMachineMark is a line that identifies the default miruvor.yaml of the system package. A machine has that default
+// file again after the package was purged and reinstalled.
 const oneMachineMark = " addr: 127.0.0.1:7610\n"
 
 // InstallOptions are the choices of Install.
 type InstallOptions struct {
-	// Listen is the IP address to listen on, if the bundle's host is not one of the machine's own.
+	// Listen is the IP address to listen on. It is needed if the bundle's host is not an address of the machine
+	// itself, as behind NAT.
 	Listen string
 	// NoStart writes the files, but starts and stops no service.
 	NoStart bool
@@ -38,29 +39,31 @@ type Installed struct {
 	Edited []string `json:"edited,omitempty"`
 	// Switched is the new mode, if the installation has changed it.
 	Switched Mode `json:"switched,omitempty"`
-	// Disabled are the services that the plan has taken from this machine.
+	// Disabled lists the services that were disabled because the plan no longer runs them on this machine.
 	Disabled []string `json:"disabled,omitempty"`
-	// Replaced is the directory with the former versions of files, if there were any.
+	// Replaced is the directory with the saved copies of replaced files. It is empty if no copy was saved.
 	Replaced string `json:"replaced,omitempty"`
-	// Memory is nil if the configuration was kept.
+	// Memory is the memory that a newly written miruvor.yaml gives to each daemon. It is nil if the existing file was
+	// kept.
 	Memory  *Shares  `json:"memory,omitempty"`
 	Started []string `json:"started"`
-	// Stopped are the machine's services that do not run. Without systemd, it lists all.
+	// Stopped lists the machine's services that do not run. On a machine without systemd, all services count as
+	// stopped.
 	Stopped []string `json:"stopped"`
 	// DefaultProfile says whether miructl finds ProfileFile without MIRUVOR_PROFILE.
 	DefaultProfile bool `json:"default_profile"`
 	// BackupIsLocal says that the backup shares a file system with the data or the system.
 	BackupIsLocal bool `json:"backup_is_local"`
-	// BackupIsLeftOver says that a backup service runs although this bundle has no backup for the machine. It was
-	// not stopped, because it may still be needed.
+	// BackupIsLeftOver says that a backup service runs although this bundle has no backup for the machine. The
+	// installation has not stopped the service, because the service may still be needed.
 	BackupIsLeftOver bool `json:"backup_is_left_over"`
 }
 
 // installation is one run of Install.
 //
-// All checks come before the first write. The machine's record is written after the other files, so an interrupted
-// first installation counts as a first one again when it is repeated. The services are started last, and are
-// recorded once they have stayed up.
+// All checks come before the first write. The record file, in which the machine remembers its last bundle, is written
+// after the other files. If a first installation is interrupted, the next run therefore counts as a first
+// installation too. The services are started last, and are recorded once they have stayed up.
 type installation struct {
 	*Target
 	bundle  *Bundle
@@ -69,19 +72,21 @@ type installation struct {
 	// first is true for a first installation: the machine has never had a bundle of this cluster, under its current
 	// address or a former address.
 	first bool
-	// adopting says that cluster adopt has derived the plan from this machine, and that the machine's record
-	// cannot be relied on: it is missing, comes from release 0.5, or names a host that was changed by hand.
+	// adopting is true if `cluster adopt` has derived the plan from this machine, and the machine's record of its
+	// last bundle is unusable. The record is unusable if it is missing, comes from release 0.5, or names a host that
+	// was changed by hand.
 	adopting bool
 	// mode says where the router runs after the installation. The field switches is true if the services must be
 	// restarted to reach that mode.
 	mode     Mode
 	switches bool
-	// keptConfig is the text of miruvor.yaml, or nil if the installation writes that file.
+	// keptConfig is the text of the existing miruvor.yaml, or nil if the installation generates a new file.
 	keptConfig []byte
 	result     Installed
 }
 
-// Install sets a machine up, or brings it up to date. It restarts the daemons only for a new address or mode.
+// Install sets a machine up, or brings it up to date. Running daemons are restarted only if the machine's address or
+// Mode changes.
 func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Installed, error) {
 	if ip, err := netip.ParseAddr(o.Listen); o.Listen != "" && (err != nil || ip.IsLoopback()) {
 		return Installed{}, badInput("--listen %q: give this machine's IP address in its network without a port, or 0.0.0.0 for all", o.Listen)
@@ -126,8 +131,9 @@ func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Inst
 	return in.result, nil
 }
 
-// recognize decides whether this is a first installation, an adoption or an update, and which mode the machine
-// gets. For an adopted machine without a matching record, it builds one from the running services.
+// recognize decides whether this is a first installation, an update, or the first bundle after `cluster adopt`. It
+// also decides which Mode the machine gets. If an adopted machine has no record that matches the bundle, recognize
+// builds a record from the running services.
 func (in *installation) recognize(ctx context.Context) (err error) {
 	b, installed := in.bundle, in.certificates(nodeCertFile)
 	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && (in.record.Bases == nil || !in.record.isFor(b))
@@ -151,8 +157,9 @@ func (in *installation) services() []string { return in.bundle.services(in.mode)
 
 func (in *installation) moves() bool { return !in.first && in.record.Host != in.bundle.Host }
 
-// configToKeep returns the installed miruvor.yaml if an earlier bundle of this cluster has written it. Otherwise
-// it returns nil, and a new file is written.
+// configToKeep returns the text of the installed miruvor.yaml, if that file is to be kept. It returns nil for a first
+// installation, and if the file is missing or is the system package's default. The installation then generates a new
+// file.
 func (in *installation) configToKeep() ([]byte, error) {
 	text, err := os.ReadFile(in.Root + configFile)
 	if in.first || errors.Is(err, fs.ErrNotExist) || strings.Contains(string(text), oneMachineMark) {
@@ -213,8 +220,9 @@ func (in *installation) keepsCertificate(path, host string) bool {
 	return in.bundle.Stage == TrustBoth && !in.first && in.verifies(in.certificates(path), host, in.bundle.CA)
 }
 
-// listenAddress returns the IP address on which the daemons listen. For a host name that is the wildcard, because
-// etcd cannot listen on a name, and a machine may resolve its own name to a loopback address.
+// listenAddress returns the IP address on which the daemons listen. If the bundle's host is a name, the default is
+// 0.0.0.0. The name is of no use here: etcd cannot listen on a name, and a machine may resolve its own name to a
+// loopback address.
 func (in *installation) listenAddress() string {
 	if in.options.Listen != "" {
 		return in.options.Listen
@@ -225,7 +233,8 @@ func (in *installation) listenAddress() string {
 	return in.bundle.Host
 }
 
-// apply writes the files, with the texts that keep the administrator's edits, and starts the services.
+// apply writes the files, and starts the services. The argument texts has the content for each path, with the
+// administrator's edits merged in.
 func (in *installation) apply(ctx context.Context, files []file, texts map[string]string) error {
 	if err := in.saveDataOwner(); err != nil {
 		return err
@@ -274,8 +283,8 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 	return in.updateServices(ctx)
 }
 
-// noteOutdated records which services must be started or restarted. It runs before their files change, because a
-// run that is repeated after an interruption would find the files up to date.
+// noteOutdated records on disk which services must be started or restarted. It runs before their files change.
+// Otherwise a run that is repeated after an interruption would find the files up to date, and would restart nothing.
 func (in *installation) noteOutdated(texts map[string]string) error {
 	if in.first {
 		in.record = record{}
@@ -337,8 +346,8 @@ func (in *installation) saveCopy(path string, text []byte) error {
 	return in.write(file{path: filepath.Join(in.result.Replaced, filepath.Base(path)), text: string(text), mode: 0o600})
 }
 
-// linkProfile links miructl's default profile to ProfileFile, unless a default profile exists. A failure only
-// shows in the result.
+// linkProfile makes miructl's default profile a symbolic link to ProfileFile, unless a default profile exists. A
+// failure is no error, and only leaves Installed.DefaultProfile false.
 func (in *installation) linkProfile() {
 	if in.DefaultProfile == "" {
 		return

@@ -9,14 +9,16 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// prepareBackupDir creates the backup's directory. If it is empty, it makes the daemons' user its owner.
+// prepareBackupDir creates the backup's directory. If the directory is empty, the user that runs the daemons becomes
+// its owner.
 func (in *installation) prepareBackupDir() error {
 	dir := in.Root + in.bundle.Backup.Location
 	if err := makeReadableDir(dir); err != nil {
 		return err
 	}
 	var stat syscall.Stat_t
-	// The owner is already right. Root may have no access on a network file system, so do not touch the directory.
+	// Leave the directory alone if its owner is already right, because root may have no access on a network file
+	// system.
 	if syscall.Stat(dir, &stat) == nil && int(stat.Uid) == in.UID {
 		return nil
 	}
@@ -56,8 +58,8 @@ func (in *installation) backupIsLocal() bool {
 	return sameDevice(in.Root+backup.Location, in.Root+dataDir) || sameDevice(in.Root+backup.Location, in.Root+"/")
 }
 
-// backupOwnerHint returns advice for a backup service that fails because its directory belongs to another user. The
-// installation does not change the owner of such a directory, because it may hold unrelated files.
+// backupOwnerHint returns advice for the case that the backup service fails because the backup's directory belongs to
+// another user. The installation does not change the owner itself, because the directory may hold unrelated files.
 func (in *installation) backupOwnerHint() string {
 	var stat syscall.Stat_t
 	backup := in.bundle.Backup

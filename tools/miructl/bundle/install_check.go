@@ -16,15 +16,15 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// flagsVariable matches an assignment of MIRUVOR_FLAGS. If that variable is set, a systemd unit uses it instead of
-// miruvor.yaml.
+// flagsVariable matches an assignment of MIRUVOR_FLAGS. If that variable is set, a systemd unit starts its daemon
+// with those flags instead of miruvor.yaml.
 var flagsVariable = regexp.MustCompile(`(?m)^\s*MIRUVOR_FLAGS=.*`)
 
 // addressOverride matches a variable or a flag that takes precedence over an address in miruvor.yaml.
 var addressOverride = regexp.MustCompile(`(?m)^[^#\n]*(MIRUVOR_(PD|KVNODE|ROUTER)_(ADDR|ADVERTISE_ADDR|PD|INITIAL_CLUSTER|JOIN)|` +
 	`--(addr|advertise-addr|pd|initial-cluster|join))[= ]`)
 
-// ErrStale refuses a bundle that would undo a change.
+// ErrStale is the error for an outdated bundle, which would undo a change that the machine has already installed.
 var ErrStale = errors.New("the machine has had a change that this plan lacks, so the bundle or the copy of its directory is outdated: " +
 	"use the current directory, or write a new one with miructl cluster adopt --dir NEW")
 
@@ -84,14 +84,14 @@ func (in *installation) checkListen(ctx context.Context) error {
 	return nil
 }
 
-// checkData fails if the machine has data that belongs to another cluster, another host or a retired machine. The
-// daemons would take their identity from that data instead of the bundle.
+// checkData fails if the machine has data that belongs to another cluster, to another host, or to a machine that was
+// removed from the cluster. The daemons would take their identity from that data instead of the bundle.
 func (in *installation) checkData() error {
 	owner, err := in.readRecord(dataOwnerFile)
 	if err != nil {
 		return err
 	}
-	if owner.Cluster == "" { // the disk was replaced
+	if owner.Cluster == "" { // The data disk names no owner, as after a replacement of the disk.
 		owner = in.record
 	}
 	if owner.isFor(in.bundle) || in.adopting {
@@ -115,7 +115,7 @@ func (in *installation) checkData() error {
 	return nil
 }
 
-// checkUnused refuses a machine whose daemons would not follow the new configuration.
+// checkUnused fails if services already run on the machine, or if variables would override the new miruvor.yaml.
 func (in *installation) checkUnused(ctx context.Context) error {
 	active, err := in.active(ctx, driverUnit, storeUnit, routerUnit, backupUnit)
 	if err != nil {
@@ -162,7 +162,8 @@ func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	return nil
 }
 
-// verifies reports whether peers with the given authorities accept a chain. The host may be empty.
+// verifies reports whether a peer that trusts the given CAs would accept a certificate chain. If the argument host is
+// empty, the host name is not checked.
 func (in *installation) verifies(chain []*x509.Certificate, host, authorities string) bool {
 	if len(chain) == 0 {
 		return false

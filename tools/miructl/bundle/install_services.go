@@ -16,15 +16,17 @@ const (
 	// stayUpTime is how long a service must run without a restart to count as started. A daemon that cannot use
 	// its files, its ports or its backup's location exits within a second or two.
 	stayUpTime = 5 * time.Second
-	// startTimeout allows a few attempts, because systemd restarts the backup after 5 s.
+	// startTimeout bounds the wait for services to stay up. It allows a few attempts, given that systemd restarts a
+	// failed backup service after 5 s.
 	startTimeout = 20 * time.Second
-	// reloadTimeout lets the embedded etcd wait for the restarts of the other members.
+	// reloadTimeout bounds the wait for the embedded etcd to restart with a new ca.pem. It is long because that etcd
+	// may have to wait for the restarts of the other members.
 	reloadTimeout = 2 * time.Minute
 )
 
 // updateServices makes the machine run the services of its bundle, with their current settings.
 func (in *installation) updateServices(ctx context.Context) error {
-	// Release 0.5 wrote this systemd drop-in for --join. It names placement drivers that may be gone.
+	// Remove the systemd drop-in that release 0.5 wrote for --join. The placement drivers that it names may be gone.
 	if err := removeIfPresent(in.Root + joinDropInFile); err != nil {
 		return err
 	}
@@ -55,9 +57,9 @@ func (in *installation) updateServices(ctx context.Context) error {
 
 func (in *installation) managesServices() bool { return in.Systemctl != nil && !in.options.NoStart }
 
-// enableSeparateRouter enables the router's own unit for a switch to Separate. It runs before miruvor.yaml
-// changes, so that a reboot after that change starts the router. Until then, the condition in the unit keeps it
-// from starting.
+// enableSeparateRouter enables the router's own systemd unit for a switch to the mode Separate. The unit is enabled
+// before miruvor.yaml changes, so that a reboot after that change starts the router. Until the file has changed, a
+// condition in the unit keeps the router from starting.
 func (in *installation) enableSeparateRouter(ctx context.Context) error {
 	if !in.switches || in.mode != Separate || !in.managesServices() {
 		return nil
@@ -66,9 +68,9 @@ func (in *installation) enableSeparateRouter(ctx context.Context) error {
 	return err
 }
 
-// stopSeparateRouter stops the router's own unit for a switch to Combined, so that the restarted store can use the
-// router's ports. The store is not stopped here. It is later restarted by a single systemd job, so an interrupted
-// installation never leaves it stopped.
+// stopSeparateRouter stops the router's own systemd unit for a switch to the mode Combined, so that the restarted
+// store can use the router's ports. The store is not stopped here. A single systemd job restarts the store later, so
+// an interrupted installation never leaves the store stopped.
 func (in *installation) stopSeparateRouter(ctx context.Context) error {
 	if !in.switches || in.mode != Combined {
 		return nil
@@ -76,7 +78,8 @@ func (in *installation) stopSeparateRouter(ctx context.Context) error {
 	return in.disable(ctx, routerUnit)
 }
 
-// stopFormerBackup stops a backup that a bundle has started, if the plan now runs it elsewhere.
+// stopFormerBackup stops the backup service if an earlier bundle has started the service and the plan now runs the
+// backup on other machines.
 func (in *installation) stopFormerBackup(ctx context.Context) error {
 	if b := in.bundle; b.Backup != nil || b.Recipient == "" || !slices.Contains(in.record.Started, backupUnit) {
 		return nil
@@ -188,7 +191,7 @@ func (in *installation) retire(ctx context.Context) error {
 	return in.disable(ctx, backupUnit, routerUnit, storeUnit, driverUnit)
 }
 
-// active returns those of the units that run or are being restarted.
+// active returns the given systemd units that are running or being restarted.
 func (t *Target) active(ctx context.Context, units ...string) ([]string, error) {
 	if t.Systemctl == nil {
 		return nil, nil

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// routerConfigKey makes a store run the router that the named file configures.
+// routerConfigKey is the configuration key that makes a store run a router in its own process. Its value is the path
+// of the router's configuration file.
 const routerConfigKey = "router-config"
 
-// Mode says in which process a machine runs its router. The empty mode leaves an installed machine
-// as it is, and gives a new one a separate router.
+// Mode says in which process a machine runs its router. If the mode is empty, an installed machine stays as it is,
+// and a new machine gets a separate router process.
 type Mode string
 
 // The modes.
@@ -20,27 +21,28 @@ const (
 	Combined Mode = "combined"
 )
 
-// ModeState compares a machine's actual mode with the mode that its bundles have asked for.
+// ModeState compares a machine's actual Mode with the Mode that its bundles have asked for.
 //
-// A switch takes effect with one write of miruvor.yaml. The store's unit and the router's both
-// follow that file, so a machine that reboots at any step starts exactly one router.
+// A change of the Mode takes effect with one write of miruvor.yaml. The systemd units of the store and of the router
+// both read that file, so a machine that reboots at any step starts exactly one router.
 type ModeState struct {
-	// Configured is the mode of miruvor.yaml, and Delivered that of the last bundle.
+	// Configured is the mode that miruvor.yaml sets. The field Delivered is the mode that the last bundle asked for.
 	Configured Mode `json:"configured"`
 	Delivered  Mode `json:"delivered,omitempty"`
 	// Unfinished says that a change of the mode has begun, but the services are not yet known to run in the new mode.
 	Unfinished bool `json:"unfinished,omitempty"`
-	// Obstacle is the reason why the machine would refuse the other mode. Only Describe sets it.
+	// Obstacle is the reason why the machine would refuse to switch from its configured mode, or "". Only
+	// Target.Describe sets this field.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
-// Switches reports whether a bundle with the planned mode makes the machine switch, which restarts its store. If
-// an administrator has changed the mode by hand, bundles keep that edit until the plan's mode changes.
+// Switches reports whether a bundle with the given mode makes the machine change its mode. Such a change restarts the
+// store. If an administrator has changed the mode by hand, bundles keep that edit until the plan's mode changes.
 func (s ModeState) Switches(planned Mode) bool {
 	return s.Unfinished || planned != "" && planned != s.Delivered && planned != s.Configured
 }
 
-// Switch gives a mode to machines of the plan, and writes all bundles.
+// Switch sets the Mode of the given machines in the plan, and writes all bundles.
 func (d Dir) Switch(mode Mode, hosts ...string) (Result, error) {
 	return d.update(func(s *State) error {
 		for i, m := range s.Plan.Machines {
@@ -74,8 +76,8 @@ func (p *Plan) allCombined() bool {
 	return !slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Mode != Combined })
 }
 
-// modeState reads the machine's mode from miruvor.yaml. It uses the record instead if that file is missing, is
-// damaged, or is the system package's default.
+// modeState reads the machine's mode from miruvor.yaml. If that file is missing, is damaged, or is the system
+// package's default, the mode comes from the record of the last bundle.
 func (t *Target) modeState(r record) ModeState {
 	s := ModeState{Configured: Separate, Delivered: r.Mode, Unfinished: r.Switching}
 	combined := r.Mode == Combined
@@ -89,8 +91,8 @@ func (t *Target) modeState(r record) ModeState {
 	return s
 }
 
-// describeMode returns the machine's mode, and any obstacle that a dry run of a switch finds. A switch can thus be
-// refused before the plan changes.
+// describeMode returns the machine's mode, and any obstacle that a dry run of a switch to the other mode finds. The
+// caller can thus refuse a switch before it changes the plan.
 func (t *Target) describeMode(ctx context.Context, r record) ModeState {
 	s, other := t.modeState(r), Combined
 	if s.Configured == Combined {

@@ -23,8 +23,8 @@ var (
 	commandLine = regexp.MustCompile(`MIRUVOR_FLAGS=|^ExecStart=`)
 	// routerVariable matches the variables that only a router reads.
 	routerVariable = regexp.MustCompile(`\b(MIRUVOR_ROUTER|OTEL)_\w+=`)
-	// processLimit matches the settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. When the router
-	// moves between its own unit and the store's unit, these settings need not move with it.
+	// processLimit matches the settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. These settings
+	// need not be copied when the router moves between its own systemd unit and the store's unit.
 	processLimit = regexp.MustCompile(`^(Memory|CPU|Allowed|OOM|Timeout)\w+=|^(Environment="?)?GO(MEMLIMIT|MAXPROCS|GC)=\S+$`)
 )
 
@@ -45,7 +45,9 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 	}
 	routerShare := memoryOf(config, "router")
 	store.Set("memory", share.String())
-	config.Section("router").Set("memory", routerShare) // the router may have shared this value with the store, which has just changed
+	// Set the router's memory to its former value. The router may have shared one setting with the store, whose
+	// memory has just changed.
+	config.Section("router").Set("memory", routerShare)
 	if to == Separate {
 		store.Delete(routerConfigKey)
 		return nil
@@ -99,9 +101,9 @@ func (t *Target) checkStoreLimit(ctx context.Context, size memory.Size) error {
 	return nil
 }
 
-// checkUnitSettings refuses a change of the mode if the router would lose a setting of its systemd unit. It does not
-// copy such settings to the other unit, because only the administrator knows whether they suit it. Its errors do not
-// quote the settings' values, which may be secrets.
+// checkUnitSettings refuses a change of the mode if the router would lose a setting of its current systemd unit. Such
+// settings are not copied to the router's new unit, because only the administrator knows whether they suit that unit.
+// The errors do not quote the settings' values, which may be secrets.
 func (t *Target) checkUnitSettings(to Mode) error {
 	store, storeErr := t.unitSettings("kvnode")
 	router, routerErr := t.unitSettings("router")

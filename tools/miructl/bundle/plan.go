@@ -14,9 +14,11 @@ import (
 
 const (
 	drivers = 3
-	// maxMachines keeps the list of machines in each bundle far below maxBundleBytes.
+	// maxMachines bounds the machines of a plan. Each bundle lists all machines, and must stay far below
+	// maxBundleBytes.
 	maxMachines = 1000
-	// maxHostBytes leaves room for a prefix and a suffix in the name of a file.
+	// maxHostBytes bounds the length of a host name. The name must fit into a file name, together with a prefix and a
+	// suffix.
 	maxHostBytes = 200
 )
 
@@ -32,24 +34,25 @@ type InputError struct{ error }
 
 func badInput(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
 
-// Plan is what all machines of a cluster agree on.
+// Plan lists the machines of a cluster with their zones and roles. Each machine's bundle has the same plan.
 type Plan struct {
-	// ID distinguishes the machines of this plan from those of another. It is not the cluster ID that the
-	// placement drivers choose at their first start.
+	// ID identifies the plan, so that a machine can recognize the bundles of another cluster. It is not the cluster
+	// ID that the placement drivers choose at their first start.
 	ID       string    `json:"id"`
 	Machines []Machine `json:"machines"`
-	// NamedZones is false if each machine counts as a zone of its own.
+	// NamedZones is true if the administrator has named the zones. Otherwise each machine counts as a zone of its
+	// own.
 	NamedZones bool `json:"named_zones"`
-	// CertHosts are in every machine's certificate, beside its own host.
+	// CertHosts are further hosts that every machine's certificate names, besides the machine's own host.
 	CertHosts []string `json:"cert_hosts,omitempty"`
 	Creation  Creation `json:"creation"`
-	// MasterPort gives the routers --sentinel-master-addr. Plans of release 0.5 lack it, and their
-	// firewalls may block that port.
+	// MasterPort makes the bundles set --sentinel-master-addr for the routers. It is false in plans that release 0.5
+	// created, because the firewalls of those clusters may block that port.
 	MasterPort bool `json:"master_port,omitempty"`
-	// RouterZones gives the routers their machine's zone. Plans of release 0.5 lack it, because the
-	// routers of that release would refuse the key after a rollback.
+	// RouterZones makes the bundles configure each router with its machine's zone. It is false in plans that release
+	// 0.5 created, because the routers of that release would refuse the setting after a rollback.
 	RouterZones bool `json:"router_zones,omitempty"`
-	// Departures are the hosts that machines have left, the oldest first.
+	// Departures lists the moves, replacements and removals of machines, the oldest first.
 	Departures []Departure `json:"departures,omitempty"`
 }
 
@@ -60,7 +63,7 @@ type Machine struct {
 	Mode Mode   `json:"mode,omitempty"`
 	// Driver is the name of the machine's placement driver, or empty if it runs none.
 	Driver string `json:"driver,omitempty"`
-	// Added is false for the machines that the cluster began with.
+	// Added is true if the machine was added after `cluster init`.
 	Added bool `json:"added,omitempty"`
 	// Backup is the machine's role in the continuous backup: backupMain, backupSpare or empty.
 	Backup string `json:"backup,omitempty"`
@@ -78,17 +81,17 @@ func (m Machine) StoreAddr() string { return net.JoinHostPort(m.Host, "7610") }
 // RouterAddr returns the gRPC address of the machine's router.
 func (m Machine) RouterAddr() string { return net.JoinHostPort(m.Host, "7400") }
 
-// member is the machine's entry in initial-cluster.
+// member returns the machine's entry in the placement drivers' setting initial-cluster.
 func (m Machine) member() string { return m.Driver + "=" + net.JoinHostPort(m.Host, "7512") }
 
-// Creation holds the flags that count only at the first start of the cluster.
+// Creation holds the flags that have an effect only at the first start of the cluster.
 type Creation struct {
-	// RaftLog is empty for the placement driver's default.
+	// RaftLog is the value of --raft-log. If it is empty, the placement driver's default applies.
 	RaftLog    string `json:"raft_log,omitempty"`
 	ReadsLease bool   `json:"reads_lease,omitempty"`
 }
 
-// newPlan takes arguments of the form HOST or HOST=ZONE.
+// newPlan returns a plan for the given machines, each written as HOST or HOST=ZONE.
 func newPlan(args []string, o Options) (Plan, error) {
 	if len(args) < drivers {
 		return Plan{}, badInput("give at least three hosts; a single machine runs the installed configuration as it is")
@@ -161,7 +164,8 @@ func (p *Plan) placeDrivers() {
 	}
 }
 
-// nextDriver returns the best machine for a further placement driver, or nil if each has one.
+// nextDriver chooses the machine for a further placement driver, preferring the zone with the fewest drivers. It
+// returns nil if every machine already has a driver.
 func (p *Plan) nextDriver() (best *Machine) {
 	inZones := map[string]int{}
 	for _, m := range p.drivers() {
@@ -175,7 +179,7 @@ func (p *Plan) nextDriver() (best *Machine) {
 	return best
 }
 
-// add adds a machine to the plan, unless it is there already, and returns its host.
+// add adds a machine to the plan, unless the plan already has that machine. It returns the machine's host.
 func (p *Plan) add(arg string) (string, error) {
 	m, err := p.parseMachine(arg)
 	if err != nil {
@@ -198,8 +202,8 @@ func (p *Plan) add(arg string) (string, error) {
 	return m.Host, nil
 }
 
-// validate checks a plan. It may have been edited by hand, and its values end up in the machines' configuration
-// files.
+// validate checks a plan. The check is needed because the plan may have been edited by hand, and its values end up in
+// the machines' configuration files.
 func (p *Plan) validate() error {
 	if len(p.Machines) > maxMachines {
 		return fmt.Errorf("give at most %d machines", maxMachines)

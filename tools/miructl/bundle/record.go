@@ -10,8 +10,8 @@ import (
 
 const (
 	recordFile = configDir + "/bundle.json"
-	// dataOwnerFile records to which cluster and host the data belongs. It lies beside the data, so it survives a
-	// move of the disk or a new installation of the system.
+	// dataOwnerFile records to which cluster and host the data belongs. The file lies beside the data, so it survives
+	// a move of the disk or a new installation of the operating system.
 	dataOwnerFile = dataDir + "/bundle.json"
 )
 
@@ -26,19 +26,19 @@ type record struct {
 	// Switching is true during a change of the Mode. It is set before miruvor.yaml changes, and cleared once the
 	// restarted services have stayed up.
 	Switching bool `json:"switching,omitempty"`
-	// Drivers is the plan's initial-cluster.
+	// Drivers lists the plan's placement drivers, as entries of the setting initial-cluster.
 	Drivers []string `json:"drivers,omitempty"`
 	// Recipient is the public key of the backup in the plan.
 	Recipient string `json:"recipient,omitempty"`
-	// Delivered has the SHA-256 of each editable file, as the bundle had it.
+	// Delivered maps the path of each editable file to the SHA-256 of the file's text in the bundle.
 	Delivered map[string]string `json:"delivered,omitempty"`
-	// Bases has the bundle's text of each file that can be merged, as the base of the next three-way merge.
-	// Release 0.5 did not record it.
+	// Bases maps the path of each file that can be merged to the file's text in the bundle. That text is the base of
+	// the next three-way merge. Records of release 0.5 lack this field.
 	Bases map[string]string `json:"bases,omitempty"`
 	// Started lists the units that an installation has started successfully. If such a unit is found stopped later,
 	// an administrator is assumed to have stopped it.
 	Started []string `json:"started,omitempty"`
-	// Outdated lists the units that may run with former settings.
+	// Outdated lists the systemd units that need a restart, because they may still run with old settings.
 	Outdated []string `json:"outdated,omitempty"`
 }
 

@@ -12,7 +12,7 @@ import (
 // minimum.
 const minMemory = 1280 * memory.MiB
 
-// Shares is the memory of each daemon of a machine. Driver is zero without a placement driver.
+// Shares is the memory of each daemon of a machine. The field Driver is zero if the machine has no placement driver.
 type Shares struct {
 	Driver memory.Size `json:"pd_bytes"`
 	Store  memory.Size `json:"store_bytes"`
@@ -34,7 +34,7 @@ func divide(total memory.Size, hasDriver bool) (Shares, error) {
 	return s, nil
 }
 
-// storeProcess returns the --memory of the store, which includes that of a router in its process.
+// storeProcess returns the store's value for --memory. In the mode Combined, the value includes the router's memory.
 func (s Shares) storeProcess(mode Mode) memory.Size {
 	if mode == Combined {
 		return s.Store + s.Router
@@ -104,8 +104,9 @@ func backupProfile(p *Plan) string {
 	return fmt.Sprintf("endpoints: %s\ntls_ca: %s\ntls_cert: %s\ntls_key: %s\n", yamlList(p.endpoints()), caFile, backupCertFile, backupKeyFile)
 }
 
-// endpoints returns the addresses for a profile: the placement drivers and the routers on their machines. The
-// routers serve while the drivers are down. Other machines are left out, so that adding one changes no profile.
+// endpoints returns the addresses for a miructl profile: the placement drivers, and the routers on the drivers'
+// machines. The routers are listed because they still serve while the drivers are down. Other machines are left out,
+// so that adding a machine changes no profile.
 func (p *Plan) endpoints() []string {
 	return append(each(p.drivers(), Machine.DriverAddr), each(p.drivers(), Machine.RouterAddr)...)
 }

@@ -18,16 +18,16 @@ type Stage string
 const (
 	// TrustBoth adds the new CA. The machines keep their certificates, so the former CA's key is not needed.
 	TrustBoth Stage = "trust-both"
-	// UseNew replaces the certificates.
+	// UseNew replaces the machines' certificates with certificates of the new CA.
 	UseNew Stage = "use-new"
 	// DropOld removes the former CAs.
 	DropOld Stage = "drop-old"
 )
 
-// Rotation is the state of a rotation of the CA. It is zero while none is under way.
+// Rotation is the state of a rotation of the CA. It is the zero value if no rotation is under way.
 type Rotation struct {
 	Stage Stage `json:"stage"`
-	// Former is ca.pem from before the rotation.
+	// Former is the content that ca.pem had before the rotation.
 	Former string `json:"former"`
 }
 
@@ -79,14 +79,15 @@ func (d Dir) rotate(s *State, from authority.Dir) error {
 	return ca.Rotate(authority.Days(authorityDays))
 }
 
-// HasNewCA reports whether the rotation's new CA exists. It may not if the rotation was interrupted at its very
-// beginning.
+// HasNewCA reports whether the rotation's new CA exists. The CA may be missing if the rotation was interrupted at its
+// very beginning.
 func (d Dir) HasNewCA(r Rotation) bool {
 	signer, err := authority.Dir(d).Signer()
 	return r.Stage != TrustBoth || err == nil && !slices.ContainsFunc(r.former(), signer.Equal)
 }
 
-// CompleteStage records that all machines have completed a stage, and writes the bundles of the next.
+// CompleteStage records that all machines have completed a stage of the CA rotation, and writes the bundles of the
+// next stage.
 func (d Dir) CompleteStage(completed Stage) (Result, error) {
 	return d.update(func(s *State) error {
 		if s.Rotation.Stage != completed {
@@ -105,7 +106,8 @@ func (d Dir) CompleteStage(completed Stage) (Result, error) {
 	})
 }
 
-// Check returns an error unless a server has completed the stage of a rotation to the given CA.
+// Check returns an error unless a server's TLS handshake shows that the server has completed the rotation's current
+// stage. The argument ca is the new CA.
 func (r Rotation) Check(h Handshake, ca *x509.Certificate) error {
 	trusted, former, name := h.subjects(), subjectsOf(r.former()), []string{string(ca.RawSubject)}
 	count := func(subjects, among []string) int { return len(subjects) - len(without(subjects, among)) }

@@ -16,31 +16,34 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// maxHistory bounds the revisions and the departures that each bundle carries.
+// maxHistory bounds the lengths of the lists State.Revisions and Plan.Departures, which each bundle carries.
 const maxHistory = 2000
 
 // State is the content of cluster.json.
 //
 // Each change of the bundles' contents, except a renewal of certificates, adds a revision with a random name. A
-// bundle lists the history of revisions, and a machine accepts it only if that list has the revision that the machine
-// installed last. So an old bundle cannot undo a change. Neither can a stale copy of the directory, however many
-// revisions were added to that copy.
+// bundle lists the history of revisions. A machine accepts a bundle only if that list has the revision that the
+// machine installed last. An old bundle therefore cannot undo a change. Nor can a bundle from a stale copy of the
+// directory, however many revisions were added to that copy.
 type State struct {
 	Format int     `json:"format"`
 	Plan   Plan    `json:"plan"`
 	Backup *Backup `json:"backup,omitempty"`
-	// Unfinished are the departures that the plan has, but that are not complete in the running cluster yet.
+	// Unfinished lists the moves, replacements and removals of machines that are in the plan, but are not yet
+	// complete in the running cluster.
 	Unfinished []Departure `json:"unfinished,omitempty"`
 	Rotation   Rotation    `json:"rotation,omitzero"`
 	Revisions  Revisions   `json:"revisions,omitempty"`
-	// Digest covers the content of the last revision, so that an edit by hand counts as a change too.
+	// Digest is a hash of the bundles' settings at the last revision. It lets the method revise detect any change,
+	// even an edit by hand.
 	Digest string `json:"digest,omitempty"`
 }
 
-// Revisions is the history of a plan, the oldest first. It is empty in the files of release 0.5.
+// Revisions is the history of a plan: one random name for each change, the oldest first. The list is empty in the
+// files of release 0.5.
 type Revisions []string
 
-// Includes reports whether a history has all changes of another.
+// Includes reports whether this history has all changes of the given history.
 func (r Revisions) Includes(other Revisions) bool {
 	return len(other) == 0 || slices.Contains(r, other[len(other)-1])
 }
@@ -77,7 +80,7 @@ func (d Dir) load() (s State, err error) {
 	if err != nil {
 		return s, fmt.Errorf("%s: %w; correct the file, which must be JSON in UTF-8, or restore it from a copy", d.stateFile(), err)
 	}
-	s.Plan.placeBackup() // release 0.5 did not record the roles
+	s.Plan.placeBackup() // Release 0.5 did not record which machines run the backup.
 	return s, nil
 }
 
@@ -102,7 +105,8 @@ func (d Dir) save(s *State) error {
 	return durable.WriteFile(d.stateFile(), jsonOf(s), 0o600)
 }
 
-// revise adds a revision if the content has changed.
+// revise adds a revision if the plan, the backup, the stage of the CA rotation or the credentials have changed since
+// the last revision.
 func (s *State) revise(a Access) {
 	if now := digest(jsonOf([]any{s.Plan, s.Backup, s.Rotation.Stage, a})); now != s.Digest {
 		s.Digest, s.Revisions = now, appendRecent(s.Revisions, randomName())

@@ -46,26 +46,27 @@ const (
 	backupUnit = "miruvor-backup"
 )
 
-// commandTimeout bounds a call of systemctl or of the resolver. A store may wait 6 minutes for its turn to stop.
+// commandTimeout bounds a call of systemctl or a DNS lookup. It is long because a stopping store may wait 6 minutes
+// for permission to stop.
 const commandTimeout = 8 * time.Minute
 
 // Target is a machine that installs a bundle.
 type Target struct {
 	// Root is put before all paths. It is empty except in tests.
 	Root string
-	// UID and GID are those of the daemons.
+	// UID and GID are the IDs of the user and the group that run the daemons.
 	UID, GID int
 	Memory   memory.Size
 	Now      time.Time
 	// DefaultProfile is where miructl looks for its profile. It may be empty.
 	DefaultProfile string
-	// Has returns an error unless a host is this machine.
+	// Has returns an error unless the given host name or address belongs to this machine.
 	Has func(ctx context.Context, host string) error
-	// Systemctl runs that program and returns its output. It is nil where systemd does not run.
+	// Systemctl runs the program systemctl and returns its output. The field is nil on a machine without systemd.
 	Systemctl func(ctx context.Context, args ...string) (string, error)
 	// Journal returns the last lines of a unit's log.
 	Journal func(ctx context.Context, unit string) string
-	// Pause waits between two looks at the services.
+	// Pause sleeps between two polls of the services' state.
 	Pause func(time.Duration)
 	// Probe makes a TLS handshake with a server. Outside tests it is the function Probe.
 	Probe func(ctx context.Context, addr string) (Handshake, error)
@@ -152,12 +153,12 @@ func IsLocal(ctx context.Context, host string) error {
 type file struct {
 	path, text string
 	mode       fs.FileMode
-	// forDaemons makes the daemons' user its owner, instead of root.
+	// forDaemons makes the file belong to the user that runs the daemons, instead of root.
 	forDaemons bool
 	// editable says that an administrator may edit the file, and that later bundles keep the edits.
 	editable bool
-	// merge combines the administrator's edits with the changes of a bundle. If it is nil, a file that both have
-	// changed is a conflict.
+	// merge combines the administrator's edits with the changes of a bundle. If this field is nil, the installation
+	// fails when both the administrator and the bundle have changed the file.
 	merge func(versions) (string, error)
 }
 
@@ -170,7 +171,8 @@ func (t *Target) read(path string) (string, error) {
 	return string(text), err
 }
 
-// write replaces a file atomically. The new file has its owner and mode before it gets its name.
+// write replaces a file atomically. It sets the owner and the permissions on a temporary file, and then renames that
+// file.
 func (t *Target) write(f file) error {
 	path := t.Root + f.path
 	dir := filepath.Dir(path)
@@ -195,7 +197,7 @@ func (t *Target) write(f file) error {
 	return durable.SyncDir(dir)
 }
 
-// makeReadableDir creates the missing directories of a path, whatever the umask.
+// makeReadableDir creates the missing directories of a path with the permissions 0755, regardless of the umask.
 func makeReadableDir(dir string) error {
 	if exists(dir) {
 		return nil
@@ -209,13 +211,14 @@ func makeReadableDir(dir string) error {
 	return os.Chmod(dir, 0o755)
 }
 
-// lock excludes other commands from a directory until the result is closed.
+// lock locks a directory against other miructl commands until the returned file is closed.
 func lock(dir string) (*os.File, error) {
 	held, err := os.Open(dir)
 	if err != nil {
 		return nil, err
 	}
-	// Some network file systems have no locks. That must not stop the command, so other errors are ignored.
+	// Fail only if another process holds the lock. Other errors are ignored, because some network file systems have
+	// no locks.
 	if err := syscall.Flock(int(held.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		held.Close()
 		return nil, fmt.Errorf("another miructl is working in %s: wait until it has ended", dir)

@@ -11,10 +11,10 @@ import (
 // BackupPlan is what the administrator expects of the backup. An empty field is unknown. Keys are named by their
 // IDs, as in pdpb.BackupProcess.
 type BackupPlan struct {
-	// Source names the plan from which Location and Recipient come.
+	// Source says, for messages, where the values of the fields Location and Recipient come from.
 	Source              string
 	Location, Recipient string
-	// SecretKeys are the IDs of the secret keys in KeyFile.
+	// KeyFile names the file with the backup's secret keys. The field SecretKeys has the IDs of those keys.
 	KeyFile    string
 	SecretKeys []string
 	// Err says why the plan or its key could not be read.
@@ -74,8 +74,9 @@ func checkBackupRuns(f Facts, b *pdpb.BackupStatus) Result {
 	return pass("")
 }
 
-// hasProgressed reports whether a backup has written a delta since the check began. If its interval is too long to
-// wait for and no delta is overdue, a new report from the writing process is enough.
+// hasProgressed reports whether a backup has written a delta (a file of recent changes) since the check began. If the
+// interval between deltas is too long to wait for and no delta is overdue, a new report from the writing process is
+// enough.
 func hasProgressed(began *pdpb.ClusterStatusResponse, b *pdpb.BackupStatus) bool {
 	var before *pdpb.BackupStatus
 	for _, known := range began.GetBackups() {
@@ -103,8 +104,8 @@ func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 // checkBackupKeys checks that each backup process encrypts for the expected key. That includes the spare processes,
 // which can take over at any time.
 //
-// If several processes have reported, a failure is marked as Pending, because it may go away by itself: a process
-// that was restarted with another key leaves its old report behind for a while.
+// If several processes have reported, a failure is marked as Pending, which means that it may go away by itself. The
+// reason is that the old report of a process stays for a while after the process was restarted with another key.
 func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	writer := writerOf(b)
 	switch {
@@ -135,7 +136,8 @@ func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	return pass("runs, and the newest delta in %s is %v old%s; %s", b.Location, ageOf(b), without, plan.tested(writer))
 }
 
-// tested returns the remark for a passed backup check that says how far the encryption key could be verified.
+// tested returns a remark on how far the backup's encryption key could be verified. The remark ends the message of a
+// passed backup check.
 func (p BackupPlan) tested(writer *pdpb.BackupProcess) string {
 	const untested = "not tested: whether you have its secret key (give --dir or --identity)"
 	switch {

@@ -27,12 +27,14 @@ type Facts struct {
 	Stores   []*pdpb.StoreStatus
 	Shards   []*pdpb.ShardStatus
 	Settings []*pdpb.Setting
-	// Began is the status when the check began. Only what has been reported since then shows that a process runs.
+	// Began is the cluster's status at the start of the check. A process counts as running only if it has reported
+	// since then.
 	Began *pdpb.ClusterStatusResponse
 	Plan  BackupPlan
 
-	// processes are the reports that have arrived since the check began. withoutKernel is the name of a process whose
-	// report lacks the field Kernel, which identifies the host, or is empty. Judge sets both fields.
+	// processes holds the reports that have arrived since the check began. The field withoutKernel names a process
+	// whose report lacks the kernel ID, which identifies the host. That field is empty if there is no such process.
+	// The function Judge sets both fields.
 	processes     []*pdpb.ProcessStatus
 	withoutKernel string
 }
@@ -56,7 +58,8 @@ type Result struct {
 	Todo    string  `json:"todo,omitempty"`
 	// Pending says that the check may soon pass without any action.
 	Pending bool `json:"pending,omitempty"`
-	// AwaitsReport says that a pending check lacks only a report, which a sound cluster sends within ReportPeriod.
+	// AwaitsReport says that the check is pending only because a process has not reported yet. In a healthy cluster,
+	// the report arrives within ReportPeriod.
 	AwaitsReport bool `json:"-"`
 }
 
@@ -126,7 +129,7 @@ func unknown(format string, args ...any) Result {
 	return Result{Verdict: Unknown, What: fmt.Sprintf(format, args...)}
 }
 
-// do sets the remedy.
+// do returns the result with its field Todo set to the given advice.
 func (r Result) do(format string, args ...any) Result {
 	r.Todo = fmt.Sprintf(format, args...)
 	return r
@@ -155,7 +158,7 @@ func some(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamesShown], ", "), len(names)-maxNamesShown)
 }
 
-// todoOr returns the remedy of an issue, or a general one if it has none.
+// todoOr returns the given advice, or general advice if the argument is empty.
 func todoOr(todo string) string {
 	return cmp.Or(todo, "wait; miructl cluster health shows the progress")
 }

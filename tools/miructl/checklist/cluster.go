@@ -21,7 +21,8 @@ func checkHealth(f Facts) Result {
 			do("start the remaining stores; miructl cluster health shows what is missing").pendingIf(true)
 	}
 	if health.Health == adminview.Healthy {
-		// Health takes some seconds to notice a dead process, so each process must also have reported.
+		// The health summary takes some seconds to show a dead process, so also require that each process has
+		// reported since the check began.
 		return f.ifAllReported(pass("%s on %s", plural.Of(f.Status.ShardsTotal, "shard"), plural.Of(f.Status.StoresUp, "store")))
 	}
 	first := health.Findings[0]

@@ -56,7 +56,8 @@ func checkClocks(f Facts) Result {
 	return pass("all are within %v of the median", largest)
 }
 
-// memoryPool is memory that processes share: that of a machine, or of a cgroup on it.
+// memoryPool identifies memory that processes share. It is either a machine's memory, or the memory of a cgroup on
+// that machine.
 type memoryPool struct {
 	machine, cgroup string
 }

@@ -135,8 +135,9 @@ func checkDrivers(f Facts) Result {
 	return f.ifMachinesKnown(pass("%s reach each other, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver")))
 }
 
-// checkLinks requires that a placement driver reaches all others. It also requires that survivors, the number of
-// drivers left after the loss of a machine or zone, is a majority of all members, including the stopped ones.
+// checkLinks requires that a placement driver reaches all other drivers. The argument survivors is the number of
+// drivers that would be left after the loss of a machine or zone. That number must be a majority of all members,
+// including stopped members.
 func checkLinks(f Facts, driver *pdpb.ProcessReport, survivors int) Result {
 	switch links := driver.DriverLinks; {
 	case links == nil && driver.Kernel == "":

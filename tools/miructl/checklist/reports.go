@@ -19,7 +19,7 @@ const (
 	routerPrefix = "router at "
 )
 
-// newReports returns the reports that are not in f.Began.
+// newReports returns the reports of processes that have arrived since the check began.
 func (f Facts) newReports() []*pdpb.ProcessStatus {
 	type identity struct {
 		name, machine string
@@ -33,8 +33,8 @@ func (f Facts) newReports() []*pdpb.ProcessStatus {
 	return slices.DeleteFunc(slices.Clone(f.Status.Processes), func(p *pdpb.ProcessStatus) bool { return old[identify(p.Report)] })
 }
 
-// ifAllReported returns r if every process of the cluster has reported since the check began, and otherwise an
-// unknown result.
+// ifAllReported returns its argument if every process of the cluster has reported since the check began. Otherwise it
+// returns a result with the verdict Unknown.
 func (f Facts) ifAllReported(r Result) Result {
 	var expected []string
 	for _, addr := range f.Status.Pds {
@@ -58,8 +58,9 @@ func (f Facts) ifAllReported(r Result) Result {
 	return r
 }
 
-// unreported is the result if some processes have not reported. It is pending, because each process has to report
-// again after a failover of the placement driver.
+// unreported returns the result of a check for which the named processes have not reported. The result is marked as
+// Pending, because the reports may still come: after a failover of the placement driver, each process has to report
+// again.
 func (f Facts) unreported(names []string) Result {
 	if len(f.Status.Processes) == 0 {
 		return unknown("the placement driver does not report how the processes run").do(upgrade)
@@ -98,8 +99,8 @@ func (f Facts) machine(r *pdpb.ProcessReport) string {
 	return r.GetKernel()
 }
 
-// ifMachinesKnown returns r if all processes report a kernel ID. Otherwise the result is unknown, because processes
-// that seem to be on different machines may be containers on the same host.
+// ifMachinesKnown returns its argument if all processes report a kernel ID. Otherwise the verdict is Unknown, because
+// processes that seem to be on different machines may be containers on the same host.
 func (f Facts) ifMachinesKnown(r Result) Result {
 	if f.withoutKernel != "" {
 		return tooOld(f.withoutKernel, "whether it shares a host with other containers")

@@ -75,8 +75,8 @@ func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err er
 	return errors.Join(err, e.showChanged(cmd, view, nil))
 }
 
-// awaitsEnabling reports whether an edit changes users or roles while authentication is off, so that it has no
-// effect yet. A change of the cluster's quota does not count, because it applies at once.
+// awaitsEnabling reports whether an edit changes users or roles while authentication is off. Such an edit has no
+// effect yet. A change of the cluster's quota does not count, because a quota applies even without authentication.
 func awaitsEnabling(before, after *pdpb.AccessPolicy) bool {
 	sameUsers := proto.Equal(&pdpb.AccessPolicy{Users: before.Users, Roles: before.Roles}, &pdpb.AccessPolicy{Users: after.Users, Roles: after.Roles})
 	return !before.Enabled && !after.Enabled && len(after.Users) > 0 && !sameUsers
@@ -98,7 +98,8 @@ func (e *env) setOwnPassword(cmd *cobra.Command, view changedView, password *pdp
 	})
 }
 
-// showChanged prints a secret alone on standard output, so that it can be redirected to a file.
+// showChanged prints the result of a change of the access policy. In text output, a generated secret is the only
+// thing on standard output, so that the secret can be redirected to a file.
 func (e *env) showChanged(cmd *cobra.Command, changed changedView, unconfirmed []*pdpb.UnconfirmedRouter) error {
 	view := enforcedView{changedView: changed}
 	for _, r := range unconfirmed {

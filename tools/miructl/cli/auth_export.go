@@ -20,7 +20,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// maxExportBytes has room for the largest policy with indentation.
+// maxExportBytes bounds the size of a file from `auth export`. It has room for the largest access policy as indented
+// JSON.
 const maxExportBytes = 16 << 20
 
 func newAuthExport(e *env) *cobra.Command {
@@ -115,8 +116,8 @@ func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Name
 	return nil
 }
 
-// importNamespaces adds the imported namespaces to a policy, or updates them. An existing namespace keeps its ID.
-// The placement driver refuses a change of its layout.
+// importNamespaces adds the imported namespaces to a policy, or updates them. An existing namespace keeps its ID. If
+// the import changes the layout of an existing namespace, the placement driver refuses the policy.
 func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 	for _, n := range imported {
 		switch old := access.Find(p.Namespaces, n.Name); {

@@ -28,7 +28,8 @@ const (
 // fileList is a flag that names a file, and may be repeated.
 type fileList []string
 
-// Type returns the type of a single value, so that package input treats each value as a path.
+// Type returns "string" rather than a list type, so that the package named input treats each value of the flag as a
+// path.
 func (l *fileList) Type() string { return "string" }
 
 func (l *fileList) String() string { return strings.Join(*l, ",") }
@@ -51,8 +52,8 @@ func addRecipientFlags(cmd *cobra.Command) *recipientFlags {
 	return f
 }
 
-// read returns the public keys of both flags. It refuses an empty value, which may come from an unset variable,
-// because the backup would then not be encrypted.
+// read returns the public keys from --recipient and --recipients-file. An empty value, which may come from an unset
+// shell variable, is an error. Ignoring such a value would leave the backup unencrypted.
 func (f *recipientFlags) read() (all backup.Recipients, err error) {
 	for _, key := range f.keys {
 		some, err := parseRecipients("--recipient", key)
@@ -113,7 +114,7 @@ func (f *identityFlag) read() (all backup.Identities, err error) {
 	return all, nil
 }
 
-// readKeyFile returns the lines of a file without a byte order mark, and without spaces around each.
+// readKeyFile returns the text of a key file, without a byte order mark and without the spaces around each line.
 func readKeyFile(flag, path string) (string, error) {
 	if path == "" || strings.HasPrefix(path, secretKeyPrefix) {
 		return "", exit.Misuse(fmt.Errorf("%s takes the name of a file", flag))

@@ -51,8 +51,8 @@ func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 	return backup.Directory(name), nil
 }
 
-// noPipe refuses the location "-", which other commands take for standard input or output. It accepts it if a
-// directory of that name holds a backup.
+// noPipe refuses the backup location "-", which in other commands means standard input or output. The exception is a
+// directory named "-" that holds a backup.
 func noPipe(cmd *cobra.Command, locations []string) error {
 	if !slices.Contains(locations, "-") {
 		return nil

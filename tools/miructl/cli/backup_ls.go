@@ -89,7 +89,9 @@ func showChains(out io.Writer, chains []job.ChainSummary) {
 		}
 		rows = append(rows, row)
 	}
-	const keys = "keys in last base" // The current number of keys would be known only after merging the deltas.
+	// This label refers to the last full copy (base) of the backup. The current number of keys would be known only
+	// after merging the later changes (deltas).
+	const keys = "keys in last base"
 	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", keys}, rows, "age", "bases", "deltas", keys)
 	for _, c := range chains {
 		if c.To.IsZero() {

@@ -173,7 +173,7 @@ func (v restoredView) showChanges(out io.Writer) {
 	}
 }
 
-// maxDifferingShown bounds the differing keys in the text output of a restore.
+// maxDifferingShown bounds how many keys the text output of a restore lists as differing from the backup.
 const maxDifferingShown = 20
 
 func (v restoredView) showDiffering(out io.Writer) {

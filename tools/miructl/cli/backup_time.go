@@ -26,8 +26,8 @@ var (
 )
 
 // parseMoment parses a time in the past as people write it. The default zone is now.Location(). A time in the future
-// is refused, because it probably comes from a wrong zone. It would restore the newest state, including the mistake
-// that the restore was meant to undo.
+// is refused, because it probably comes from a wrong zone. A restore to such a time would yield the newest state,
+// including the mistake that the restore was meant to undo.
 func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	span, relative := strings.CutSuffix(strings.ToLower(text), " ago")
@@ -118,7 +118,7 @@ func parseCalendarTime(text string, now time.Time) (time.Time, error) {
 	return inZone(wall, zone)
 }
 
-// maxSpan keeps sums of durations from overflowing.
+// maxSpan is the longest duration that parseSpan accepts. The limit keeps sums of durations from overflowing.
 const maxSpan = 100 * 365 * 24 * time.Hour
 
 // parseSpan reads a duration such as 90s, 1h30m, 7d or "2 hours".

@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	_ "time/tzdata" // for zones such as Europe/Berlin in a container without them
+	_ "time/tzdata" // Embed the time zone database, which a container may lack.
 )
 
 var zoneOffset = regexp.MustCompile(`^(?:UTC|GMT)?([+-])([01]?\d)(?::?([0-5]\d))?(?: [A-Z]+)?$`)
@@ -29,15 +29,15 @@ func localZone() *time.Location {
 	return zoneOfRule(tz)
 }
 
-// zoneOfRule returns the zone of a POSIX TZ rule. Package time parses such a rule only at the end of a zone file (RFC
-// 8536), so this function builds a minimal zone file around it. If the rule is malformed, the file's only time type
-// applies, which is unknownZone.
+// zoneOfRule returns the zone of a POSIX TZ rule. Go's time package parses such a rule only at the end of a zone file
+// (RFC 8536), so this function builds a minimal zone file around the rule. If the rule is malformed, the result has
+// the offset zero and the abbreviation unknownZone.
 func zoneOfRule(rule string) *time.Location {
 	const names = unknownZone + "\x00"
 	block := append([]byte("TZif2"), make([]byte, 15+4*4)...) // reserved bytes, and four counts of zero
-	block = binary.BigEndian.AppendUint32(block, 1)           // time types
+	block = binary.BigEndian.AppendUint32(block, 1)           // the number of local time types
 	block = binary.BigEndian.AppendUint32(block, uint32(len(names)))
-	block = append(block, make([]byte, 6)...) // the time type
+	block = append(block, make([]byte, 6)...) // the only local time type, with the offset zero
 	block = append(block, names...)
 	zone, err := time.LoadLocationFromTZData(rule, fmt.Appendf(nil, "%s%s\n%s\n", block, block, rule))
 	if err != nil {
@@ -46,8 +46,9 @@ func zoneOfRule(rule string) *time.Location {
 	return zone
 }
 
-// parseZone parses an offset, a place or an abbreviation. Many abbreviations stand for several zones, so it accepts
-// only UTC and the abbreviations of now.Location().
+// parseZone parses a time zone, given as an offset, a place such as Europe/Berlin, or an abbreviation. Many
+// abbreviations stand for several zones, so the only ones accepted are Z, UTC, GMT and the abbreviations of
+// now.Location().
 func parseZone(text string, now time.Time) (*time.Location, error) {
 	upper := strings.ToUpper(text)
 	if offset := zoneOffset.FindStringSubmatch(upper); offset != nil {

@@ -123,7 +123,7 @@ func (v clusterView) show(out io.Writer) {
 	}
 }
 
-// missing says how many stores are still waited for.
+// missing returns a remark on the stores for which the placement driver still waits, or "" if it waits for no store.
 func (v clusterView) missing() string {
 	switch {
 	case v.Phase == admin.TakingOver:
@@ -134,7 +134,7 @@ func (v clusterView) missing() string {
 	return fmt.Sprintf("waiting for %d more before the first shards are made", v.InitialStores-v.StoresTotal)
 }
 
-// driverRows has a row for each driver, because host names can be long.
+// driverRows returns a table row for each placement driver. Host names can be too long to share one row.
 func (v clusterView) driverRows() (rows []table.Row) {
 	rows = append(rows, table.Row{"placement drivers", v.PDLeader, "leader"})
 	for _, addr := range v.PDs {

@@ -17,10 +17,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// checkProgressInterval is how often the check repeats that it still waits for the same thing.
+// checkProgressInterval is how often `cluster check` repeats its progress message while it waits for the same thing.
 const checkProgressInterval = 15 * time.Second
 
-// checkRequest holds the choices of cluster check.
+// checkRequest holds the options of `cluster check`.
 type checkRequest struct {
 	plan     checklist.BackupPlan
 	accepted []string
@@ -140,8 +140,8 @@ func gatherFacts(ctx context.Context, pd *pdclient.Client) (checklist.Facts, err
 	return checklist.Facts{Status: status, Stores: stores.Stores, Shards: shards.Shards, Settings: config.GetSettings()}, err
 }
 
-// awaited returns what the check should wait for, and why: an unreachable cluster, or the first pending result.
-// The subject is empty if waiting would not help.
+// awaited returns what `cluster check` should wait for, and why. The command waits for an unreachable cluster, or
+// else for the first pending check. Both results are empty if waiting would not help.
 func awaited(report checklist.Report, err error) (subject, cause string) {
 	if exit.IsUnreachable(err) {
 		return "the cluster", err.Error()

@@ -37,7 +37,8 @@ func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan che
 	return plan, plan.Err
 }
 
-// planOf completes a planned backup with the secret keys in the cluster's directory.
+// planOf returns what `cluster check` expects of the backup: the location and public key from the plan, and the
+// secret keys from the administrator's directory.
 func planOf(dir bundle.Dir, b *bundle.Backup) checklist.BackupPlan {
 	plan := checklist.BackupPlan{Source: "the plan in " + string(dir), Location: job.ReportedName(b.Location), Recipient: keyID(b.Recipient)}
 	plan = withSecretKeys(plan, &identityFlag{files: fileList{dir.BackupKey()}})
@@ -53,7 +54,7 @@ func withSecretKeys(plan checklist.BackupPlan, keys *identityFlag) checklist.Bac
 	return plan
 }
 
-// keyID returns the ID of a public key, or "" if the text is not one.
+// keyID returns the ID of a public key, or "" if the text is not a public key.
 func keyID(recipient string) string {
 	parsed, err := parseRecipients("", recipient)
 	if err != nil {

@@ -67,7 +67,7 @@ and AWS_SECRET_ACCESS_KEY.`,
 	return cmd
 }
 
-// bundledBackup collects what the machines need to reach a location. It contacts no server.
+// bundledBackup collects the settings that the machines need to reach the backup's location. It contacts no server.
 func bundledBackup(location string, o s3.Options) (*bundle.Backup, error) {
 	if !s3.Names(location) {
 		if filepath.IsAbs(location) {

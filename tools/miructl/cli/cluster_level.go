@@ -33,8 +33,9 @@ func newLevel(e *env) *cobra.Command {
 	return show
 }
 
-// raiseLevel raises the cluster's feature level, and fails unless the cluster is at the newest level afterwards. The
-// check is needed because a placement driver of an older release reports success at the highest level that it knows.
+// raiseLevel raises the cluster's feature level, and fails unless the cluster is at the newest level afterwards. That
+// final check is needed because a placement driver of an older release stops at the highest level that its release
+// knows, and still reports success.
 func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
 	status, err := pd.ClusterStatus(ctx)
 	if err != nil {
@@ -94,7 +95,7 @@ func (v levelView) show(out io.Writer) {
 	fmt.Fprintf(out, "Rollback: to a release below level %d only by restoring a backup.\n", v.Level)
 }
 
-// hint is the short form for `cluster status`.
+// hint returns the short remark that `cluster status` shows if a raise of the feature level is blocked or pending.
 func (v levelView) hint() string {
 	switch {
 	case len(v.Blockers) > 0:

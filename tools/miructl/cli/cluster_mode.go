@@ -71,11 +71,12 @@ type modeView struct {
 	// Mode is the mode of the shards. If they differ, their modes are joined with "and".
 	Mode    string `json:"mode"`
 	Primary string `json:"primary,omitempty"`
-	// Delta is the last delta that a standby has applied. After read-only --backup, it is the delta that has all
-	// writes.
+	// Delta is the number of the last backup delta that a standby has applied. After `cluster mode read-only
+	// --backup`, it is the number of the delta with which the backup has all writes.
 	Delta uint64    `json:"delta,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
-	// Reloading says that a standby has loaded only a part of the state that the primary had at Time.
+	// Reloading says that a standby has loaded only a part of the primary's state. The field Time says from when that
+	// state is.
 	Reloading bool `json:"reloading,omitempty"`
 	// Excluded are the namespaces whose keys the backup leaves out, and which a standby will therefore lack.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`

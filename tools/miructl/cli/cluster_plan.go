@@ -25,7 +25,7 @@ const planChangeHelp = `
 With --ssh, the command installs the bundles itself. Without, it says which to
 install, and when to repeat it. If it is interrupted, run it again.`
 
-// planChange has the flags and the output that all changes of the plan share.
+// planChange holds the flags and the output methods of the commands that change the plan of a cluster's machines.
 type planChange struct {
 	env *env
 	cmd *cobra.Command
@@ -88,7 +88,8 @@ type bundlesView struct {
 	Bundles []bundle.Written `json:"bundles"`
 	Profile string           `json:"profile"`
 	Backup  string           `json:"backup"`
-	// Next is what the administrator must do: one of the constants below, or "" for nothing.
+	// Next says what the administrator must do next. It is a constant such as nextInstall, or "" if nothing is left
+	// to do.
 	Next      string `json:"next"`
 	Statement string `json:"statement"`
 }

@@ -63,7 +63,7 @@ func newConfigSet(e *env) *cobra.Command {
 				if err != nil {
 					return e.Explain(err)
 				}
-				if len(answer.Statement) == 0 { // an older placement driver
+				if len(answer.Statement) == 0 { // A placement driver of an older release sends no statement.
 					return e.showStatement(cmd, req.Name+" is now "+cmp.Or(req.Value, "its default"))
 				}
 				return e.showStatement(cmd, answer.Statement...)
@@ -76,9 +76,9 @@ func newConfigSet(e *env) *cobra.Command {
 	return set
 }
 
-// isHarmless reports whether a setting that usually needs a confirmation has no risk in this cluster. That holds
-// for split.auto if the value is the default at the cluster's feature level. It holds for raft.log or wal.sync if
-// the other setting still protects against a power failure.
+// isHarmless reports whether a change of a setting that usually needs a confirmation has no risk in this cluster. A
+// change of split.auto is harmless if the new value is the default at the cluster's feature level. A change of
+// raft.log or wal.sync is harmless unless it ends the cluster's protection against a power failure.
 func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bool) {
 	durability, isDurability := pdpb.LookupDurabilitySetting(req.Name)
 	if req.Name != "split.auto" && !isDurability {
@@ -96,12 +96,13 @@ func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bo
 	return err == nil && is // If the cluster is unreachable, the later attempt to change the setting reports that.
 }
 
-// addsNoLoss reports whether a cluster that survives a power failure still does after a change.
+// addsNoLoss reports whether a change of a durability setting adds no risk of data loss. That holds if the cluster
+// survives a power failure after the change, or did not survive a power failure before the change either.
 func addsNoLoss(settings []*pdpb.Setting, changed pdpb.DurabilitySetting, value string) bool {
 	before := &metapb.Durability{}
 	for _, s := range settings {
 		if known, ok := pdpb.LookupDurabilitySetting(s.Name); ok && known.Set(before, s.Value) != nil {
-			return false // a later release may have more values
+			return false // the value is unknown, and may come from a later release
 		}
 	}
 	after, err := changed.With(before, value)

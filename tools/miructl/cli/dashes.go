@@ -11,11 +11,12 @@ import (
 )
 
 var (
-	// takesData matches the usage of commands that take arguments, which may begin with a dash.
+	// takesData matches the usage line of a command that takes positional arguments. Such an argument may begin with
+	// a dash.
 	takesData = regexp.MustCompile(`^\S+ [\[(]?[A-Z]`)
-	// plainWord needs no quotes in a shell.
+	// plainWord matches a word that needs no quotes in a shell.
 	plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-	// shortOutput is -o with its value attached.
+	// shortOutput matches the flag -o with its value attached, as in -ojson.
 	shortOutput = regexp.MustCompile(`^-o=?(table|json|yaml)$`)
 )
 

@@ -47,9 +47,9 @@ var inKeys = []progressbar.Option{
 	progressbar.OptionShowIts(), progressbar.OptionSetItsString("keys"),
 }
 
-// draw shows a progress bar until finish is called. It shows nothing unless the writer is a terminal. The callback
-// returns the progress so far, and size is the total, or -1 if the total is unknown. Both count bytes, unless the
-// options say otherwise.
+// draw shows a progress bar until the returned function is called. It shows nothing unless the writer is a terminal.
+// The callback returns the progress so far. The argument size is the total, or -1 if the total is unknown. Progress
+// and total count bytes, unless the options say otherwise.
 func draw(to io.Writer, size int64, done func() int64, options ...progressbar.Option) (finish func()) {
 	terminal, ok := terminalOf(to)
 	if !ok {

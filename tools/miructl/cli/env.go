@@ -15,7 +15,7 @@ import (
 
 const defaultEndpoint = "localhost:7400"
 
-// env holds what all commands share: the way to the cluster, and the output format.
+// env holds what all commands share: the settings for connecting to the cluster, and the output format.
 type env struct {
 	admin.Cluster
 
@@ -34,7 +34,7 @@ func (e *env) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&e.TLS.Key, "tls-key", "", "PEM `file` of its key")
 }
 
-// validate completes and checks the flags.
+// validate fills in unset global flags from the environment and the profile, and checks the flags.
 func (e *env) validate(warn func(string)) error {
 	source := "--endpoints"
 	if len(e.Endpoints) == 0 {
@@ -66,8 +66,8 @@ func (e *env) validate(warn func(string)) error {
 	return fmt.Errorf("--output %q: choose table, json or yaml", e.output)
 }
 
-// localEndpoint returns defaultEndpoint, or its IP address on a minimal system that cannot resolve localhost. The
-// name is preferred, because a certificate may lack the address.
+// localEndpoint returns defaultEndpoint, whose host is "localhost". On a minimal system that cannot resolve that
+// name, it uses 127.0.0.1 instead. The name is preferred, because a certificate may lack the IP address.
 func localEndpoint() string {
 	if _, err := os.Stat("/etc/hosts"); err != nil {
 		return "127.0.0.1:7400"

@@ -46,7 +46,7 @@ Exit code 6: there are omissions, the target is not empty, or keys changed meanw
 	flags.BoolVar(&r.Confirmed, "yes", false, "do not ask before existing keys are overwritten")
 	cmd.MarkFlagsMutuallyExclusive("merge", "overwrite")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		logging.Disable() // the client would log the errors that it also returns
+		logging.Disable() // the Redis client would log the errors that it also returns
 		if !isServerAddress(args[0]) {
 			return exit.Misuse(errors.New("give the server as HOST:PORT" + addressHint("target")))
 		}

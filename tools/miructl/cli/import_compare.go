@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
-// compareRun has the flags of import compare.
+// compareRun holds the flags of the command `import compare`.
 type compareRun struct {
 	importer.MirrorCheck
 
@@ -50,7 +50,7 @@ Exit code 6: keys differ, or a repair finds Redis written to, restarted or empty
 	flags.BoolVar(&r.yes, "yes", false, "do not ask before a repair")
 	flags.IntVar(&r.show, "show", 10, "differences to print")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		logging.Disable() // the client would log the errors that it also returns
+		logging.Disable() // the Redis client would log the errors that it also returns
 		if err := r.checkArguments(args[0]); err != nil {
 			return err
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
-// serverFlags say how to log in to the source of an import or the target of an export. The cluster's
-// credentials are never sent there.
+// serverFlags say how to log in to the source of an import or the target of an export. The Miruvor cluster's
+// credentials are never sent to that server.
 type serverFlags struct {
 	role               string // "source" or "target", which begins the name of each flag
 	user, passwordFile string

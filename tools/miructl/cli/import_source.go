@@ -36,7 +36,7 @@ which must be installed, and needs memory for all of the file's data.` + importH
 		cmd.MarkFlagsMutuallyExclusive("rdb", "source"+suffix)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		logging.Disable() // the client would log the errors that it also returns
+		logging.Disable() // the Redis client would log the errors that it also returns
 		database.Chosen = cmd.Flags().Changed("db")
 		switch {
 		case database.Number < 0:
@@ -77,7 +77,7 @@ expires after the lease's remaining time, because nothing renews it.` + importHe
 	run, source := newImportRun(e, cmd), addServerFlags(cmd, "source")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		members := strings.Split(args[0], ",")
-		for i, member := range members { // etcdctl prints URLs
+		for i, member := range members { // Accept URLs too, because etcdctl prints the members in that form.
 			addr, encrypted := strings.CutPrefix(member, "https://")
 			source.encrypt = source.encrypt || encrypted
 			members[i] = strings.TrimPrefix(addr, "http://")

@@ -94,7 +94,8 @@ func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
 	})
 }
 
-// findKept returns the named copies of a store, and fails unless it has them all.
+// findKept returns the named copies of replica data that a store has set aside. It fails if the store lacks any of
+// the copies.
 func findKept(ctx context.Context, e *env, store string, names ...string) (found []keptCopyView, err error) {
 	id, err := idOf(store, "store")
 	if err != nil {
@@ -143,7 +144,8 @@ func listKept(ctx context.Context, e *env, pd *pdclient.Client) (keptView, error
 
 type keptView struct {
 	Copies []keptCopyView `json:"copies"`
-	// Unreported lists the stores whose copies the placement driver does not know.
+	// Unreported lists the stores that have not told the placement driver which copies of replica data they have set
+	// aside.
 	Unreported []uint64 `json:"unreported_stores"`
 }
 

@@ -83,8 +83,8 @@ func (r secretsRequest) ensure(ctx context.Context) (done []string, err error) {
 		}
 		done = append(done, more...)
 	}
-	// This is a variable instead of a flag, because the chart's job must also start with an older image, which
-	// would refuse the flag.
+	// The binding's name comes from an environment variable instead of a flag. The Helm chart's Kubernetes job must
+	// also start with an image of an older release, which would refuse an unknown flag.
 	if binding := os.Getenv("MIRUVOR_ROLE_BINDING"); binding != "" {
 		return append(done, "deleted the role binding "+binding), api.DeleteRoleBinding(ctx, binding)
 	}

@@ -39,11 +39,11 @@ func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
 	})
 }
 
-// recordView is a record whose key and value are in the text form of kvtext:
-// JSON has no way to write bytes that are not UTF-8.
+// recordView is a record for output. Its key and value have the backslash escapes of package kvtext, because JSON
+// cannot hold bytes that are not UTF-8.
 type recordView struct {
 	Key string `json:"key"`
-	// A collection has a Type instead of a Value.
+	// Value is nil for a collection, for which the field Type is set instead.
 	Value   *string `json:"value,omitempty"`
 	Type    string  `json:"type,omitempty"`
 	Version uint64  `json:"version"`
@@ -145,7 +145,8 @@ func newKVDel(e *env) *cobra.Command {
 	return cmd
 }
 
-// showWrite prints the result of a write. If its condition did not hold, it returns an error with exit code 6.
+// showWrite prints the result of a write. If the write's condition did not hold, showWrite returns an error with exit
+// code 6.
 func (e *env) showWrite(cmd *cobra.Command, view writeView, said string) error {
 	if e.output != outputTable || view.Applied {
 		if err := e.show(cmd, view, func(out io.Writer) { fmt.Fprintln(out, said) }); err != nil {

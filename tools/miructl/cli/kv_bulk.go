@@ -111,7 +111,8 @@ type differenceView struct {
 
 type bulkRun func(context.Context, *client.Client, *kvtext.Reader, *bulk.Progress) (bulkView, error)
 
-// bulk opens a file of records, calls run with a progress bar, and prints the result.
+// bulk opens a file of records, passes the records to the callback while it shows a progress bar, and prints the
+// result.
 func (e *env) bulk(cmd *cobra.Command, path string, text kvtext.Options, run bulkRun) error {
 	if err := text.Validate(kvtext.Auto, kvtext.Escaped, kvtext.CSV, kvtext.JSONL, kvtext.TSV, kvtext.Keys, kvtext.Bytes); err != nil {
 		return exit.Misuse(err)

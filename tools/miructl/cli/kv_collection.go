@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// typeText names the type of a key. It is empty for a string, whose view then has no field for the type.
+// typeText returns the name of a key's type. It returns "" for a string, so that the output for a string has no field
+// "type".
 func typeText(t client.Type) string {
 	if t == client.TypeString {
 		return ""
@@ -75,7 +76,7 @@ func (e *env) printCollection(ctx context.Context, cmd *cobra.Command, kv *clien
 	return nil
 }
 
-// leftOut counts the collections that the formats of kv load cannot hold.
+// leftOut counts the collections that `kv scan` has skipped, because the file formats of `kv load` hold only strings.
 type leftOut struct {
 	count    int
 	examples []string
@@ -89,7 +90,7 @@ func (l *leftOut) add(r client.Record) {
 	}
 }
 
-// err fails if collections were left out, so that the output is not mistaken for a complete export.
+// err returns an error if collections were left out, so that the output is not mistaken for a complete export.
 func (l *leftOut) err() error {
 	if l.count == 0 {
 		return nil

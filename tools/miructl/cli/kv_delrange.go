@@ -15,12 +15,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// rangeDeletion is one run of kv del-range.
+// rangeDeletion is one run of the command `kv del-range`.
 type rangeDeletion struct {
 	prefix, start, end string
 	all, dryRun, yes   bool
 
-	keys atomic.Int64 // removed or counted so far
+	keys atomic.Int64 // the number of keys removed so far, or counted in a dry run
 }
 
 type deletedView struct {
@@ -74,7 +74,8 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 	return cmd
 }
 
-// validate refuses an empty bound, which may be an unset shell variable.
+// validate checks the flags that select the range. It refuses an empty prefix or bound, which may come from an unset
+// shell variable.
 func (d *rangeDeletion) validate(cmd *cobra.Command) error {
 	switch {
 	case !d.all && d.prefix == "" && d.start == "":

@@ -62,10 +62,11 @@ list the keys of every type.`,
 	return cmd
 }
 
-// scan prints records as they arrive. Those printed before an error are valid.
+// scan prints records as they arrive. If an error occurs, the records printed until then are still valid.
 func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], text kvtext.Options, keysOnly, stringsOnly bool) (err error) {
 	out := dataOutput(cmd)
-	// Output to a terminal is not buffered, because each write to it must hold whole characters.
+	// Buffer the output unless it goes to a terminal. Output to a terminal is escaped one write at a time, and a
+	// buffer could split a character between two writes.
 	if _, ok := terminalOf(out); !ok {
 		buffered := bufio.NewWriterSize(out, 64<<10)
 		out = buffered

@@ -60,7 +60,7 @@ func buildTxn(cmd *cobra.Command, p *putFlags, args []string) (client.Txn, error
 	if err != nil {
 		return client.Txn{}, err
 	}
-	words, _ := valuesInTxn(args) // the command's Args has checked them
+	words, _ := valuesInTxn(args) // The command's Args function has already validated the arguments.
 	values, err := p.values(cmd, words...)
 	if err != nil {
 		return client.Txn{}, err
@@ -131,7 +131,8 @@ func (e *env) showTxn(cmd *cobra.Command, result client.TxnResult) error {
 	view := txnView{Succeeded: result.Succeeded, Records: []recordView{}}
 	for _, o := range result.Outcomes {
 		if o.Err != nil {
-			// The error is not wrapped, because the exit code of a refusal would promise that nothing was written.
+			// Include only the error's text. A wrapped refusal would give the exit code that promises that nothing
+			// was written.
 			return fmt.Errorf("the transaction ran (comparisons held: %t), but a get failed: %s", result.Succeeded, o.Err.Error())
 		}
 		if o.Found {

@@ -67,7 +67,7 @@ With --report-outages it also prints the lines "interrupted" and "caught_up".`,
 	return cmd
 }
 
-// eventView is an event of a watch, with its key and value in the text form of kvtext.
+// eventView is an event of a watch. Its key and value have the backslash escapes of package kvtext.
 type eventView struct {
 	Event        string  `json:"event"`
 	Key          string  `json:"key,omitempty"`
@@ -97,7 +97,8 @@ func viewEvent(e client.Event, keysOnly bool) eventView {
 	return v
 }
 
-// printChanges prints each event at once, so that a pipe sees it.
+// printChanges prints the events of a watch without buffering, so that a program at the other end of a pipe gets each
+// event at once.
 func (e *env) printChanges(ctx context.Context, cmd *cobra.Command, kv *client.Client, w client.Watch, limit uint64) error {
 	out := dataOutput(cmd)
 	encoder := json.NewEncoder(out)
@@ -105,7 +106,7 @@ func (e *env) printChanges(ctx context.Context, cmd *cobra.Command, kv *client.C
 	printed := uint64(0)
 	for event, err := range kv.Watch(ctx, w) {
 		if err != nil && ctx.Err() != nil {
-			return exit.Silent(err) // an interrupt is how a watch ends
+			return exit.Silent(err) // print no error, because an interrupt is the normal end of a watch
 		}
 		if err != nil {
 			return err

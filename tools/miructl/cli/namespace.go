@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// The values of --pipelines, as in the router's --redis-pipelines.
+// These are the values of --pipelines. The router's flag --redis-pipelines has the same values.
 const (
 	pipelinesOrdered    = "ordered"
 	pipelinesConcurrent = "concurrent"
 )
 
-// The values of --redis-mode, as in the redis_mode of INFO.
+// These are the values of --redis-mode. They match the field redis_mode in the reply to INFO.
 const (
 	redisStandalone = "standalone"
 	redisCluster    = "cluster"
@@ -174,8 +174,8 @@ func onNamespace(name string, edit func(*pdpb.Namespace) error) func(*pdpb.Acces
 	}
 }
 
-// addNamespaceFlag adds --namespace. It refuses an empty name, which may be an unset shell variable
-// and would mean the root.
+// addNamespaceFlag adds --namespace. The flag refuses an empty name, which may come from an unset shell variable and
+// would select the root namespace.
 func addNamespaceFlag(cmd *cobra.Command, name *string, usage string) {
 	cmd.Flags().Func("namespace", usage, func(given string) error {
 		*name = given

@@ -52,7 +52,7 @@ type isolation struct {
 	env     *env
 	cmd     *cobra.Command
 	request *pdpb.IsolateNamespaceRequest
-	splits  uint32 // completed during this run
+	splits  uint32 // the number of splits completed during this run
 	warned  bool
 }
 
@@ -63,7 +63,8 @@ type isolationView struct {
 	Splits     uint32   `json:"splits"`
 	SplitsLeft uint32   `json:"splits_left"`
 	// Share is the fraction of the hash space that the namespace's shard owns after the last split. The keys of the
-	// root and of spread namespaces are distributed over all hashes, so the shard still gets this fraction of them.
+	// root namespace and of spread namespaces are distributed over all hashes, so the shard still holds this fraction
+	// of those keys.
 	Share float64 `json:"share_of_hashes"`
 	Waits string  `json:"waits,omitempty"`
 }
@@ -93,7 +94,7 @@ func (i *isolation) complete() (isolationView, error) {
 	}
 }
 
-// nextSplit waits until a split runs or none is left.
+// nextSplit polls the placement driver until the next split has begun, or no further split is needed.
 func (i *isolation) nextSplit() (answer *pdpb.IsolateNamespaceResponse, err error) {
 	say, began := sayChanges(i.cmd.ErrOrStderr()), time.Now()
 	err = i.env.poll(i.cmd, func(ctx context.Context, pd *pdclient.Client) (enough bool, err error) {
@@ -138,8 +139,8 @@ func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
 	return exit.AfterEffect(err, run.splits > 0)
 }
 
-// checkIsolationsKept refuses a new namespace whose hash lies in the shard of an isolated namespace. That shard
-// cannot split, so the two namespaces would share it permanently.
+// checkIsolationsKept refuses a new namespace whose hash lies in a shard that another namespace has to itself. No
+// split could separate the two namespaces, so they would share the shard permanently.
 func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error {
 	if n.Spread {
 		return nil
@@ -172,7 +173,8 @@ func (e *env) sayNeighbours(cmd *cobra.Command, name string) {
 	}
 }
 
-// neighboursOf lists the other namespaces in the shard of n, which may be nil.
+// neighboursOf lists the other namespaces in the shard of the given namespace. The list is empty if that namespace is
+// nil.
 func neighboursOf(listed *pdpb.ListNamespacesResponse, n *pdpb.NamespaceStatus) (names []string) {
 	for _, other := range listed.Namespaces {
 		if other.Shard != 0 && other.Shard == n.GetShard() && other.Namespace.Id != n.Namespace.Id && !other.Namespace.Removing {

@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	// maxConfirmations is how often a removal asks whether all routers know of it. The placement
-	// driver waits up to a second each time.
+	// maxConfirmations bounds how often `namespace rm` asks whether all routers know that the namespace is being
+	// removed. The placement driver waits up to a second each time.
 	maxConfirmations = 5
-	// maxSweeps bounds the passes that delete the keys. A pass finds new keys only if a client outside the
-	// namespace keeps writing under its prefix.
+	// maxSweeps bounds the passes in which `namespace rm` deletes the keys. A repeated pass finds keys only if a
+	// client outside the namespace keeps writing under the namespace's prefix.
 	maxSweeps = 5
 )
 
@@ -40,7 +40,7 @@ type namespaceRemoval struct {
 	cmd       *cobra.Command
 	namespace *pdpb.Namespace
 	marked    bool         // the namespace has been marked as being removed
-	keys      atomic.Int64 // deleted so far
+	keys      atomic.Int64 // the number of keys deleted so far
 }
 
 type removedNamespaceView struct {

@@ -30,7 +30,8 @@ type namespaceView struct {
 	Users     uint32 `json:"users"`
 	Tokens    uint32 `json:"tokens"`
 
-	// Events is the namespace's notify-keyspace-events. It is nil if the routers' flag applies instead.
+	// Events is the namespace's setting notify-keyspace-events. It is nil if the namespace has no such setting, so
+	// that the routers' command-line flag applies.
 	Events *string `json:"keyspace_events,omitempty"`
 
 	// Size is missing until a router has counted the keys.
@@ -92,8 +93,8 @@ func newNamespaceShow(e *env) *cobra.Command {
 	}
 }
 
-// recount returns the view of a namespace, for which it asks a router to count the keys. If that fails, the view
-// has the last reported count.
+// recount asks a router to count the keys of a namespace, and returns the namespace's view with that count. If the
+// call fails, the view has the last reported count.
 func (e *env) recount(cmd *cobra.Command, status *pdpb.NamespaceStatus) namespaceView {
 	view := viewNamespace(status)
 	if status.Namespace.Removing {

@@ -20,8 +20,8 @@ const (
 	outputYAML  = "yaml"
 )
 
-// show prints a view in the format of --output. For a table it calls forPeople. JSON and YAML both use the view's
-// JSON names.
+// show prints a view in the format of --output. The function forPeople prints the format "table". JSON and YAML both
+// use the view's JSON field names.
 func (e *env) show(cmd *cobra.Command, view any, forPeople func(io.Writer)) error {
 	out := cmd.OutOrStdout()
 	switch e.output {
@@ -45,7 +45,8 @@ func writeYAML(out io.Writer, view any) error {
 		return err
 	}
 	var document yaml.Node
-	if err := yaml.Unmarshal([]byte(escapeControls(string(text))), &document); err != nil { // YAML forbids raw controls
+	// YAML forbids unescaped control characters.
+	if err := yaml.Unmarshal([]byte(escapeControls(string(text))), &document); err != nil {
 		return err
 	}
 	toBlockStyle(&document)
@@ -58,13 +59,13 @@ func writeYAML(out io.Writer, view any) error {
 }
 
 var (
-	// fieldName matches keys that need no quotes, unless they are a yamlKeyword.
+	// fieldName matches the keys that need no quotes in YAML, provided that they do not also match yamlKeyword.
 	fieldName   = regexp.MustCompile(`^[a-z][a-z0-9_]*$`)
 	yamlKeyword = regexp.MustCompile(`^(y|n|yes|no|on|off|true|false|null)$`)
 )
 
-// toBlockStyle keeps the quotes of string values and the digits of numbers, so
-// that readers of YAML 1.1 and 1.2 get the types and values of the JSON.
+// toBlockStyle converts parsed JSON to YAML's block style. It keeps the quotes of string values and the digits of
+// numbers, so that parsers of YAML 1.1 and 1.2 both get the same types and values as from the JSON.
 func toBlockStyle(n *yaml.Node) {
 	n.Style &^= yaml.FlowStyle
 	if n.Tag == "!!float" && !strings.Contains(n.Value, ".") {
@@ -104,7 +105,7 @@ func newGrid(header table.Row, rows []table.Row, right ...string) table.Writer {
 	for _, row := range rows {
 		for i, cell := range row {
 			if s, ok := cell.(string); ok {
-				row[i] = escapeControls(s) // before the columns are measured
+				row[i] = escapeControls(s) // Escape now, so that the column widths are computed from the escaped text.
 			}
 		}
 		t.AppendRow(row)
@@ -126,7 +127,7 @@ func bytesText(n uint64) string {
 	return fmt.Sprintf("%.1f %ciB", value, names[0])
 }
 
-// agoText writes an age.
+// agoText formats an age in milliseconds as a text such as "5s ago".
 func agoText(ms uint64) string {
 	d := time.Duration(ms) * time.Millisecond
 	switch {

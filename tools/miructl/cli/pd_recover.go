@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// driverRecovery is one run of pd recover.
+// driverRecovery is one run of the command `pd recover`.
 type driverRecovery struct {
 	recoverOptions
 	env       *env

@@ -98,8 +98,9 @@ func runPlayground(ctx context.Context, c playground.Config) error {
 	return err
 }
 
-// untilSecondSignal returns a context that ends at the next signal. It ignores signals for a moment at first,
-// because timeout(1) and some shells send the first signal twice: to the process and to its group.
+// untilSecondSignal is called after a first signal, and returns a context that ends at the next signal. Signals in
+// the first 300 ms are ignored, because timeout(1) and some shells send the first signal twice: to the process and to
+// its group.
 func untilSecondSignal() (context.Context, context.CancelFunc) {
 	const moment = 300 * time.Millisecond
 	ctx, cancel := context.WithCancel(context.Background())

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/flagconfig"
 )
 
-// usableDataDir returns dir, or a directory in the user's home if dir cannot be written.
+// usableDataDir returns the given directory if it can be written, and otherwise a directory in the user's home.
 func usableDataDir(dir string) string {
 	home, err := os.UserHomeDir()
 	if err != nil || os.MkdirAll(dir, 0o755) == nil && unix.Access(dir, unix.W_OK) == nil {

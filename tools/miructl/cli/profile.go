@@ -107,7 +107,7 @@ func pathOf(e input.Entry, warn func(string)) (string, error) {
 	return path, nil
 }
 
-// complete fills in what flags and the environment left unset.
+// complete takes from the profile each setting that neither a flag nor an environment variable has set.
 func (e *env) complete(p profile, warn func(string)) {
 	if len(e.Endpoints) == 0 {
 		e.Endpoints = p.endpoints
@@ -118,8 +118,8 @@ func (e *env) complete(p profile, warn func(string)) {
 		e.TLS = p.tls
 	case e.TLS.Cert != "":
 		e.TLS.CA = cmp.Or(e.TLS.CA, p.tls.CA)
-		// Servers prefer a password or token to a certificate, so the profile's secret would override the
-		// certificate that the flag names.
+		// A flag names a client certificate. Servers prefer a password or token to a certificate, so a password or
+		// token from the profile would override that certificate.
 		if e.TLS.Cert != p.tls.Cert && e.login == (login.Source{}) {
 			e.profileLogin = login.BesideCertificate(p.login, warn)
 		}

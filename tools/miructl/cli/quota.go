@@ -88,7 +88,7 @@ func changesQuotaOfCache(before, after *pdpb.AccessPolicy) bool {
 	})
 }
 
-// evictionFlag is --evict.
+// evictionFlag holds the value of the flag --evict.
 type evictionFlag struct {
 	policy pdpb.Eviction
 	given  bool
@@ -108,7 +108,7 @@ func (f *evictionFlag) or(old pdpb.Eviction) pdpb.Eviction {
 }
 
 type quotaView struct {
-	User      string `json:"user"` // empty for the cluster
+	User      string `json:"user"` // empty for the quota of the cluster or of a namespace
 	Namespace string `json:"namespace,omitempty"`
 	quotaLimitsView
 }

@@ -91,7 +91,8 @@ and allows range deletions; with --all it administers the cluster.`,
 	return cmd
 }
 
-// parseGrant refuses an empty prefix, which may be an unset shell variable.
+// parseGrant fills in a grant from the command's arguments. Without --all it refuses an empty prefix, which may come
+// from an unset shell variable.
 func parseGrant(g *pdpb.Grant, rights, prefix string, all bool) error {
 	if all != (prefix == "") {
 		return errors.New("give either a prefix that is not empty, or --all")
@@ -112,7 +113,7 @@ func parseGrant(g *pdpb.Grant, rights, prefix string, all bool) error {
 	return nil
 }
 
-// grantFor returns the role's grant on the same keys or channels as g, or nil.
+// grantFor returns the role's grant that covers the same keys or channels as the given grant, or nil.
 func grantFor(role *pdpb.AccessRole, g *pdpb.Grant) *pdpb.Grant {
 	for _, old := range role.Grants {
 		if old.Channel == g.Channel && old.Exact == g.Exact && bytes.Equal(old.Prefix, g.Prefix) {
@@ -137,7 +138,8 @@ func revokeRights(cmd *cobra.Command, role *pdpb.AccessRole, g *pdpb.Grant) erro
 	return err
 }
 
-// narrowGrant removes the rights in g from the role's grant on the same keys or channels.
+// narrowGrant revokes the rights of the given grant from a role. It changes the role's grant on exactly the same keys
+// or channels.
 func narrowGrant(role *pdpb.AccessRole, g *pdpb.Grant) error {
 	old := grantFor(role, g)
 	switch {
@@ -153,7 +155,8 @@ func narrowGrant(role *pdpb.AccessRole, g *pdpb.Grant) error {
 	return nil
 }
 
-// warnOfRemaining names the grants that still give a part of what was revoked, because grants add up.
+// warnOfRemaining warns of each remaining grant that still gives some of the revoked rights. Grants add up, so
+// revoking one grant may not end the access.
 func warnOfRemaining(cmd *cobra.Command, holder string, remaining []*pdpb.Grant, revoked ...*pdpb.Grant) {
 	for i, description := range access.DescribeGrants(remaining) {
 		g := remaining[i]

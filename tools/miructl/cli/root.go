@@ -74,7 +74,7 @@ address of one router is enough for every command, also through a tunnel.`,
 			if err := e.validate(func(warning string) { warnf(cmd, "%s", warning) }); err != nil {
 				return err
 			}
-			if err := cmd.ValidateFlagGroups(); err != nil { // cobra checks them only after this hook
+			if err := cmd.ValidateFlagGroups(); err != nil { // Cobra itself would check the flag groups only after this hook.
 				return err
 			}
 			findLogin := sync.OnceValues(func() (login.Login, error) {

@@ -67,7 +67,7 @@ func newScheduler(e *env) *cobra.Command {
 	return group("scheduler", "Inspect and control replica placement", ls, pause, resume, why)
 }
 
-// newHalt and newUnhalt stop and start all schedulers at once.
+// newHalt returns the command `halt`, which pauses all schedulers at once. The command from newUnhalt resumes them.
 func newHalt(e *env) *cobra.Command {
 	var pauseFor time.Duration
 	c := steerScheduler(e, "halt", "Halt all schedulers, including repair", func(string) *pdpb.SteerSchedulerRequest {
@@ -83,8 +83,8 @@ func newUnhalt(e *env) *cobra.Command {
 	})
 }
 
-// addDurationFlag adds --for. It rejects durations so short that they would mean no pause, or
-// an endless one.
+// addDurationFlag adds --for, the length of a pause. It rejects durations below one second, which would pause almost
+// nothing, or would be rounded to zero and so mean an endless pause.
 func addDurationFlag(c *cobra.Command, after *time.Duration, about string) {
 	c.Flags().DurationVar(after, "for", 0, about)
 	c.PreRunE = func(*cobra.Command, []string) error {

@@ -75,7 +75,8 @@ func newShard(e *env) *cobra.Command {
 		append([]*cobra.Command{ls, get, byKey, newShardSplit(e), newShardRecover(e), newShardRebuild(e)}, shardAdminCommands(e)...)...)
 }
 
-// findShard asks for the shard named by args, else for the one that holds key.
+// findShard returns the status of the shard whose ID is given on the command line. Without an ID, it returns the
+// shard that holds the given key.
 func (e *env) findShard(ctx context.Context, pd *pdclient.Client, key string, args []string) (*pdpb.ShardStatus, error) {
 	var ids []ident.ShardID
 	if len(args) == 1 {
@@ -101,9 +102,9 @@ func (e *env) findShard(ctx context.Context, pd *pdclient.Client, key string, ar
 	return nil, exit.Negative(fmt.Errorf("no shard holds %q (hash %08x) yet: miructl cluster status says what the cluster waits for", key, uint32(hash)))
 }
 
-// placeView is where a key lives.
+// placeView shows a key's hash, and the shard that holds the key.
 type placeView struct {
-	Key    string    `json:"key"` // in the text form of kvtext
+	Key    string    `json:"key"` // with the backslash escapes of package kvtext
 	Hash   string    `json:"hash"`
 	Shard  uint64    `json:"shard"`
 	Leader string    `json:"leader"`

@@ -175,8 +175,9 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	})
 }
 
-// checkLayout decides whether an operation has succeeded by comparing the shard's replicas with its target. That
-// is needed after a failover, because the new leader of the placement drivers does not know the outcome.
+// checkLayout decides whether an operation has succeeded, by comparing the shard's replicas with the replicas that
+// the operation aimed at. That is needed after a failover, because the new leader of the placement drivers does not
+// know the outcome.
 func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, begun operatorView) (known bool, err error) {
 	answer, err := pd.ListShards(ctx, ident.ShardID(begun.Shard))
 	if err != nil {
@@ -208,7 +209,8 @@ func hasLayout(route *pdpb.Route, layout string) bool {
 	})
 }
 
-// ended reports the outcome of an operation.
+// ended prints "done" if a finished operation has succeeded, and otherwise returns the operation's outcome as an
+// error.
 func ended(cmd *cobra.Command, op *pdpb.Operator) error {
 	if op.Outcome != "done" {
 		return fmt.Errorf("operation %d: %s", op.Number, op.Outcome)

@@ -87,8 +87,8 @@ func (e *env) askToSplit(ctx context.Context, req *pdpb.SplitShardRequest) (view
 	return view, err
 }
 
-// awaitSplit shows the progress of a split until it is done or given up. It follows the shard's record, which
-// outlasts a failover of the placement driver.
+// awaitSplit shows the progress of a split until the split is done or given up. It polls the shard's stored record,
+// which survives a failover of the placement driver.
 func (e *env) awaitSplit(cmd *cobra.Command, id uint64, children []uint64) error {
 	say := sayChanges(cmd.ErrOrStderr())
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
@@ -97,7 +97,7 @@ func (e *env) awaitSplit(cmd *cobra.Command, id uint64, children []uint64) error
 			return false, e.Explain(err)
 		}
 		if len(answer.Shards) == 0 {
-			return false, nil // a new leading placement driver has yet to read the records
+			return false, nil // a new leader of the placement drivers has not loaded the shards yet
 		}
 		shard := answer.Shards[0]
 		switch split := shard.GetShard().GetSplit(); {
@@ -135,7 +135,7 @@ func (v splitView) show(out io.Writer) {
 	}
 }
 
-// shardsText names the children of a split.
+// shardsText formats the IDs of the shards that a split creates, as in "shards 4 and 5".
 func shardsText(ids []uint64) string {
 	var words []string
 	for _, id := range ids {
@@ -144,7 +144,7 @@ func shardsText(ids []uint64) string {
 	return "shards " + strings.Join(words, " and ")
 }
 
-// splitProgress describes the step of a running split in one line; empty if none runs.
+// splitProgress describes the current step of the shard's split in one line. It returns "" if the shard has no split.
 func (s shardView) splitProgress() string {
 	if s.Split == nil {
 		return ""
@@ -163,7 +163,7 @@ func (s shardView) splitCell() string {
 	return fmt.Sprintf("into %s, %d %%", shardsText(s.Split.Children), 100*s.Split.BytesDone/max(1, s.Split.BytesTotal))
 }
 
-// showSplits prints the split that created the shard, and the latest attempt to split it.
+// showSplits prints the split that created the shard, and the latest attempt to split the shard.
 func (s shardView) showSplits(out io.Writer) {
 	switch {
 	case s.Parent != 0 && s.Generation == 0:

@@ -6,8 +6,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// addShortfallFlag adds --allow-incomplete. The string is the condition that follows the word "if" in the flag's help
-// text.
+// addShortfallFlag adds --allow-incomplete. The second argument completes the flag's help text, after the word "if".
 func addShortfallFlag(cmd *cobra.Command, when string) *exit.Shortfalls {
 	s := &exit.Shortfalls{Warnf: dialog{cmd}.Warnf}
 	cmd.Flags().BoolVar(&s.Allowed, "allow-incomplete", false, "only warn, instead of exiting with 7, if "+when)

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// standbyProgressEvery is how often a standby logs work that takes long.
+// standbyProgressEvery is how often the standby commands log the progress of a long step.
 const standbyProgressEvery = 30 * time.Second
 
 func newStandby(e *env) *cobra.Command {
@@ -34,7 +34,8 @@ func addStandbyFlags(e *env, cmd *cobra.Command) standbyFlags {
 	return standbyFlags{env: e, s3: addS3Flags(cmd), identity: addIdentityFlag(cmd)}
 }
 
-// begin returns the job for a location, and logs its progress until stop is called.
+// begin returns a job.Standby that reads the backup at the given location. The standby's progress is logged until the
+// returned function is called.
 func (f standbyFlags) begin(cmd *cobra.Command, location string) (s *job.Standby, stop func()) {
 	s = &job.Standby{Cluster: &f.env.Cluster, Terminal: dialog{cmd}, Log: logOf(cmd)}
 	s.Open = func() (backup.Location, backup.Identities, error) {
@@ -66,7 +67,8 @@ It needs the role admin. cluster health shows the lag.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	flags := addStandbyFlags(e, cmd)
-	// The Helm chart sets the variable, because an older image would refuse the flag.
+	// The Helm chart sets the environment variable instead of the flag, because an image of an older release would
+	// refuse an unknown flag.
 	keep := cmd.Flags().Bool("keep-running", os.Getenv("MIRUVOR_KEEP_RUNNING") == "true",
 		"for a pod: wait instead of exiting while the cluster cannot be reached, or if there is nothing more to follow (or set MIRUVOR_KEEP_RUNNING=true)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// storeAdminCommands are the verbs that change a store.
+// storeAdminCommands returns the subcommands of `store` that change a store.
 func storeAdminCommands(e *env) []*cobra.Command {
 	drain := &cobra.Command{Use: "drain ID", Short: "Move everything off a store, so that it can be switched off"}
 	undrain := &cobra.Command{Use: "undrain ID", Short: "Cancel a drain"}
@@ -87,7 +87,7 @@ func steerRequest(action pdpb.StoreAction, args []string) (*pdpb.SteerStoreReque
 		if req.Weight, err = strconv.ParseFloat(args[1], 64); err != nil {
 			return nil, exit.Misuse(fmt.Errorf("%q is no weight: choose a number, 1 is usual", args[1]))
 		}
-	default: // no arguments
+	default: // the other actions need no argument besides the store's ID
 	}
 	return req, nil
 }
@@ -107,7 +107,7 @@ func confirm(cmd *cobra.Command, words string) error {
 	return confirmRisk(cmd, "This cannot be undone.", words)
 }
 
-// confirmRisk states a consequence, and goes on only if the user types the words.
+// confirmRisk prints a consequence, and returns an error unless the user types the given words.
 func confirmRisk(cmd *cobra.Command, consequence, words string) error {
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %q to go on: ", consequence, words)
 	typed, err := readLine(cmd.InOrStdin())
@@ -147,7 +147,7 @@ func (v statementView) show(out io.Writer) {
 	}
 }
 
-// showStatement confirms what a command did.
+// showStatement prints lines that tell the user what a command has done.
 func (e *env) showStatement(cmd *cobra.Command, lines ...string) error {
 	view := statementView{Statement: lines}
 	return e.show(cmd, view, view.show)

@@ -16,7 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// stoppable starts the placement driver's remark about a store that may stop, in every release.
+// stoppable is the text with which the placement driver begins its remark about a store that may stop. The text is
+// the same in every release.
 const stoppable = "it can be stopped now"
 
 func okToStop(e *env) *cobra.Command {
@@ -53,8 +54,8 @@ started again or for 5 minutes. Asking again for the same store renews it.`,
 	return c
 }
 
-// awaitStoppable repeats the callback as long as it answers that the store must not stop, for at most the given
-// duration. If the placement drivers are unreachable, it retries only for --timeout. That is long enough for an
+// awaitStoppable repeats the callback as long as the answer is that the store must not stop, for at most the given
+// duration. If the placement drivers are unreachable, the retries last only for --timeout. That is long enough for an
 // election, but does not hold up the shutdown of a whole cluster.
 func (e *env) awaitStoppable(cmd *cobra.Command, wait time.Duration, try func(context.Context, *pdclient.Client) error) error {
 	again := time.NewTicker(500 * time.Millisecond)
@@ -113,8 +114,9 @@ func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64
 	return errors.New("the placement driver did not say whether the store can stop: use the miructl of its release")
 }
 
-// takeStopGrant asks for the grant that lets one store stop at a time. If the driver is too old for grants or the
-// caller may not take one, it only warns, so that existing scripts keep working.
+// takeStopGrant asks the placement driver for the permission to stop a store, which only one store has at a time. If
+// the driver's release lacks this call, or the user may not make it, the function only warns, so that existing
+// scripts keep working.
 func (e *env) takeStopGrant(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, id uint64) error {
 	grant, err := pd.Placement().GrantStop(ctx, id)
 	switch code := status.Code(err); {
@@ -155,7 +157,7 @@ func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store strin
 		return 0, e.Explain(err)
 	}
 	var last *pdpb.StoreStatus
-	for _, s := range answer.Stores { // by ascending ID
+	for _, s := range answer.Stores { // the stores are sorted by ID, so the highest ID wins a tie
 		if s.GetStore().GetAddr() == store && (last == nil || s.LastReportMsAgo <= last.LastReportMsAgo) {
 			last = s
 		}

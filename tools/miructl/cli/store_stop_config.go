@@ -25,7 +25,7 @@ const (
 	printConfigTimeout = 20 * time.Second
 )
 
-// storeConfig is what it takes to call the placement drivers on behalf of a store.
+// storeConfig holds the settings of a store that miructl needs to call the placement drivers on the store's behalf.
 type storeConfig struct {
 	addr    string
 	drivers []string
@@ -93,8 +93,8 @@ func parseStoreConfig(sections []input.Entry) (storeConfig, error) {
 	return c, err
 }
 
-// registeredAddr is the address under which the placement drivers know a store. Without --advertise-addr
-// it is that of the store's socket, which has an IP address in place of a host name.
+// registeredAddr returns the address under which the placement drivers know a store. Without --advertise-addr, a
+// store registers the address of its listening socket, which has an IP address in place of a host name.
 func registeredAddr(listens, advertises string) (string, error) {
 	if advertises != "" {
 		return advertises, nil

@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// minVotersToStop is the smallest group that keeps a majority without one of its members.
+// minVotersToStop is the smallest number of voters that keeps a majority when one voter stops.
 const minVotersToStop = 3
 
 var errStoreEnded = errors.New("the store has ended")
@@ -60,8 +60,9 @@ cloud cuts the power of a machine that takes too long.`,
 	return c
 }
 
-// whileStoreRuns returns a context that ends with the main process of the systemd unit. systemd runs
-// ExecStop after a crash too, with SERVICE_RESULT but without MAINPID.
+// whileStoreRuns returns a context that ends when the store, which is the main process of the systemd unit, exits.
+// systemd runs the unit's ExecStop command even after the store has crashed. In that case the variable SERVICE_RESULT
+// is set but MAINPID is not, and the context ends at once.
 func whileStoreRuns(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	pid, err := strconv.Atoi(os.Getenv("MAINPID"))

@@ -45,6 +45,7 @@ func systemdJobs(ctx context.Context) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, powerOffWait)
 	defer cancel()
-	jobs, _ := exec.CommandContext(ctx, "systemctl", "list-jobs", "--full", "--no-legend").Output() // in doubt, the store keeps waiting
+	// If systemctl fails, no power-off is seen, and the store keeps waiting.
+	jobs, _ := exec.CommandContext(ctx, "systemctl", "list-jobs", "--full", "--no-legend").Output()
 	return string(jobs)
 }

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/term"
 )
 
-// escaping wraps both output streams of every command, so that no label, name or error message
-// can control the terminal. Each write must hold whole characters.
+// escaping is a writer that escapes control characters. It wraps both output streams of every command, so that no
+// label, name or error message can control the terminal. Each write must hold whole characters.
 type escaping struct{ raw io.Writer }
 
 func (e escaping) Write(text []byte) (int, error) {
@@ -23,8 +23,9 @@ func (e escaping) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// escapeControls spells out the characters that a terminal would act on, except newline and tab.
-// In a string of JSON or YAML, \uNNNN means the same character, so these formats stay exact.
+// escapeControls replaces the characters that a terminal would act on with \uNNNN, except newline and tab. In a
+// string of JSON or YAML, that escape stands for the original character, so output in these formats keeps its
+// meaning.
 func escapeControls(text string) string {
 	var out strings.Builder
 	for len(text) > 0 {
@@ -42,7 +43,8 @@ func escapeControls(text string) string {
 	return out.String()
 }
 
-// unescaped returns the stream behind w.
+// unescaped returns the underlying stream of a writer that escapes control characters. Any other writer is returned
+// as it is.
 func unescaped(w io.Writer) io.Writer {
 	if e, ok := w.(escaping); ok {
 		return e.raw
@@ -50,13 +52,15 @@ func unescaped(w io.Writer) io.Writer {
 	return w
 }
 
-// terminalOf returns the terminal behind w, for output that moves the cursor.
+// terminalOf returns the file to which a writer writes, and reports whether that file is a terminal. Output that
+// moves the cursor uses the file directly.
 func terminalOf(w io.Writer) (*os.File, bool) {
 	f, ok := unescaped(w).(*os.File)
 	return f, ok && term.IsTerminal(int(f.Fd()))
 }
 
-// dataOutput is standard output for keys and values: a file or a pipe gets their exact bytes.
+// dataOutput returns the standard output for printing keys and values. A file or a pipe gets the exact bytes. On a
+// terminal, control characters are escaped.
 func dataOutput(cmd *cobra.Command) io.Writer {
 	out := cmd.OutOrStdout()
 	if _, ok := terminalOf(out); ok {

@@ -36,7 +36,7 @@ terminal, or with -o json or yaml, the cluster is shown once.`,
 				view := seen.view()
 				return e.show(cmd, view, func(w io.Writer) { fmt.Fprint(w, seen.render(true, 0)) })
 			}
-			if _, err := e.Credentials(); err != nil { // prompt before the screen takes the terminal
+			if _, err := e.Credentials(); err != nil { // Ask for any password now, before the live view takes over the terminal.
 				return err
 			}
 			screen := &watchScreen{env: e, ctx: cmd.Context(), interval: interval}
@@ -49,7 +49,7 @@ terminal, or with -o json or yaml, the cluster is shown once.`,
 	return c
 }
 
-// watchScreen is the live view. Bubbletea calls it from one goroutine.
+// watchScreen is the live view of `miructl watch`. The library Bubbletea calls its methods from one goroutine.
 type watchScreen struct {
 	env      *env
 	ctx      context.Context
@@ -57,7 +57,7 @@ type watchScreen struct {
 
 	seen          *snapshot
 	shards        bool
-	width, height int // 0: not known
+	width, height int // the size of the window, or 0 if it is not known
 	top           int // the first line shown
 }
 

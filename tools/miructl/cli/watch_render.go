@@ -40,7 +40,8 @@ func (s *snapshot) render(shards bool, width int) string {
 	return wrap(out.String(), width)
 }
 
-// renderStores shortens the bars, then drops the addresses, until the table fits.
+// renderStores renders the table of stores. If the table is too wide, it first shortens the bars that show the
+// numbers of replicas, and then drops the addresses.
 func (s *snapshot) renderStores(stores []storeView, width int) string {
 	stores = slices.DeleteFunc(slices.Clone(stores), func(store storeView) bool {
 		return store.State == adminview.StateText(metapb.StoreState_STORE_STATE_REMOVED)
@@ -82,7 +83,8 @@ func (s *snapshot) storeTable(stores []storeView, bar uint32, addresses bool) st
 	return t.Render()
 }
 
-// renderOperators uses a sentence per operation if the table does not fit.
+// renderOperators renders the table of operations. If the table is too wide, each running operation gets a line of
+// text instead.
 func renderOperators(v operatorsView, width int) string {
 	var out strings.Builder
 	v.show(&out)
@@ -101,8 +103,8 @@ func renderOperators(v operatorsView, width int) string {
 
 func fits(lines string, width int) bool { return width == 0 || text.LongestLineLen(lines) <= width }
 
-// wrap breaks long lines between words and indents the continuations. It also escapes them,
-// because the live view writes to the terminal directly.
+// wrap breaks long lines between words and indents the continuations. It also escapes control characters, because the
+// live view writes to the terminal directly.
 func wrap(all string, width int) string {
 	const indent = "  "
 	lines := strings.Split(escapeControls(all), "\n")

@@ -9,7 +9,7 @@ import (
 )
 
 // These wrappers mark an error with an exit code. They have no Unwrap method, so errors.Is and errors.As do not see
-// the wrapped error, and any marks inside it have no effect.
+// the wrapped error. The wrapped error therefore cannot change the exit code.
 type (
 	misuse     struct{ error }
 	negative   struct{ error }
@@ -65,7 +65,8 @@ func IsUnreachable(err error) bool { return errors.As(err, new(unreachable)) }
 // IsSilent reports whether Silent has marked the error.
 func IsSilent(err error) bool { return errors.As(err, new(silent)) }
 
-// AfterEffect marks the error of a command with several steps, if an earlier step has had an effect.
+// AfterEffect marks an error as PartlyDone does, but only if the argument hadEffect says that an earlier step of the
+// command has changed the cluster. A nil error stays nil.
 func AfterEffect(err error, hadEffect bool) error {
 	if err == nil || !hadEffect {
 		return err
@@ -73,7 +74,8 @@ func AfterEffect(err error, hadEffect bool) error {
 	return partlyDone{err}
 }
 
-// WithUnknown adds to an error how many writes have an unknown outcome.
+// WithUnknown adds the number of writes with an unknown outcome to an error's text, and marks the error as Uncertain
+// does. If that number is zero, the error is returned unchanged.
 func WithUnknown(err error, writes int64) error {
 	if writes == 0 {
 		return err
@@ -83,7 +85,7 @@ func WithUnknown(err error, writes int64) error {
 
 var errInterrupted = errors.New("interrupted")
 
-// CauseOfStop returns the error "interrupted" in place of err if ctx has ended. The error of whichever call was
+// CauseOfStop replaces an error with the error "interrupted" if ctx has ended. The error of whichever call was
 // cancelled would only confuse the user.
 func CauseOfStop(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {

@@ -20,16 +20,16 @@ const (
 	CodeOK          = 0
 	CodeFailed      = 1   // a fault, or an error of this machine such as a missing file
 	CodeUsage       = 2   // the command line is wrong; nothing was done
-	CodeRefused     = 3   // the cluster refused; surely no effect
-	CodeUnknown     = 4   // may or may not have had its effect
+	CodeRefused     = 3   // the cluster refused the request, which certainly had no effect
+	CodeUnknown     = 4   // the command may or may not have had its effect
 	CodeUnreachable = 5   // no server answered
 	CodeNo          = 6   // a negative answer: no such key, condition does not hold, files differ
-	CodeIncomplete  = 7   // less than was asked for; see Shortfalls and AfterEffect
+	CodeIncomplete  = 7   // the command did only a part of what was asked for
 	CodeInterrupted = 130 // SIGINT or SIGTERM
 )
 
-// CodeOf returns the exit code for the error of a command that ran with ctx.
-// It never returns a code that promises no effect for a command that is partly done.
+// CodeOf returns the exit code for the error of a command that ran with ctx. CodeRefused and CodeUsage promise that
+// nothing was changed, so a command that is partly done gets CodeIncomplete instead.
 func CodeOf(ctx context.Context, err error) int {
 	code := codeOfCause(ctx, err)
 	if (code == CodeRefused || code == CodeUsage) && errors.As(err, new(partlyDone)) {

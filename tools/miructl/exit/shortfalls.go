@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// Shortfalls collects the ways in which a command delivers less than it was asked for. Each shortfall fails the
-// command unless the user has given --allow-incomplete, because a scheduled job sees only the exit code.
+// Shortfalls collects the ways in which a command delivers less than it was asked for. A scheduler such as cron sees
+// only the exit code, so each shortfall fails the command unless the user has given --allow-incomplete.
 type Shortfalls struct {
-	// Allowed makes each shortfall a warning, which goes to Warnf.
+	// Allowed turns each shortfall into a warning, which is printed with the function in the field Warnf.
 	Allowed bool
 	Warnf   func(format string, args ...any)
 
 	found []string
 }
 
-// Addf records a shortfall.
+// Addf records one way in which the command delivers less than it was asked for.
 func (s *Shortfalls) Addf(format string, args ...any) {
 	if s.Allowed {
 		s.Warnf(format, args...)
@@ -24,7 +24,8 @@ func (s *Shortfalls) Addf(format string, args ...any) {
 	s.found = append(s.found, fmt.Sprintf(format, args...))
 }
 
-// Err returns nil if the caller accepts all shortfalls so far. outcome says what the command has done.
+// Err returns an error that lists the recorded shortfalls, or nil if there are none or they are allowed. The argument
+// begins the error's text, and says what the command has done.
 func (s *Shortfalls) Err(outcome string) error {
 	if len(s.found) == 0 {
 		return nil

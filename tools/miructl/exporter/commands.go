@@ -13,8 +13,8 @@ type builder struct {
 	key  string
 	send func(args ...any)
 
-	counters     client.Element // the element that holds a stream's counters
-	pendingGroup []byte         // the group of the last pending entry
+	counters     client.Element // the dumped element with a stream's counters, such as entries-added
+	pendingGroup []byte         // the consumer group of the last pending entry that was sent
 }
 
 // passes returns one function for each pass over the collection. The caller gives all pieces to the first
@@ -36,7 +36,8 @@ func (b *builder) passes(t client.Type) ([]func(client.Piece), error) {
 	}
 }
 
-// addAll sends one command, with the words of each element at the given positions.
+// addAll sends one command that adds all elements of a piece. Each element is a list of words, and the trailing
+// arguments say which words are sent, and in which order.
 func (b *builder) addAll(command string, p client.Piece, positions ...int) {
 	if len(p.Elements) == 0 {
 		return
@@ -62,8 +63,8 @@ func (b *builder) addFields(p client.Piece) {
 // addGroups creates a stream that has its groups, consumers and pending entries, but no entries yet.
 //
 // An entry stays pending after it was deleted or trimmed, but XCLAIM accepts only an existing entry. So addGroups
-// adds a placeholder entry for each pending ID, and claims that. It removes the placeholders with builder.rewind
-// before the next group and at the end.
+// adds a placeholder entry for each pending ID, and runs XCLAIM on the placeholder. The method rewind removes the
+// placeholders before the next group and at the end.
 func (b *builder) addGroups(p client.Piece) {
 	for _, e := range p.Elements {
 		switch string(e[0]) {
@@ -92,9 +93,9 @@ func (b *builder) addGroups(p client.Piece) {
 	}
 }
 
-// rewind empties the stream, and resets its last ID so that it accepts any ID again. It uses XTRIM, because XDEL
-// would raise the highest deleted ID and so prevent the reset. It also sets entries-added, because newer servers
-// limit a group's entries-read to that count.
+// rewind empties the stream, and resets the last ID so that the stream accepts any ID again. The entries are removed
+// with XTRIM, because XDEL would raise the highest deleted ID and so prevent the reset. The counter entries-added is
+// set too, because recent server releases limit a group's entries-read to that count.
 func (b *builder) rewind() {
 	added := b.counters[2]
 	b.send("xtrim", b.key, "maxlen", 0)

@@ -15,19 +15,19 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
-// Export is one run of export redis.
+// Export is one run of the command `export redis`.
 type Export struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
 
 	importer.CopyOptions
-	// Namespace is the name of the namespace that is copied. An empty name means the root.
+	// Namespace is the name of the namespace that is copied. An empty name means the root namespace.
 	Namespace string
 
 	result Result
 }
 
-// Result says what an export has read and written. Its JSON names are a released interface.
+// Result says what an export has read and written. Its JSON field names have been released, and must not change.
 type Result struct {
 	importer.Summary
 	Outcome
@@ -36,8 +36,8 @@ type Result struct {
 	DryRun     bool    `json:"dry_run"`
 	Exported   bool    `json:"exported"`
 	Changed    Changes `json:"changed"`
-	// Refused says that nothing was written, because the target cannot hold some keys. Began says that the writing
-	// has begun.
+	// Refused says that nothing was written, because the target cannot hold some keys. The field Began says that the
+	// export has started to write.
 	Refused, Began bool `json:"-"`
 }
 
@@ -53,7 +53,7 @@ func (r Result) Check() error {
 	return nil
 }
 
-// Run copies the namespace to a server. After a success, the caller shows the result and then calls its Check.
+// Run copies the namespace to a server. After a success, the caller shows the result and then calls Result.Check.
 func (r *Export) Run(ctx context.Context, to importer.Connection) (Result, error) {
 	if err := r.Confirm(r.Terminal); err != nil {
 		return Result{}, err
@@ -100,12 +100,14 @@ func nothingExported(ctx context.Context, err error) error {
 	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
 }
 
-// read takes the snapshot. It reads from a cut (a consistent snapshot of all shards) if the cluster grants it. A user
-// who is confined to a namespace is not allowed to make a cut. No cut is needed once the writers have stopped.
+// read copies the namespace into a Snapshot. It reads from a cut (a consistent snapshot of all shards) if a cut can
+// be created, and otherwise reads the current keys. For example, a user who is confined to a namespace may not create
+// a cut. No cut is needed if the clients have stopped writing.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {
-		defer func() { _ = kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }() // it also expires by itself
+		// If the release fails, the cut expires by itself.
+		defer func() { _ = kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }()
 		source.Cut, r.result.Consistent = cut.Token, true
 		step = "reading a consistent snapshot of the keys"
 	}

@@ -26,7 +26,7 @@ type Source struct {
 	Cut []byte
 }
 
-// reader fills a snapshot.
+// reader reads the keys of a namespace from the cluster into a Snapshot.
 type reader struct {
 	Source
 	to      *Snapshot
@@ -98,7 +98,8 @@ func (r *reader) readWindow(ctx context.Context, window []*client.Record) error 
 	return nil
 }
 
-// prefetch completes the records of collections that have one piece. It leaves errors to readKey.
+// prefetch concurrently reads the first piece of each collection in the window. If that piece is the whole
+// collection, it is stored in the record. Errors are ignored, because readKey reads such a key again.
 func (r *reader) prefetch(ctx context.Context, window []*client.Record) {
 	var open []*client.Record
 	for _, record := range window {
@@ -117,8 +118,8 @@ func (r *reader) prefetch(ctx context.Context, window []*client.Record) {
 	})
 }
 
-// readKey reads one version of a scanned key. If the key is written meanwhile, it starts over with what the
-// key holds then, which may be of another type, or nothing.
+// readKey reads one version of a scanned key. If the key is written during the read, readKey starts over. By then the
+// key may have another type, or may be gone.
 func (r *reader) readKey(ctx context.Context, record client.Record) (e entry, found bool, err error) {
 	for range dumpAttempts {
 		e = entry{Key: record.Key, Type: record.Type, Version: record.Version, ExpiryMs: expiryMs(record.Expiry), At: r.to.pieces.End}
@@ -187,8 +188,8 @@ func (r *reader) scanOne(ctx context.Context, key []byte) (_ client.Record, foun
 	return client.Record{}, false, nil
 }
 
-// add puts a key into the index, and decides whether the target can hold it. An omitted key is indexed too,
-// because Changes would otherwise count it as new.
+// add puts a key into the snapshot's index, and decides whether the target can hold the key. An omitted key is
+// indexed too, because Snapshot.Changes would otherwise count that key as new.
 func (r *reader) add(e entry) error {
 	database, name, ok := r.Namespace.Split(e.Key)
 	switch {

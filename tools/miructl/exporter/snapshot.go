@@ -20,22 +20,22 @@ type Snapshot struct {
 	importer.Summary
 
 	source Source
-	// index is the file with an entry for each key, in key order. The other file holds the elements of the
-	// collections.
+	// index is the file with an entry for each key, in key order. The field pieces is the file with the elements of
+	// the collections.
 	index, pieces *bulk.Spool
 }
 
-// entry is a key as it was read.
+// entry describes one key in the snapshot's index, as the key was when it was read.
 type entry struct {
-	Key      []byte // with the prefix of its database
+	Key      []byte // the full key, including the prefix of its database
 	Type     client.Type
 	Version  uint64
-	ExpiryMs int64  // since 1970, or 0 for never
-	Value    []byte // of a string
-	// Omitted says why the key is left out, if it is.
+	ExpiryMs int64  // the expiry time in ms since 1970, or 0 for never
+	Value    []byte // the value, if the key holds a string
+	// Omitted is the reason why the export leaves the key out, or "" if the key is exported.
 	Omitted string
 
-	// At is the position of a collection's first piece.
+	// At is the offset of a collection's first piece in the file Snapshot.pieces.
 	At              int64
 	Elements, Bytes int64
 	// FieldExpiryMs is the earliest expiry of a hash's fields, or 0.

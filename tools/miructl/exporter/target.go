@@ -22,15 +22,16 @@ var (
 	ErrNotEmpty = errors.New("it holds keys")
 )
 
-// Target is the server that an export writes to. Each call opens a connection of its own, because a server
-// may close one that is idle while the cluster is read.
+// Target is the server that an export writes to. Each method opens a connection of its own, because the server may
+// close a connection that sits idle while the export reads the cluster.
 type Target struct {
 	connection     importer.Connection
 	databases      int
 	hasFieldExpiry bool
 }
 
-// Inspect finds out what a server can hold, and refuses one that cannot take an export. It only reads.
+// Inspect finds out which data a Redis server can hold, and fails if the server is unsuitable as the target of an
+// export. It writes nothing.
 func Inspect(ctx context.Context, c importer.Connection) (*Target, error) {
 	t := &Target{connection: c}
 	return t, t.withConn(func(conn *redis.Conn) error {
@@ -66,7 +67,7 @@ func countDatabases(ctx context.Context, conn *redis.Conn) (int, error) {
 	return keyspace.Databases, nil
 }
 
-// CheckEmpty fails with ErrNotEmpty if a database that would get keys has some already.
+// CheckEmpty fails with ErrNotEmpty if the export would write to a database of the target that already has keys.
 func (t *Target) CheckEmpty(ctx context.Context, s *Snapshot) error {
 	return t.withConn(func(conn *redis.Conn) error {
 		for _, d := range s.Databases {
@@ -102,7 +103,8 @@ func (t *Target) withConn(do func(*redis.Conn) error) error {
 	return nil
 }
 
-// classify adds the remedy to the error of a command.
+// classify adds advice for the user to the error of a Redis command. If the server has not answered, the result wraps
+// ErrUnreachable.
 func classify(err error) error {
 	if err == nil {
 		return nil
@@ -130,8 +132,8 @@ func readInfo(ctx context.Context, conn *redis.Conn) (serverInfo, error) {
 	return info, classify(err)
 }
 
-// number returns a field as an integer, or 0 if it is absent. Of a version such as 7.2.4 it returns the major
-// release.
+// number returns a field of INFO as an integer, or 0 if the field is absent. For a version such as 7.2.4, the result
+// is the major release.
 func (i serverInfo) number(field string) int64 {
 	digits, _, _ := strings.Cut(i[field], ".")
 	n, _ := strconv.ParseInt(digits, 10, 64)
@@ -140,8 +142,8 @@ func (i serverInfo) number(field string) int64 {
 
 func (i serverInfo) checkKind() error {
 	switch {
-	// A Miruvor server may be the source cluster itself. The export would then overwrite writes made since the
-	// snapshot.
+	// Refuse a Miruvor server as the target, because it may be the source cluster itself. The export would then
+	// overwrite writes made since the snapshot.
 	case i["miruvor_version"] != "":
 		return errors.New("it is a router of Miruvor: name a Redis server, or copy between clusters with `miructl backup`")
 	case cmp.Or(i["redis_mode"], i["server_mode"]) == "sentinel":

@@ -15,23 +15,25 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Outcome counts what has become of the keys of a snapshot.
+// Outcome counts the keys of a snapshot that were written, that already existed in the target and were kept, and that
+// expired before their write.
 type Outcome struct {
 	Written      int64 `json:"written"`
 	Kept         int64 `json:"kept"`
 	ExpiredSince int64 `json:"expired_since"`
 }
 
-// writer sends a snapshot in batches, so that each key appears whole or not at all.
+// writer sends a snapshot to the target in batches. Each key appears there whole or not at all.
 //
-// A batch has two steps. The first builds collections under temporary names, and a large one spans many
-// batches. Only if all of that has succeeded, the second step publishes each key with one command: SET for a
-// string, and RENAME for a collection that is complete. Unless the writer may overwrite, it uses their forms
-// with NX, which also spare a key that another client has just written.
+// A batch has two steps. The first step builds collections under temporary names; a large collection spans many
+// batches. The second step runs only if the whole first step has succeeded. It publishes each key with one command:
+// SET for a string, and RENAME for a collection that is complete. Unless overwriting is allowed, the writer uses SET
+// NX and RENAMENX, which also protect a key that another client has just written.
 //
-// A temporary key that vanished halfway would be created again without its first elements. That can happen
-// through an eviction, a flush, or another export, which removes the temporary keys that it finds. So between
-// the steps the writer checks that nothing was evicted, and that ownerKey still names it.
+// A temporary key can vanish while it is being built: through an eviction, a flush, or another export, which removes
+// the temporary keys that it finds. The next command would create the key again without its first elements. So
+// between the two steps the writer checks that nothing was evicted, and that the value of ownerKey still identifies
+// this export.
 type writer struct {
 	Outcome
 	from      *Snapshot
@@ -39,13 +41,15 @@ type writer struct {
 	overwrite bool
 	done      *atomic.Int64
 
-	prefix   string     // begins this export's temporary keys, and is the value of ownerKey
-	database int        // the database whose ownerKey names this export, or noDatabase
-	info     serverInfo // as of the last batch
+	// prefix is the prefix of this export's temporary keys. It is also the value that this export stores under
+	// ownerKey.
+	prefix   string
+	database int        // database is the database in which this export has set ownerKey, or noDatabase.
+	info     serverInfo // the target's reply to INFO at the last batch
 
 	// These fields hold the current batch.
 	building redis.Pipeliner
-	builtFor [][]byte // the name of the key for each command in building
+	builtFor [][]byte // builtFor has the name of the key for each command that is queued in the field building.
 	ready    []readyKey
 	bytes    int64
 }
@@ -68,7 +72,7 @@ func (t *Target) Write(ctx context.Context, s *Snapshot, overwrite bool, done *a
 		err := w.writeAll(ctx)
 		cleanup := context.WithoutCancel(ctx)
 		if err != nil && w.database != noDatabase {
-			_ = w.removeTemporary(cleanup, w.prefix) // if this fails, the next export removes them
+			_ = w.removeTemporary(cleanup, w.prefix) // If this fails, the next export removes the temporary keys.
 		}
 		return cmp.Or(err, w.release(cleanup))
 	})
@@ -98,8 +102,8 @@ func (w *writer) writeAll(ctx context.Context) (err error) {
 	return w.flush(ctx)
 }
 
-// acquire switches to a database, and claims it by setting ownerKey. It removes the temporary keys that a killed
-// export has left there.
+// acquire selects a database of the target, and sets ownerKey to mark the database as used by this export. It removes
+// the temporary keys that a killed export has left there.
 func (w *writer) acquire(ctx context.Context, database int) error {
 	if database == w.database {
 		return nil
@@ -161,8 +165,9 @@ func (w *writer) add(ctx context.Context, k readyKey) error {
 	return w.flushIfFull(ctx)
 }
 
-// skip reports whether a key need not be sent because it has expired or already exists, and counts such a key. It
-// checks existence only for a large key, where the saved transfer is worth a round trip.
+// skip reports whether a key need not be sent, because the key has expired or already exists in the target. Such a
+// key is counted in the writer's Outcome. Existence is checked only for a large key, where the saved transfer is
+// worth a round trip.
 func (w *writer) skip(ctx context.Context, k readyKey) (bool, error) {
 	if passed(k.ExpiryMs, time.Now()) {
 		w.ExpiredSince++
@@ -300,7 +305,7 @@ func (w *writer) keyError(name []byte, err error) error {
 	return fmt.Errorf("write %s: %w", describeKey(w.database, name), classify(err))
 }
 
-// command returns the command that makes the key appear.
+// command returns the SET or RENAME command that creates the key under its final name.
 func (k readyKey) command(overwrite bool) []any {
 	switch {
 	case k.Type != client.TypeString && overwrite:

@@ -13,12 +13,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// A field that expires within soonExpired is left out of the comparison, because the cluster's clock may differ
-// and the field may already be gone.
+// A hash field that expires within soonExpired is left out of the comparison, because the cluster's clock may be
+// ahead and the field may already be gone.
 const soonExpired = time.Minute
 
-// addFieldExpiries adds their expiries to the fields in a page of a hash, and drops the fields that have gone
-// since the scan. It asks for absolute times instead of TTLs, so that a resumed import reads the same values.
+// addFieldExpiries takes a page of a hash's fields, and adds each field's expiry time. It drops the fields that have
+// gone since the scan. It asks Redis for absolute times instead of TTLs, so that a resumed import reads the same
+// values.
 func (r *Redis) addFieldExpiries(ctx context.Context, key typedKey, elements [][]string) ([][]string, error) {
 	if key.typ != collection.Hash || len(elements) == 0 || !r.mayHaveFieldExpiries() {
 		return elements, nil
@@ -49,8 +50,9 @@ func (r *Redis) addFieldExpiries(ctx context.Context, key typedKey, elements [][
 	return kept, nil
 }
 
-// mayHaveFieldExpiries reports whether the database may have hashes with expiring fields. INFO counts them since
-// Redis 7.4 and Valkey 9. For other servers the answer is yes, until they have refused HPEXPIRETIME.
+// mayHaveFieldExpiries reports whether the database may have hashes with expiring fields. Since Redis 7.4 and Valkey
+// 9, INFO gives the number of such hashes. For any other server, the result is true until that server has refused
+// HPEXPIRETIME.
 func (r *Redis) mayHaveFieldExpiries() bool {
 	for field := range strings.SplitSeq(r.info[fmt.Sprint("db", r.database.Number)], ",") {
 		if name, count, _ := strings.Cut(field, "="); name == "subexpiry" || name == "keys_with_volatile_items" {
@@ -60,7 +62,7 @@ func (r *Redis) mayHaveFieldExpiries() bool {
 	return !r.lacksFieldExpiry
 }
 
-// digestAfter returns the digest of the elements that outlast a time.
+// digestAfter returns the collection's digest, leaving out the hash fields that expire by the given time.
 func (c spooled) digestAfter(s *Snapshot, at time.Time) (d bulk.Digest, err error) {
 	if !c.FieldsExpire {
 		return c.Digest, nil
@@ -74,7 +76,7 @@ func (c spooled) digestAfter(s *Snapshot, at time.Time) (d bulk.Digest, err erro
 	return d, nil
 }
 
-// outlasting returns a piece without the fields that expire by a time.
+// outlasting returns a piece of a collection without the hash fields that expire by the given time.
 func outlasting(p client.Piece, at time.Time) client.Piece {
 	expires := func(e client.Element) bool {
 		ms := collection.Element(e).FieldExpiry()

@@ -16,11 +16,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// spooled is the entry of one collection in the snapshot's index. Its elements are in the file of pieces.
+// spooled is the entry of one collection in the snapshot's index. The collection's elements are in the file
+// Snapshot.pieces.
 type spooled struct {
 	Key      []byte
-	ExpiryMs int64 // since 1970, or 0 for never
-	// At is the position of its first piece.
+	ExpiryMs int64 // the expiry time in ms since 1970, or 0 for never
+	// At is the offset of the collection's first piece in the file Snapshot.pieces.
 	At     int64
 	Digest bulk.Digest
 	// Small is set if the collection has a single piece of at most smallBytes. Such collections are written in
@@ -98,9 +99,11 @@ func (b *builder) add(words ...string) error {
 	return nil
 }
 
-// excessOf names the limit that an element is beyond, if any.
+// excessOf describes the size limit that an element exceeds. It returns "" if the cluster can hold the element.
 func excessOf(t collection.Type, words []string) string {
-	const groupWords = 4 // tag, group, ID and consumer at most; the others are numbers
+	// Only the first four words can hold names. They are at most the tag, the group, an ID and the consumer, and any
+	// further words are numbers.
+	const groupWords = 4
 	longName := func(name string) bool { return len(name) > collection.MaxGroupName }
 	switch {
 	case t == collection.Stream && words[0] == collection.StreamEntry:
@@ -138,8 +141,8 @@ func (b *builder) flush() error {
 
 func (b *builder) finish() error {
 	s := b.to
-	// A collection without elements has vanished since the scan. Even an empty stream has an element for its
-	// counters.
+	// If no element was read, the collection has vanished since the scan. That also holds for a stream, because even
+	// an empty stream has an element for its counters.
 	if len(b.piece.Elements) == 0 {
 		s.Expired++
 		return nil
@@ -156,5 +159,5 @@ func (b *builder) finish() error {
 	return temporaryFileError(s.indexEncoder.Encode(b.about))
 }
 
-// pieces yields the pieces of a collection of the index.
+// pieces yields the collection's pieces from the snapshot's temporary file.
 func (c spooled) pieces(s *Snapshot) iter.Seq2[client.Piece, error] { return s.pieces.Pieces(c.At) }

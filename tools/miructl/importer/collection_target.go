@@ -21,7 +21,7 @@ import (
 const (
 	// maxBatchesInflight bounds the concurrent batches, each of which holds about 1 MiB.
 	maxBatchesInflight = 32
-	// batchCollections is how many small collections share a call.
+	// batchCollections is how many small collections are written or read with one call to the cluster.
 	batchCollections = 64
 )
 
@@ -30,9 +30,9 @@ func (t Target) Check(ctx context.Context, s *Snapshot) error {
 	return s.probes.Check(ctx, t.Cluster, t.Options, new(bulk.Progress))
 }
 
-// eachBatch runs the callback concurrently over the snapshot's collections. If small is true, it passes the small
-// collections in batches. Otherwise it passes each large collection alone. After an error it starts no further call.
-// It does not cancel running calls, because their outcomes would be unknown.
+// eachBatch runs the callback concurrently over the snapshot's collections. If the argument small is true, the
+// callback gets the small collections in batches. Otherwise the callback gets each large collection alone. After an
+// error, no further call starts. Running calls are not cancelled, because their outcomes would be unknown.
 func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
 	inflight, size := max(1, t.Options.Inflight), 1
 	if small {
@@ -149,7 +149,8 @@ func loadPieces(ctx context.Context, s *Snapshot, c spooled, load *bulk.Collecti
 	return nil
 }
 
-// comparison compares the digests of collections with those of the source.
+// comparison compares the digest of each collection in the cluster with the digest that the collection had in the
+// source.
 type comparison struct {
 	Target
 	from *Snapshot
@@ -169,8 +170,8 @@ func (t Target) compareCollections(ctx context.Context, s *Snapshot, done *Progr
 	return x.found, err
 }
 
-// compareSmall compares small collections with one batched read. A key for which that returns no piece is then
-// read on its own.
+// compareSmall compares small collections with one batched read. If that read returns no elements for a key, the key
+// is read again on its own.
 func (x *comparison) compareSmall(ctx context.Context, batch []spooled) error {
 	keys := make([][]byte, len(batch))
 	for i, c := range batch {
@@ -225,18 +226,18 @@ func (x *comparison) describe(ctx context.Context, c spooled) (bulk.Difference, 
 // comparedKey is a key whose pieces are being read from the cluster.
 type comparedKey struct {
 	bulk.Difference
-	horizon time.Time // fields that expire by this time are ignored on both sides
+	horizon time.Time // Hash fields that expire by this time are ignored, both in the source and in the cluster.
 	has     bulk.Digest
 	read    int64 // the number of elements read so far
 }
 
-// begin starts the comparison of a collection. The result has the source's digest, and counts as missing until
-// pieces from the cluster are added.
+// begin starts the comparison of a collection, and fills in the source's digest. The key counts as missing from the
+// cluster until addPiece is called.
 func (x *comparison) begin(c spooled) (*comparedKey, error) {
 	k := &comparedKey{horizon: time.Now().Add(soonExpired)}
 	want, err := c.digestAfter(x.from, k.horizon)
 	k.Difference = bulk.Difference{Key: c.Key, Want: []byte(want.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.KeepExisting)}
-	if want.Elements == 0 { // all its fields expire soon, so the key may rightly be gone
+	if want.Elements == 0 { // all fields of the hash expire soon, so the key may rightly be gone
 		k.Has, k.HasExpiry = k.Want, c.expiry()
 	}
 	return k, err
@@ -249,7 +250,7 @@ func (x *comparison) addPiece(k *comparedKey, p client.Piece) {
 	k.Found, k.Has, k.HasExpiry = true, []byte(k.has.String()), p.Expiry
 }
 
-// judge counts a key, and keeps its description if it differs.
+// judge counts a compared key, and records a difference if the cluster's content or expiry does not match the source.
 func (x *comparison) judge(d bulk.Difference) error {
 	if d.WantExpiry.Passed(time.Now()) {
 		x.done.Expired.Add(1)

@@ -9,18 +9,18 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// CopyOptions are the choices that an import and an export share.
+// CopyOptions are the options that an import and an export share.
 type CopyOptions struct {
 	// DryRun reads and checks everything, and writes nothing.
 	DryRun bool
-	// AcceptOmissions lets the copy go ahead without the keys that the target cannot hold. If it is false and there
-	// are such keys, nothing is written.
+	// AcceptOmissions lets the copy go ahead without the keys that the target cannot hold. If this field is false and
+	// there are such keys, nothing is written.
 	AcceptOmissions bool
 	// OmissionsFile, unless it is empty, names a new file that lists everything that the copy leaves out.
 	OmissionsFile string
 	// Merge and Overwrite each allow a target that holds keys. Merge keeps existing keys, and Overwrite replaces them.
 	Merge, Overwrite bool
-	// Confirmed overwrites keys without asking.
+	// Confirmed says that the user has already agreed to overwrite keys, so the command does not ask.
 	Confirmed bool
 }
 
@@ -40,7 +40,8 @@ func (o CopyOptions) ResumeText(cause error) string {
 	return bulk.ResumeText(cause, "--merge")
 }
 
-// WithOmissionsFile runs the callback with a writer for OmissionsFile. If the callback fails, the file is removed.
+// WithOmissionsFile creates the file named in the field OmissionsFile, and passes the file to the callback. If the
+// callback fails, the file is removed. Without a file name, the callback's output is discarded.
 func (o CopyOptions) WithOmissionsFile(read func(list io.Writer) error) error {
 	if o.OmissionsFile == "" {
 		return read(io.Discard)

@@ -21,11 +21,14 @@ type Etcd struct {
 	connection Connection
 	client     *clientv3.Client
 	revision   int64
-	firstKey   string          // the start of the range, and so a key that the user may read
-	leaseEnds  map[int64]int64 // in ms since 1970, or 0 if the lease has ended
+	// firstKey is the start of the imported range. The method Changed queries this key, because the etcd user is
+	// allowed to read it.
+	firstKey string
+	// leaseEnds maps a lease's ID to its expiry time in ms since 1970, or to 0 if the lease has ended.
+	leaseEnds map[int64]int64
 }
 
-// NewEtcd returns a source. It connects when it is read.
+// NewEtcd returns a Source for an etcd cluster. The connection is not opened until Read is called.
 func NewEtcd(c Connection) *Etcd { return &Etcd{connection: c, leaseEnds: map[int64]int64{}} }
 
 // Close implements Source.
@@ -35,7 +38,8 @@ func (e *Etcd) Close() {
 	}
 }
 
-// Read implements Source. A key with a lease gets the time at which the lease would expire if it were not renewed.
+// Read implements Source. A key with a lease gets an expiry time: the time at which the lease would end without a
+// renewal.
 func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
 	defer func() { err = e.explain(err) }()
 	c := e.connection
@@ -48,7 +52,8 @@ func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error
 	e.firstKey = cmp.Or(prefix, "\x00")
 	for next := newEtcdPages(e.firstKey, prefix); !next.done; {
 		page, err := e.get(ctx, next.start, clientv3.WithRange(next.end), clientv3.WithLimit(next.limit), clientv3.WithRev(e.revision))
-		// A known revision shows that etcd has answered before, so a timeout may come from the size of the page.
+		// If the revision is known, etcd has answered before. A timeout may then mean that the page is too large, so
+		// try a smaller page.
 		if err != nil && e.revision != 0 && ctx.Err() == nil && next.shrinkAfter(err) {
 			continue
 		}
@@ -67,7 +72,7 @@ func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error
 	return nil
 }
 
-// Changed implements Source. It also sees changes outside the prefix.
+// Changed implements Source. A change of any key in etcd counts, even outside the imported prefix.
 func (e *Etcd) Changed(ctx context.Context) (bool, error) {
 	now, err := e.get(ctx, e.firstKey, clientv3.WithCountOnly())
 	if err != nil {
@@ -111,7 +116,8 @@ func (e *Etcd) leaseEnd(ctx context.Context, id int64) (int64, error) {
 	}
 	var end int64
 	if lease.TTL >= 0 {
-		end = expiryAfter((lease.TTL + 1) * 1000) // etcd rounds down, and a lock must not end early
+		// Add a second, because etcd rounds the TTL down, and a key that serves as a lock must not expire early.
+		end = expiryAfter((lease.TTL + 1) * 1000)
 	}
 	if len(e.leaseEnds) == maxLeases {
 		clear(e.leaseEnds)

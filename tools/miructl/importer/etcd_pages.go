@@ -9,16 +9,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// These are the first and the largest number of keys in a page. etcd builds a page in memory, and cannot limit it by
-// bytes. The sizes seen so far are no guarantee either, because tiny values may be followed by values of 1.5 MiB. So
-// only maxPageKeys bounds the size of a reply.
+// These are the number of keys in the first page, and the largest number in any page. etcd builds a page in memory,
+// and has no limit on the bytes of a page. The sizes of earlier values are no guide, because tiny values may be
+// followed by values of 1.5 MiB. So only maxPageKeys bounds the size of a reply.
 const firstPageKeys, maxPageKeys = 16, 256
 
 // etcdPages chooses the range and the limit of each request.
 //
 // For each page, etcd counts all keys in the requested range, so small pages over the whole range would take
-// quadratic time. A request therefore covers only the keys that share a prefix with the last ones read. The range
-// widens once those are used up.
+// quadratic time. A request therefore covers only the keys that share a prefix with the keys of the previous page.
+// Once all keys with that prefix are read, the next request covers the whole remaining range.
 type etcdPages struct {
 	start, end string
 	limit      int64
@@ -62,7 +62,7 @@ func sharedLength(a, b []byte) (n int) {
 }
 
 // shrinkAfter permanently lowers the number of keys per page if the error suggests that a page was too large. It
-// reports whether it did.
+// reports whether the number was lowered.
 func (p *etcdPages) shrinkAfter(err error) bool {
 	tooLarge := errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.ResourceExhausted
 	if !tooLarge || p.limit == 1 {

@@ -24,10 +24,10 @@ type Import struct {
 	Terminal admin.Terminal
 
 	CopyOptions
-	// Prefix selects the keys that begin with it.
+	// Prefix limits the import to the keys with this prefix.
 	Prefix  string
 	Options bulk.Options
-	// Into is the keyspace of the first database that is read. Further databases go into its namespace.
+	// Into is the destination of the first database that is read. Any further databases go into the same namespace.
 	Into keyspace.Keyspace
 
 	result Result
@@ -38,9 +38,11 @@ type Result struct {
 	Summary
 	// Refused says that nothing was written, because the source has data that the cluster cannot hold.
 	Refused bool
-	// Began says that the writing has begun, and Imported that the writing and the comparison have finished.
+	// Began says that the import has started to write. The field Imported says that the writing and the comparison
+	// have finished.
 	Began, Imported bool
-	// Kept counts the keys that existed, and ExpiredSince those that expired between their reading and their writing.
+	// Kept counts the keys that already existed in the cluster and were left unchanged. The field ExpiredSince counts
+	// the keys that expired after they were read and before they could be written.
 	Written, Kept, ExpiredSince, Compared int64
 	Differences                           []bulk.Difference
 	// SourceChanged says that the source was written to during the import.
@@ -59,8 +61,9 @@ func (r Result) Check() error {
 	return nil
 }
 
-// FindKeyspace looks up the namespace of r.Into, and sets the destination of the given Database. It asks the
-// placement driver only when it must, so an import of database 0 into the root works while no driver is reachable.
+// FindKeyspace looks up the namespace of r.Into, and sets the destination of the given Database. An import of
+// database 0 into the root namespace needs no call to the placement driver, and so works while no driver is
+// reachable.
 func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 	checkDatabases := sync.OnceValue(func() error {
 		listed, err := r.Cluster.ListNamespaces(ctx)
@@ -91,7 +94,7 @@ func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 }
 
 // Run reads the source, writes its keys, and compares the cluster with what was read. After a success, the caller
-// shows the result and then calls its Check.
+// shows the result and then calls Result.Check.
 func (r *Import) Run(ctx context.Context, source Source) (Result, error) {
 	if err := r.Confirm(r.Terminal); err != nil {
 		return Result{}, err
@@ -127,7 +130,8 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 	return nil
 }
 
-// checkTarget makes the checks that depend on what was read.
+// checkTarget fails if the cluster cannot hold the snapshot's collections. Without --merge or --overwrite, it also
+// fails if a destination database already has keys under the imported prefix.
 func (r *Import) checkTarget(ctx context.Context, target Target, snapshot *Snapshot) error {
 	for _, d := range snapshot.Databases {
 		if err := r.checkEmpty(ctx, target, r.Into.Namespace.Database(d.Database)); err != nil {

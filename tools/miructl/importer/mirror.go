@@ -15,13 +15,13 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// MaxMismatches bounds the keys that a comparison remembers.
+// MaxMismatches bounds the number of differing keys that a comparison keeps in memory.
 const MaxMismatches = 1_000_000
 
 // ErrTooManyMismatches ends a comparison early.
 var ErrTooManyMismatches = fmt.Errorf("more than %d keys differ: has the copy caught up, and is it the right namespace?", MaxMismatches)
 
-// ErrDoubtfulSource says that a repair could destroy the last copy of the data.
+// ErrDoubtfulSource says that Redis may have lost its data, so that a repair from Redis could destroy the last copy.
 var ErrDoubtfulSource = errors.New("nothing was repaired")
 
 // Key names a key of Redis, and its copy in the namespace.
@@ -37,23 +37,23 @@ func (k Key) compare(other Key) int {
 // Mismatch is a key whose copy differs.
 type Mismatch struct {
 	Key
-	// Problem completes a sentence that begins with the key.
+	// Problem describes the difference, as in "is missing". It is printed after the key's name.
 	Problem string
 }
 
-// notInRedis is the problem of a key that only the copy has.
+// notInRedis is the Mismatch.Problem of a key that the cluster has and Redis lacks.
 const notInRedis = "is not in Redis"
 
-// IsSurplus reports whether only the copy has the key, so that a repair deletes it.
+// IsSurplus reports whether the cluster has the key and Redis lacks it. A repair deletes such a key.
 func (m Mismatch) IsSurplus() bool { return m.Problem == notInRedis }
 
-// Mirror is a Redis server and its copy in a namespace, which a replication tool may still write.
+// Mirror compares a Redis server with its copy in a namespace. A replication tool may still be writing to that copy.
 //
-// It reads a page of keys from Redis and then from the cluster, so a key that is written meanwhile may
-// seem to differ. CompareAll therefore compares such keys again at the end. The keys that remain are
-// damaged or are written often, and Compare can tell these apart once the writers have stopped.
+// The comparison reads a page of keys from Redis and then from the cluster, so a key that is written meanwhile may
+// seem to differ. CompareAll therefore compares such keys again at the end. A key that still differs is either
+// damaged or written often. Once the writers have stopped, the method Compare can tell the two cases apart.
 type Mirror struct {
-	// Compared counts the keys so far. It may be read while a call goes on.
+	// Compared counts the keys compared so far. Other goroutines may read it during a comparison.
 	Compared atomic.Int64
 
 	source    *Redis
@@ -66,7 +66,8 @@ func OpenMirror(ctx context.Context, source *Redis, target Target, namespace key
 	if err := source.connect(ctx); err != nil {
 		return nil, source.explain(err)
 	}
-	// In a Redis Cluster, the copied keys of the other nodes would seem to be missing from Redis.
+	// Refuse a node of a Redis Cluster. The keys that were copied from the other nodes would seem to be missing from
+	// Redis.
 	if source.info["cluster_enabled"] == "1" {
 		return nil, source.explain(errors.New("it is a node of a Redis Cluster, and only a single server can be compared"))
 	}
@@ -78,7 +79,7 @@ func OpenMirror(ctx context.Context, source *Redis, target Target, namespace key
 	return &Mirror{source: source, target: target, namespace: namespace}, nil
 }
 
-// CompareAll compares the keys of both sides, and returns the mismatches in order.
+// CompareAll compares all keys of Redis and of the copy, and returns the mismatches sorted by database and key.
 func (m *Mirror) CompareAll(ctx context.Context) ([]Mismatch, error) {
 	suspects := suspectSet{}
 	inSource := append(m.source.otherDatabases(), m.source.database.Number)
@@ -98,16 +99,17 @@ func (m *Mirror) CompareAll(ctx context.Context) ([]Mismatch, error) {
 	return m.comparePages(ctx, slices.Collect(maps.Keys(suspects)), new(atomic.Int64))
 }
 
-// Compare compares some keys, and returns the mismatches in order.
+// Compare compares the given keys, and returns the mismatches sorted by database and key.
 func (m *Mirror) Compare(ctx context.Context, keys []Key) ([]Mismatch, error) {
 	return m.comparePages(ctx, keys, &m.Compared)
 }
 
-// RunID identifies the process of the Redis server. It is empty if the server does not tell it.
+// RunID returns the run_id from INFO, which identifies the process of the Redis server. It returns "" if INFO lacks
+// that field.
 func (m *Mirror) RunID() string { return m.source.info["run_id"] }
 
-// CheckSource fails with ErrDoubtfulSource if Redis has restarted since the mirror was opened, or if it has no keys
-// and a repair would delete some. Redis has then probably lost its data, or is the wrong server.
+// CheckSource fails with ErrDoubtfulSource if Redis has restarted since OpenMirror, or if Redis is empty and a repair
+// would delete keys from the copy. In these cases Redis has probably lost its data, or is the wrong server.
 func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
 	info, err := m.source.readInfo(ctx)
 	if err != nil {
@@ -127,8 +129,8 @@ func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
 	return nil
 }
 
-// Repair copies the keys again, deletes those that Redis lacks, and returns the mismatches that remain.
-// Neither side may be written meanwhile. It changes nothing if CheckSource fails.
+// Repair copies the differing keys from Redis again, deletes the keys that Redis lacks, and returns the mismatches
+// that remain. No client may write to Redis or to the copy meanwhile. If CheckSource fails, Repair changes nothing.
 func (m *Mirror) Repair(ctx context.Context, found []Mismatch) ([]Mismatch, error) {
 	if err := m.CheckSource(ctx, found); err != nil {
 		return nil, err
@@ -149,7 +151,7 @@ func (m *Mirror) inDatabase(number int, do func(mirrorDatabase) error) error {
 	return do(mirrorDatabase{source: source, target: m.target, keyspace: m.namespace.Database(number)})
 }
 
-// suspectSet holds the keys that have differed once.
+// suspectSet holds the keys that have differed in the first comparison, and are to be compared again.
 type suspectSet map[Key]struct{}
 
 func (s suspectSet) add(k Key) error {
@@ -160,9 +162,10 @@ func (s suspectSet) add(k Key) error {
 	return nil
 }
 
-// findDifferent compares the keys that Redis has.
+// findDifferent scans a database of Redis, and adds each key whose copy differs to the given set.
 func (m *Mirror) findDifferent(ctx context.Context, d mirrorDatabase, suspects suspectSet) error {
-	// pageErr is kept apart because it may come from the cluster, and must not be reported as an error of Redis.
+	// pageErr is separate from the scan's error. It may come from the cluster, and so must not be reported as an
+	// error of Redis.
 	var pageErr error
 	comparePage := func(names []string) error {
 		found, err := d.compare(ctx, names)
@@ -230,7 +233,8 @@ func (m *Mirror) comparePages(ctx context.Context, keys []Key, compared *atomic.
 	return all, err
 }
 
-// eachPage groups the keys by database, and drops repetitions.
+// eachPage passes the keys to the callback in sorted pages, without duplicates. All keys of a page are in the same
+// database.
 func (m *Mirror) eachPage(keys []Key, do func(d mirrorDatabase, names []string) error) error {
 	var byDatabase [keyspace.Databases][]string
 	for _, k := range slices.Compact(slices.SortedFunc(slices.Values(keys), Key.compare)) {

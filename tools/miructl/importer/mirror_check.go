@@ -16,18 +16,20 @@ import (
 // compareInflight bounds the concurrent requests to the cluster. It equals the default of an import's --inflight.
 const compareInflight = 256
 
-// MirrorCheck is one run of import compare.
+// MirrorCheck is one run of the command `import compare`.
 type MirrorCheck struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
 
-	// Namespace holds the copy. An empty name means the root.
+	// Namespace names the namespace that holds the copy of the Redis data. An empty name means the root namespace.
 	Namespace string
-	// KeysFile, if set, lists the only keys to compare. DifferencesFile, if set, receives those that differ.
+	// KeysFile, if set, names a file that lists the only keys to compare. DifferencesFile, if set, names the file to
+	// which the differing keys are written.
 	KeysFile, DifferencesFile string
-	// Repair copies the keys that differ again, and deletes those that Redis lacks.
+	// Repair makes the run copy the differing keys from Redis again, and delete the keys that Redis lacks.
 	Repair bool
-	// ConfirmRepair is called before a repair that has something to change. Its error ends the run.
+	// ConfirmRepair is called before a repair that has something to change. If the function returns an error, the run
+	// ends without a repair.
 	ConfirmRepair func(found []Mismatch, copied *pdpb.NamespaceStatus) error
 }
 
@@ -40,7 +42,7 @@ type MirrorResult struct {
 	Mismatches []Mismatch
 }
 
-// Validate refuses a repair of the root. The caller calls it before Run.
+// Validate refuses a repair of the root namespace. It must be called before Run.
 func (r *MirrorCheck) Validate() error {
 	if r.Repair && r.Namespace == "" {
 		return exit.Misuse(errors.New("--repair needs --namespace, because in the root it could delete the keys of other applications"))
@@ -48,7 +50,7 @@ func (r *MirrorCheck) Validate() error {
 	return nil
 }
 
-// Run compares a Redis server with its copy, and repairs the copy if Repair is set.
+// Run compares a Redis server with its copy, and repairs the copy if the field Repair is set.
 func (r *MirrorCheck) Run(ctx context.Context, source *Redis) (result MirrorResult, err error) {
 	keys, listedPair, err := readKeyList(r.KeysFile)
 	if err != nil {

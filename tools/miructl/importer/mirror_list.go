@@ -17,7 +17,8 @@ import (
 const (
 	// pairPrefix begins the line that says which server and namespace were compared.
 	pairPrefix = "# "
-	// maxListedLine allows for the keys that are too long for the cluster, which are listed too.
+	// maxListedLine bounds a line of --keys-file. It is this large because the file also lists Redis keys that are
+	// too long for the cluster.
 	maxListedLine = 1 << 30
 )
 
@@ -27,11 +28,12 @@ func describePair(runID string, namespaceID uint64) string {
 	return fmt.Sprintf("%sRedis run_id %s, namespace ID %d", pairPrefix, runID, namespaceID)
 }
 
-// keyList is the file of --differences-file: the line of describePair, and then a line "database<TAB>escaped key" for
-// each key. With an empty path, its methods do nothing.
+// keyList writes the file of --differences-file. The first line identifies the server and the namespace
+// (describePair). A line "database<TAB>escaped key" follows for each key. If the path is empty, the methods do
+// nothing.
 //
-// The file is created before the comparison, so that a bad path fails early. It gets its final name only when it is
-// complete, so that a repair never uses a partial list.
+// The file is created before the comparison, so that a bad path fails early. The file gets its final name only when
+// it is complete, so that a repair never uses a partial list.
 type keyList struct {
 	path string
 	file *os.File
@@ -74,7 +76,8 @@ func (l keyList) discard() {
 	}
 }
 
-// readKeyList reads a file that keyList has written. pair is its line from describePair, or "" if it has none.
+// readKeyList reads a file that keyList has written. The second result is the line that identifies the Redis server
+// and the namespace, or "" if the file has no such line.
 func readKeyList(path string) (keys []Key, pair string, err error) {
 	if path == "" {
 		return nil, "", nil

@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	// expiryTolerance is how far the expiry of a copied key may differ from that in Redis. Replication tools send the
-	// remaining TTL, so any delay of their command makes the copy expire later.
+	// expiryTolerance is how far the expiry of a copied key may differ from the key's expiry in Redis. Replication
+	// tools send the remaining TTL, so any delay of their command makes the copy expire later.
 	expiryTolerance = 5 * time.Second
-	// pageAttempts bounds the reads of a page whose keys change their types meanwhile.
+	// pageAttempts bounds how often a page of keys is read from Redis, if a key changes its type during each read.
 	pageAttempts = 5
 	// shownBytes is how much of a value a mismatch shows.
 	shownBytes = 60
@@ -123,7 +123,7 @@ func (d mirrorDatabase) repair(ctx context.Context, names []string) error {
 	})
 }
 
-// read takes a snapshot of some keys. The caller closes it.
+// read copies the named keys from Redis into a temporary snapshot, which the caller must close.
 func (d mirrorDatabase) read(ctx context.Context, names []string) (p page, err error) {
 	var omitted bytes.Buffer
 	for range pageAttempts {

@@ -10,28 +10,30 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// maxExamples is how many names of each kind are kept in memory.
+// maxExamples is how many omitted keys are kept in memory as examples, for each reason for an omission.
 const maxExamples = 3
 
 // Omission counts the keys, or other items, that cannot be copied for the same reason.
 type Omission struct {
-	Kind     string   `json:"kind"`
-	Count    int64    `json:"count"`
-	Examples []string `json:"examples"` // escaped, and cut if they are long
+	Kind  string `json:"kind"`
+	Count int64  `json:"count"`
+	// Examples has a few of the names, with backslash escapes. A long name is truncated.
+	Examples []string `json:"examples"`
 }
 
-// Omissions counts what cannot be copied by its kind, and writes every name to a list.
+// Omissions counts the items that cannot be copied, grouped by the reason (their kind). It also writes every item's
+// name to a list.
 type Omissions struct {
 	kinds []Omission
-	list  *bufio.Writer // reports its first error when it is flushed
+	list  *bufio.Writer // write errors are not checked until Finish flushes this writer
 }
 
-// NewOmissions writes lines of the form "kind<TAB>name" to list.
+// NewOmissions returns an Omissions that writes a line "kind<TAB>name" to the given writer for each omitted item.
 func NewOmissions(list io.Writer) Omissions {
 	return Omissions{kinds: []Omission{}, list: bufio.NewWriter(list)}
 }
 
-// Add notes one thing that is left out.
+// Add records one key or other item that is not copied. The argument kind is the reason.
 func (o *Omissions) Add(kind, name string) {
 	name = kvtext.Escape([]byte(name))
 	fmt.Fprintf(o.list, "%s\t%s\n", kind, name)
@@ -51,7 +53,7 @@ func (o *Omissions) Add(kind, name string) {
 	k.Examples = append(k.Examples, name)
 }
 
-// Finish completes the list, and returns the counts in the order of their kinds.
+// Finish flushes the list of omitted items, and returns the counts, sorted by Omission.Kind.
 func (o *Omissions) Finish() ([]Omission, error) {
 	if err := o.list.Flush(); err != nil {
 		return nil, fmt.Errorf("write the list of omissions: %w", err)

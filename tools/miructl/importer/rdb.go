@@ -16,13 +16,13 @@ import (
 	"time"
 )
 
-// RDB reads a file through a redis-server of its own, because only Redis knows every version of
-// its format. The server listens on a socket in a private directory, and never saves.
+// RDB reads an RDB file by starting a private redis-server, because only Redis knows every version of the file
+// format. The server listens on a socket in a private directory, and never saves.
 type RDB struct {
-	// Path is the file, and Program is redis-server or a compatible one.
+	// Path is the path of the RDB file. The field Program names redis-server or a compatible server.
 	Path, Program string
 	Database      Database
-	Timeout       time.Duration // of one request
+	Timeout       time.Duration // the timeout of one request
 }
 
 // Changed implements Source.
@@ -52,7 +52,8 @@ func (f RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
 	if err := server.Read(ctx, prefix, to); err != nil {
 		return err
 	}
-	expired, _ := strconv.ParseInt(server.info["rdb_last_load_keys_expired"], 10, 64) // absent before Redis 7
+	// INFO lacks this field before Redis 7.
+	expired, _ := strconv.ParseInt(server.info["rdb_last_load_keys_expired"], 10, 64)
 	to.Expired += expired
 	return nil
 }
@@ -61,7 +62,8 @@ const isAOF = "is an append-only file, not an RDB file: start Redis on it, and i
 
 var (
 	rdbStart = regexp.MustCompile(`^(REDIS\d{4}|VALKEY\d{3})`)
-	// otherFormats are files that may be mistaken for an RDB file, by their first bytes.
+	// otherFormats lists the first bytes of other kinds of files that a user may mistake for an RDB file, each with
+	// an error text.
 	otherFormats = []struct{ start, verdict string }{
 		{"\x1f\x8b", "is compressed with gzip: unpack it first"},
 		{"\x28\xb5\x2f\xfd", "is compressed with zstd: unpack it first"},
@@ -70,7 +72,7 @@ var (
 		{"#TS:", isAOF},
 		{"file ", isAOF}, // the manifest of an append-only file
 	}
-	// loadFailures explain the log of a server that could not load the file.
+	// loadFailures maps lines in the log of a redis-server that could not load the file to explanations for the user.
 	loadFailures = []struct{ logged, verdict string }{
 		{">>> 'sanitize-dump-payload", "needs Redis 6.2 or newer, which checks what it loads: name one with --redis-server"},
 		{"Wrong RDB checksum", "has a wrong checksum: copy it again"},
@@ -81,7 +83,7 @@ var (
 	}
 )
 
-// checkStart refuses a file that is of another format.
+// checkStart reads the beginning of the file, and fails unless it is an RDB file.
 func (f RDB) checkStart() error {
 	if info, err := os.Stat(f.Path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file: name the RDB file itself, such as dump.rdb", f.Path)
@@ -100,7 +102,8 @@ func (f RDB) checkStart() error {
 			return fmt.Errorf("%s %s", f.Path, other.verdict)
 		}
 	}
-	// An append-only file may begin as an RDB file. Redis would load that part without the later writes.
+	// Refuse an append-only file with an RDB preamble. Redis would load only the preamble, without the writes that
+	// follow it.
 	if bytes.Contains(start, []byte("\x0caof-preamble\xc0\x01")) || bytes.Contains(start, []byte("\x08aof-base\xc0\x01")) {
 		return fmt.Errorf("%s %s", f.Path, isAOF)
 	}
@@ -110,7 +113,7 @@ func (f RDB) checkStart() error {
 	return nil
 }
 
-// serve starts the server, and waits until it has loaded the file.
+// serve starts a redis-server, and waits until that server has loaded the RDB file.
 func (f RDB) serve(ctx context.Context, dir, socket string) (stop func(), err error) {
 	path, err := filepath.Abs(f.Path)
 	if err != nil {
@@ -138,11 +141,12 @@ func (f RDB) serve(ctx context.Context, dir, socket string) (stop func(), err er
 		stop()
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
-	go func() { _, _ = io.Copy(io.Discard, log) }() // until stop closes the pipe
+	go func() { _, _ = io.Copy(io.Discard, log) }() // Discard the rest of the log, until the function stop closes the pipe.
 	return stop, nil
 }
 
-// awaitLoad follows the server's log until it is ready, or ends.
+// awaitLoad reads the server's log until the server is ready. It fails if the log shows that the load has failed, or
+// if the log ends first.
 func (f RDB) awaitLoad(log io.Reader) error {
 	const keptLines = 8
 	var last []string

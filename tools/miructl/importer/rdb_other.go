@@ -4,5 +4,5 @@ package importer
 
 import "syscall"
 
-// endWithParent is nil, because only Linux can end a child with its parent.
+// endWithParent returns nil, because only Linux can kill a child process when the parent dies.
 func endWithParent() *syscall.SysProcAttr { return nil }

@@ -15,7 +15,7 @@ import (
 const (
 	// scanCount is about how many keys one SCAN looks at.
 	scanCount = 1000
-	// fetchBytes bounds the values that one request asks for.
+	// fetchBytes bounds the total size of the values that one request asks for.
 	fetchBytes = 16 << 20
 )
 
@@ -25,12 +25,12 @@ type Redis struct {
 	network    string
 	database   Database
 	client     *redis.Client
-	info       map[string]string // as it was when Read began
+	info       map[string]string // the fields of the server's INFO at the start of Read
 
 	lacksFieldExpiry bool // the server has refused HPEXPIRETIME as unknown
 }
 
-// NewRedis returns a source for the one address of c. It connects when it is read.
+// NewRedis returns a Source for the Redis server at the connection's first address. It does not connect yet.
 func NewRedis(c Connection, database Database) *Redis { return newRedis("tcp", c, database) }
 
 func newRedis(network string, c Connection, database Database) *Redis {
@@ -39,7 +39,7 @@ func newRedis(network string, c Connection, database Database) *Redis {
 	return &Redis{connection: c, network: network, database: database, client: redis.NewClient(options)}
 }
 
-// RedisOptions configures a client for the first address.
+// RedisOptions returns the options of a Redis client for the first address in c.Addrs.
 func (c Connection) RedisOptions() *redis.Options {
 	return &redis.Options{
 		Addr: c.Addrs[0], Username: c.User, Password: c.Password, TLSConfig: c.TLS,
@@ -67,7 +67,8 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err erro
 	return r.readDatabases(ctx, prefix, to)
 }
 
-// connect reads the server's INFO, and refuses a server that does not have all its keys.
+// connect reads the server's INFO. It refuses a server that may lack keys: a Sentinel, or a replica that has lost its
+// master.
 func (r *Redis) connect(ctx context.Context) (err error) {
 	if r.info, err = r.readInfo(ctx); err != nil {
 		if _, answered := errors.AsType[redis.Error](err); !answered {
@@ -84,7 +85,8 @@ func (r *Redis) connect(ctx context.Context) (err error) {
 	return nil
 }
 
-// Changed implements Source. Redis counts changes only since its last save, so a save can hide some.
+// Changed implements Source. Redis counts changes only since its last save, so changes that were followed by a save
+// can go unnoticed.
 func (r *Redis) Changed(ctx context.Context) (bool, error) {
 	const changes = "rdb_changes_since_last_save"
 	now, err := r.readInfo(ctx)
@@ -128,8 +130,8 @@ func ParseInfo(reply *redis.StringCmd) (map[string]string, error) {
 	return fields, err
 }
 
-// omitOtherNodes lists the other masters of a Redis Cluster as omissions, because their keys are not imported. It
-// does not connect to them.
+// omitOtherNodes reports the other masters of a Redis Cluster as left out, because their keys are not imported. No
+// connection to those masters is made.
 func (r *Redis) omitOtherNodes(ctx context.Context, to *Snapshot) error {
 	if r.info["cluster_enabled"] != "1" {
 		return nil
@@ -156,10 +158,11 @@ func (r *Redis) omitFunctions(ctx context.Context, to *Snapshot) error {
 	return err
 }
 
-// globEscaper makes a pattern of SCAN that matches only the text itself.
+// globEscaper escapes the glob characters in a text, so that a pattern of SCAN matches the text literally.
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// scan yields the keys by page. It may repeat a key while Redis shrinks its table.
+// scan passes the keys with a prefix to the callback, one page of SCAN at a time. A key may come twice if Redis
+// shrinks its hash table meanwhile.
 func scan(ctx context.Context, from *redis.Client, prefix string, page func([]string) error) error {
 	for cursor := uint64(0); ; {
 		keys, next, err := from.Scan(ctx, cursor, globEscaper.Replace(prefix)+"*", scanCount).Result()
@@ -176,8 +179,8 @@ func scan(ctx context.Context, from *redis.Client, prefix string, page func([]st
 	}
 }
 
-// readPage adds some keys to the snapshot. It asks for the lengths of strings first, so that a value beyond the
-// limit is never fetched.
+// readPage adds the given keys to the snapshot. It asks for the lengths of strings first, so that a value that is too
+// large for the cluster is never fetched.
 func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error {
 	keys, collections, err := r.sortByType(ctx, keys, to)
 	if err != nil {
@@ -212,8 +215,8 @@ func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error
 	return r.fetch(ctx, batch, to)
 }
 
-// sortByType divides keys into strings and collections. Keys of any other type belong to modules, and become
-// omissions.
+// sortByType divides keys into strings and collections. Keys of any other type belong to Redis modules, and are
+// reported as left out.
 func (r *Redis) sortByType(ctx context.Context, keys []string, to *Snapshot) (plain []string, collections []typedKey, err error) {
 	pipe, types := r.client.Pipeline(), make([]*redis.StatusCmd, len(keys))
 	for i, key := range keys {
@@ -241,7 +244,8 @@ func (r *Redis) sortByType(ctx context.Context, keys []string, to *Snapshot) (pl
 // PTTL returns these values for a key without an expiry, and for a missing key.
 const noExpiry, noKey = -1, -2
 
-// expiryOfTTL converts a reply of PTTL. A key that is gone has an expiry that has passed.
+// expiryOfTTL converts a reply of PTTL to a time in ms since 1970, or to 0 for no expiry. A missing key gets a time
+// in the past.
 func expiryOfTTL(ttl int64) int64 {
 	if ttl == noExpiry {
 		return 0
@@ -253,7 +257,7 @@ func (r *Redis) fetch(ctx context.Context, keys []string, to *Snapshot) error {
 	pipe, values, ttls := r.client.Pipeline(), make([]*redis.StringCmd, len(keys)), make([]*redis.Cmd, len(keys))
 	for i, key := range keys {
 		values[i] = pipe.Get(ctx, key)
-		ttls[i] = pipe.Do(ctx, "pttl", key) // a time.Duration cannot hold every TTL
+		ttls[i] = pipe.Do(ctx, "pttl", key) // The client's method PTTL returns a time.Duration, which cannot hold every TTL.
 	}
 	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
 		return err

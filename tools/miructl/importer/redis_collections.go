@@ -17,7 +17,7 @@ const (
 	// The first page of a collection is small, because the size of its elements is not known yet.
 	firstPageElements = 16
 	maxPageElements   = 512
-	// pageBytes is about how much a later request asks for.
+	// pageBytes is the approximate size of each page of a collection after the first page.
 	pageBytes = 4 << 20
 	// firstPages is how many collections are asked for their first page in one round trip.
 	firstPages = 32
@@ -37,8 +37,8 @@ type typedKey struct {
 	typ  collection.Type
 }
 
-// request returns the command that reads the page at a cursor. For a stream it returns XINFO STREAM, which reads
-// its counters.
+// request returns the command that reads the collection's page at a cursor. For a stream, the command is XINFO
+// STREAM, which reads the stream's counters.
 func (k typedKey) request(cursor any, count int) []any {
 	switch k.typ {
 	case collection.Hash:
@@ -185,7 +185,7 @@ func parseScan(page *redis.Cmd, t collection.Type) (cursor string, elements [][]
 			return "", nil, errMalformed
 		}
 		if score == 0 {
-			score = 0 // not -0
+			score = 0 // turns a negative zero into a positive zero
 		}
 		words[1] = string(collection.AppendScore(nil, score))
 	}

@@ -11,14 +11,16 @@ import (
 
 // Database says which databases of Redis are read, and where their keys go.
 type Database struct {
-	// Number is the source's database that is read first, and Into is the keyspace that receives its keys.
+	// Number is the number of the source's database that is read first. The field Into is the keyspace that receives
+	// that database's keys.
 	Number int
 	Into   keyspace.Keyspace
-	// Chosen is set if the user named Number, and the other databases are ignored.
+	// Chosen is true if the user has selected the database in the field Number. The source's other databases are then
+	// ignored.
 	Chosen bool
-	// HasDatabases reports whether the cluster supports databases other than 0. If so, each further database of
-	// the source keeps its number, in the namespace of Into. If not, or if the function is nil, their keys are
-	// omissions.
+	// HasDatabases reports whether the cluster supports databases other than 0. If so, each further database of the
+	// source is copied to the database with the same number in Into.Namespace. If not, or if the function is nil, the
+	// keys of further databases are reported as left out.
 	HasDatabases func() bool
 }
 
@@ -43,7 +45,7 @@ func (r *Redis) readDatabases(ctx context.Context, prefix string, to *Snapshot) 
 	return nil
 }
 
-// otherDatabases lists the source's databases that have keys, except Number.
+// otherDatabases lists the source's databases that have keys, except the database that this reader has selected.
 func (r *Redis) otherDatabases() (numbers []int) {
 	for field := range r.info {
 		digits, isDatabase := strings.CutPrefix(field, "db")
@@ -55,7 +57,7 @@ func (r *Redis) otherDatabases() (numbers []int) {
 	return numbers
 }
 
-// selected returns a reader of one database. It must be closed.
+// selected returns a new reader for the given database of the same server. The caller must close the reader.
 func (r *Redis) selected(number int) *Redis {
 	one := newRedis(r.network, r.connection, Database{Number: number})
 	one.info = r.info
@@ -84,8 +86,8 @@ func (r *Redis) readDatabase(ctx context.Context, number int, into keyspace.Keys
 	return err
 }
 
-// omitReserved records the keys with a reserved prefix as omissions, and returns the others. In the root, such a
-// key would appear in another database or namespace.
+// omitReserved reports the keys with a reserved prefix as left out, and returns the other keys. If such a key were
+// written to the root namespace, it would appear in another database or namespace.
 func omitReserved(keys []string, to *Snapshot) []string {
 	return slices.DeleteFunc(keys, func(key string) bool {
 		reserved := keyspace.Reserved([]byte(key))

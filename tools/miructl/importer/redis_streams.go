@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// properties is a reply of XINFO. Older releases lack some of its fields.
+// properties holds the fields of a reply of XINFO. Older releases of Redis lack some of the fields.
 type properties map[string]any
 
 func propertiesOf(reply any) properties {
@@ -32,7 +32,7 @@ func (p properties) text(name, otherwise string) string {
 }
 
 // timeBefore turns an idle duration into a timestamp by this machine's clock, so that the source's clock does not
-// matter. -1 means never.
+// matter. The duration -1 means never, and is returned unchanged.
 func timeBefore(idleMs any) string {
 	ms, _ := idleMs.(int64)
 	if ms == -1 {
@@ -41,7 +41,8 @@ func timeBefore(idleMs any) string {
 	return strconv.FormatInt(max(0, time.Now().UnixMilli()-ms), 10)
 }
 
-// readStream adds the counters, the entries, and then each group with what belongs to it.
+// readStream adds a stream to the builder: first the counters, then the entries, and then each group with its
+// consumers and pending entries.
 func (r *Redis) readStream(ctx context.Context, key string, info *redis.Cmd, b *builder) error {
 	if err := info.Err(); err != nil {
 		return err
@@ -88,7 +89,7 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 			return nil
 		}
 		known[name] = true
-		if inactive == nil { // before Redis 7.2
+		if inactive == nil { // Redis before 7.2 does not report this time
 			inactive = idle
 		}
 		return b.add(collection.StreamConsumer, group, name, timeBefore(idle), timeBefore(inactive))
@@ -116,8 +117,8 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 	return nil
 }
 
-// byID pages through a stream command that takes a start ID, and yields its items. The argument width is the number
-// of fields in an item. The first field is the item's ID.
+// byID pages through a stream command that takes a start ID, and yields the items of the replies. The argument width
+// is the number of fields in an item. The first field is the item's ID.
 func (r *Redis) byID(ctx context.Context, b *builder, width int, request func(from string, count int) []any) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
 		for from, more := (collection.StreamID{}), true; more; {

@@ -21,16 +21,17 @@ type Summary struct {
 	Keys     int64 `json:"keys"` // the keys that can be copied
 	Bytes    int64 `json:"bytes"`
 	Expiring int64 `json:"keys_with_expiry"`
-	// Collections counts the keys that are not strings, and Elements counts their elements.
+	// Collections counts the keys that are not strings. The field Elements counts the elements in those keys.
 	Collections int64 `json:"collections"`
 	Elements    int64 `json:"elements"`
-	// Expired counts the keys that the source still listed, but whose time had passed.
+	// Expired counts the keys that the source's scan still listed, but that had expired or were gone when they were
+	// read.
 	Expired int64 `json:"expired_in_source"`
-	// Revision is set for etcd.
+	// Revision is the etcd revision that was read. It is zero for other sources.
 	Revision int64      `json:"revision,omitempty"`
 	Omitted  []Omission `json:"omitted"`
-	// Databases counts the keys for each database of the cluster. Ignored lists the source's databases that have
-	// keys, but were not selected.
+	// Databases counts the keys for each database of the cluster. The field Ignored lists the source's databases that
+	// have keys, but were not selected.
 	Databases []DatabaseKeys `json:"databases,omitempty"`
 	Ignored   []int          `json:"ignored_databases,omitempty"`
 }
@@ -46,16 +47,17 @@ type Snapshot struct {
 	Summary
 
 	// These are the three temporary files:
-	//   - strings has an entry for each string key.
-	//   - index has a value of type spooled for each collection that was read completely.
-	//   - pieces has the elements of the collections.
+	//   - The field strings has an entry for each string key.
+	//   - The field index has a value of the type spooled for each collection that was read completely.
+	//   - The field pieces has the elements of the collections.
 	strings, index, pieces *bulk.Spool
 	encoder, indexEncoder  *gob.Encoder
 	probes                 bulk.Probes
 	omitted                Omissions
 	seen                   *atomic.Int64
 
-	// keyPrefix goes before each key that is added, and kindSuffix after the kind of each omission.
+	// keyPrefix is put before each key that is added. The field kindSuffix is appended to the reason that is given
+	// for each omitted key.
 	keyPrefix  []byte
 	kindSuffix string
 }
@@ -63,7 +65,7 @@ type Snapshot struct {
 // entry is a key of the type string, as the snapshot stores it.
 type entry struct {
 	Key, Value []byte
-	ExpiryMs   int64 // since 1970, or 0 for never
+	ExpiryMs   int64 // the expiry time in ms since 1970, or 0 for never
 }
 
 // Take reads a source into a Snapshot. For each item that the cluster cannot hold, it writes a line "kind<TAB>name"
@@ -113,7 +115,8 @@ func temporaryFileError(err error) error {
 	return fmt.Errorf("the temporary copy of the source: %w; set TMPDIR to a directory with room for all keys and values", err)
 }
 
-// admit reports whether a key is within Miruvor's limits, and omits it otherwise.
+// admit reports whether a key and its value are within Miruvor's size limits. If not, the key is recorded as left
+// out.
 func (s *Snapshot) admit(key string, valueBytes int64) bool {
 	switch {
 	case key == "":
@@ -158,7 +161,7 @@ func expiryAfter(ms int64) int64 {
 	return now + min(ms, command.MaxTime-now)
 }
 
-// records reads the strings of a snapshot, for package bulk.
+// records implements bulk.Records for the string keys of a snapshot.
 type records struct {
 	decoder *gob.Decoder
 	number  int

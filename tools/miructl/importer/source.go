@@ -10,7 +10,8 @@ import (
 
 // Source is a database that keys are copied from.
 type Source interface {
-	// Read adds the keys that begin with prefix to the snapshot, and tells it what is left out.
+	// Read adds the keys with the given prefix to the snapshot. It also records in the snapshot what cannot be
+	// copied.
 	Read(ctx context.Context, prefix string, to *Snapshot) error
 	// Changed reports whether the source is known to have been written to since Read began.
 	Changed(ctx context.Context) (bool, error)
@@ -22,14 +23,14 @@ type Connection struct {
 	Addrs          []string
 	User, Password string
 	TLS            *tls.Config   // nil for no encryption
-	Timeout        time.Duration // of one request
+	Timeout        time.Duration // the timeout of one request
 }
 
 // ErrUnreachable is the cause of an error if the source did not answer.
 var ErrUnreachable = errors.New("no answer: is it running, and are its address and the --source-tls flags right?")
 
-// Hide removes the password from an error. The password can appear there because a server quotes the arguments of a
-// command that it does not know.
+// Hide removes the password from an error. An error can contain the password because a Redis server quotes the
+// arguments of an unknown command.
 func (c Connection) Hide(err error) error {
 	if err == nil || c.Password == "" {
 		return err

@@ -22,17 +22,18 @@ type Cluster interface {
 type Target struct {
 	Cluster Cluster
 	Options bulk.Options
-	// KeepExisting writes only keys that are absent.
+	// KeepExisting makes the import write only the keys that the cluster lacks.
 	KeepExisting bool
 }
 
-// Progress may be read while a step goes on. Records counts keys of every type.
+// Progress counts the work of writing or comparing a snapshot. Other goroutines may read it meanwhile. The embedded
+// counter Records counts keys of every type.
 type Progress struct {
 	bulk.Progress
 	Elements atomic.Int64
 }
 
-// Done returns the keys and elements that are processed so far.
+// Done returns the number of keys plus the number of elements that were processed so far.
 func (p *Progress) Done() int64 { return p.Records.Load() + p.Elements.Load() }
 
 // FirstKey looks in a keyspace for a key that begins with the prefix. It returns the key's full name, or nil if there
@@ -69,8 +70,9 @@ func ScanRanges(ctx context.Context, in Cluster, ranges []keyspace.Range, like c
 	}
 }
 
-// Write writes the snapshot, and returns how many of done.Records existed and were kept. A write
-// that took effect without an answer counts as kept, because its retry finds the key.
+// Write writes the snapshot. It returns the number of keys that already existed and were left unchanged; the counter
+// done.Records includes those keys. If a write takes effect but its answer is lost, the retry finds the key, so that
+// key counts as existing too.
 func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept int64, err error) {
 	var to bulk.Writer = t.Cluster
 	absent := &absentWriter{to: t.Cluster}
@@ -83,9 +85,9 @@ func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept in
 	return kept + absent.kept.Load(), err
 }
 
-// Compare returns the keys that the cluster does not hold as the snapshot does. A key that was kept
-// may come from an earlier import, which computed a slightly different expiry. So with
-// KeepExisting it only matters whether a key expires.
+// Compare returns the keys in which the cluster differs from the snapshot. If the field KeepExisting is set, Compare
+// checks only whether a key has an expiry, and ignores the time. The reason is that an existing key may come from an
+// earlier import, which computed a slightly different expiry time.
 func (t Target) Compare(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
 	want := s.records()
 	want.anyExpiry = t.KeepExisting
@@ -103,7 +105,7 @@ func (t Target) options() bulk.Options {
 	return o
 }
 
-// absentWriter leaves existing keys as they are.
+// absentWriter writes only keys that are absent, and counts the keys that already exist.
 type absentWriter struct {
 	to   bulk.Writer
 	kept atomic.Int64

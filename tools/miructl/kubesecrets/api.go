@@ -16,19 +16,19 @@ import (
 	"strings"
 )
 
-// maxResponseBytes is above the size of the largest secret.
+// maxResponseBytes bounds a response of the Kubernetes API. It is above the size of the largest possible secret.
 const maxResponseBytes = 4 << 20
 
 var errNotFound = errors.New("not found")
 
-// API reaches the secrets and role bindings of one namespace. Its four kinds of calls do not justify linking
-// the client library of Kubernetes.
+// API is a minimal client for the secrets and role bindings of one Kubernetes namespace. The package makes only four
+// kinds of calls, which do not justify linking the client library of Kubernetes.
 type API struct {
 	secretsURL, bindingsURL, token string
 	client                         *http.Client
 }
 
-// secret has the fields that this package uses. Only those that are set appear in a patch.
+// secret is a Kubernetes Secret, reduced to the fields that this package uses. Empty fields are left out of a patch.
 type secret struct {
 	Metadata metadata          `json:"metadata"`
 	Type     string            `json:"type,omitempty"`
@@ -42,7 +42,8 @@ type metadata struct {
 	Annotations     map[string]string `json:"annotations,omitempty"`
 }
 
-// Open prepares calls to the API server at addr, with the files of a service account.
+// Open returns a client for the API server at the given address. It reads the CA, the namespace and the token from
+// the directory of a service account.
 func Open(addr, accountDir string) (*API, error) {
 	files := map[string]string{}
 	for _, name := range []string{"ca.crt", "namespace", "token"} {
@@ -66,7 +67,7 @@ func Open(addr, accountDir string) (*API, error) {
 	}, nil
 }
 
-// get returns nil only if the server says that the secret does not exist.
+// get reads a secret. It returns nil without an error only if the server says that the secret does not exist.
 func (a *API) get(ctx context.Context, name string) (*secret, error) {
 	text, err := a.call(ctx, http.MethodGet, a.secretsURL+"/"+url.PathEscape(name), "", nil)
 	if errors.Is(err, errNotFound) {

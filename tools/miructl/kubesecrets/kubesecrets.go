@@ -1,8 +1,8 @@
-// Package kubesecrets creates the secrets of the Helm chart from inside Kubernetes, for tools that
+// Package kubesecrets creates the secrets of the Helm chart from inside Kubernetes. That is needed with tools that
 // render the chart without seeing which secrets exist. The API server owns all state.
 //
-// It never replaces a password or a CA. Its secrets have the same form as those of the chart's templates, so an
-// installation can switch between the two.
+// The package never replaces a password or a CA. Its secrets have the same form as the secrets from the chart's
+// templates, so an installation can switch between the two ways of creating them.
 package kubesecrets
 
 import (
@@ -33,13 +33,14 @@ var keep = map[string]string{
 	"argocd.argoproj.io/compare-options": "IgnoreExtraneous",
 }
 
-// Secrets creates what is missing. Each method returns what it has done, one line for each secret.
+// Secrets creates the Kubernetes secrets that are missing. Each exported method returns one line for each secret,
+// which says what was done.
 type Secrets struct {
 	API    *API
-	Labels map[string]string // of new secrets
+	Labels map[string]string // the labels that newly created secrets get
 }
 
-// EnsurePassword creates a secret with a random password, unless it exists.
+// EnsurePassword creates a secret with a random password, unless a secret of that name exists.
 func (s Secrets) EnsurePassword(ctx context.Context, name string) ([]string, error) {
 	found, err := s.API.get(ctx, name)
 	switch {
@@ -55,15 +56,15 @@ func (s Secrets) EnsurePassword(ctx context.Context, name string) ([]string, err
 
 // Certificate describes the certificate of the pods.
 type Certificate struct {
-	// Secret names the secret with the certificate. AuthoritySecret names the secret with the CA, which no pod
-	// mounts.
+	// Secret names the Kubernetes secret with the certificate. The field AuthoritySecret names the secret with the
+	// CA. No pod mounts the CA's secret.
 	Secret, AuthoritySecret string
 	Template                *x509.Certificate
 	Days                    int
 }
 
-// EnsureCertificate creates the authority and the certificate, unless they exist. It renews a
-// certificate that has other names than the template, or is past half of its lifetime.
+// EnsureCertificate creates the CA and the pods' certificate, unless they exist. An existing certificate is renewed
+// if its names differ from the names in c.Template, or if half of its lifetime has passed.
 func (s Secrets) EnsureCertificate(ctx context.Context, c Certificate, now time.Time) ([]string, error) {
 	node, err := s.API.get(ctx, c.Secret)
 	if err != nil {
@@ -91,8 +92,8 @@ func (s Secrets) EnsureCertificate(ctx context.Context, c Certificate, now time.
 	return []string{outcome, "created " + c.Secret}, s.create(ctx, c.Secret, typeTLS, data)
 }
 
-// ensureAuthority returns the CA, and creates it if needed. A new CA is stored in its secret before it signs
-// anything, so that an interrupted run can be repeated.
+// ensureAuthority returns the CA, and creates the CA if it is missing. A new CA is stored in its secret before any
+// certificate is signed, so that an interrupted run can be repeated.
 func (s Secrets) ensureAuthority(ctx context.Context, c Certificate, inUse bool) (data map[string][]byte, outcome string, err error) {
 	found, err := s.API.get(ctx, c.AuthoritySecret)
 	switch {

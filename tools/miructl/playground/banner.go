@@ -65,7 +65,8 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
 	if len(p.plan.stores) >= 3 {
 		victim := p.ready.Stores[0]
-		if p.plan.combined() { // the examples need the router in the first store, so they kill the second
+		// The examples use the router in the first store's process, so they show how to kill the second store.
+		if p.plan.combined() {
 			victim = p.ready.Stores[1]
 		}
 		p.say("Kill a store (kill -9 %d) and try again: two of three are enough.", victim.PID)
@@ -73,8 +74,8 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("Ctrl-C stops everything.")
 }
 
-// ctl returns the command that runs miructl from the working directory. It includes the endpoint unless that is
-// the default.
+// ctl returns the shell command that runs miructl from the working directory. The command includes --endpoints unless
+// the router has the default address.
 func (p *Playground) ctl() string {
 	path := filepath.Join(p.config.BinDir, "miructl")
 	if found, _ := exec.LookPath("miructl"); found == path {

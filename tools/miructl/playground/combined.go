@@ -9,10 +9,12 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// combine puts a router into each store's process. The first router gets the ports that a separate router would
-// have, and the others get ports next to those of their stores.
+// combine puts a router into each store's process. The first router gets the ports that a separate router would have.
+// Each further router gets the ports that follow its store's ports.
 func (p *plan) combine(c Config, ports *ports) {
-	if c.AdminPassword != "" { // see protectBeforeStores
+	// A new cluster gets a temporary random password, so that its routers never serve without authentication. The
+	// comment of protectBeforeStores has the details.
+	if c.AdminPassword != "" {
 		p.pd.spec.Args = append(p.pd.spec.Args, "--admin-password-file="+filepath.Join(p.dir, "run", "temporary-password"))
 	}
 	for i := range p.stores {

@@ -11,42 +11,44 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// Config says what to run. The zero value, with BinDir and Out, is what
-// `miructl playground` runs.
+// Config configures a playground. If only the fields BinDir and Out are set, the result is the same as `miructl
+// playground` without flags.
 type Config struct {
 	// Stores is how many storage nodes run. Default 3; 1 to 40.
 	Stores int
 	// Shards is how many shards a new cluster is made with. Default 16.
 	Shards int
-	// RaftLog of a new cluster: memory or disk. Default memory.
+	// RaftLog says where a new cluster keeps its Raft logs: "memory" or "disk". The default is "memory".
 	RaftLog string
 	// ReadsLease makes the leaders of a new cluster serve reads under leases.
 	ReadsLease bool
-	// Combined runs a router in the process of each store, and no separate one.
+	// Combined runs a router in the process of each store, instead of a separate router process.
 	Combined bool
-	// Memory is divided among the processes. Default: enough for 1 GiB per store, or what is
-	// available.
+	// Memory is the total that is divided among the processes. The default is enough for 1 GiB per store, or the
+	// available memory if that is less.
 	Memory memory.Size
-	// StoreFlags and RouterFlags are passed to these daemons after the playground's own.
+	// StoreFlags and RouterFlags are extra flags for the stores and the routers. They come after the flags that the
+	// playground sets.
 	StoreFlags, RouterFlags []string
-	// DataDir keeps data, logs and pid files between runs. Default
-	// data/playground; with Ephemeral a new temporary directory.
+	// DataDir keeps data, logs and pid files between runs. The default is data/playground. If the field Ephemeral is
+	// set, a new temporary directory is used instead.
 	DataDir string
-	// PortBase moves all ports together. Default 7400, the router's.
+	// PortBase is the router's gRPC port, 7400 by default. All other ports are at fixed offsets from this port.
 	PortBase int
-	// Listen is the IP address of the router's ports for clients. Default 127.0.0.1. All other ports
-	// stay on loopback. Any other address needs AdminPassword or NoPassword.
+	// Listen is the IP address of the router's ports for clients. The default is 127.0.0.1. All other ports stay on
+	// loopback. An address that other machines can reach requires the field AdminPassword or NoPassword.
 	Listen netip.Addr
-	// AdminPassword, if not empty, becomes the password of the users admin and default, and enables authentication.
+	// AdminPassword, if not empty, enables authentication, and becomes the password of the users "admin" and
+	// "default".
 	AdminPassword string
 	// NoPassword allows other machines to reach the cluster without authentication.
 	NoPassword bool
-	// Ephemeral takes free ports and removes the data at the end.
+	// Ephemeral makes the playground use any free ports, and remove its data when it stops.
 	Ephemeral bool
-	// Restart starts a process again when it ends.
+	// Restart makes the playground restart any daemon that exits.
 	Restart bool
-	// ReadyFile is written when the cluster is ready, removed at the end.
-	// Empty means none.
+	// ReadyFile, if not empty, names a file that is written when the cluster is ready, and removed when the
+	// playground stops.
 	ReadyFile string
 	// BinDir holds the daemons' binaries. Required.
 	BinDir string
@@ -62,7 +64,8 @@ const (
 	defaultPortBase = 7400
 	maxStores       = 40
 	maxShards       = 4096
-	// maxReplicas bounds the replicas on each store of a new cluster. So many take about ten minutes to create.
+	// maxReplicas bounds the replicas on each store of a new cluster. Creating that many replicas takes about ten
+	// minutes.
 	maxReplicas = 1024
 	copies      = 3
 	// A process is restarted at most maxRestarts times within restartWindow.

@@ -15,18 +15,18 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// demoName is the name of the sample namespace and of its user. The user has a random token and no password, so no
-// known login remains if authentication is enabled later.
+// demoName is the name of the sample namespace and of its user. The user has a random token instead of a fixed
+// password, so that the user is no security hole if authentication is enabled later.
 const demoName = "demo"
 
-// demoPatience bounds the wait until the cluster can have namespaces.
+// demoPatience bounds the wait until the cluster accepts the creation of the sample namespace.
 const demoPatience = 10 * time.Second
 
 func (p plan) demoTokenFile() string { return filepath.Join(p.dir, demoName+".token") }
 
-// prepareDemo creates the sample namespace and its user, unless the name is taken, and sets hasDemo. An ephemeral
-// playground gets no sample user, because it is meant for programs. A playground with an administrator's password
-// gets no sample user either.
+// prepareDemo creates the sample namespace and its user, unless the name is taken, and sets the field hasDemo. An
+// ephemeral playground gets neither, because such a playground is meant for programs. Nor does a playground with
+// authentication enabled.
 func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.Ephemeral {
 		return nil
@@ -56,8 +56,8 @@ func hasDemoName(policy *pdpb.AccessPolicy) bool {
 	return access.Find(policy.GetNamespaces(), demoName) != nil || access.Find(policy.GetUsers(), demoName) != nil
 }
 
-// awaitNamespaces waits until the cluster accepts namespaces. A router must first have checked that no key uses
-// their reserved prefixes.
+// awaitNamespaces waits until the cluster accepts namespaces. A router must first have checked that no existing key
+// has a prefix that is reserved for namespaces.
 func awaitNamespaces(ctx context.Context, pd *pdclient.Client) error {
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		listed, err := pd.ListNamespaces(ctx)
@@ -82,7 +82,8 @@ func (p *Playground) tokenLeadsToDemo(ctx context.Context, pd *pdclient.Client) 
 	return err == nil && access.Find(policy.Users, demoName).GetNamespace() == demoName
 }
 
-// createDemo writes the token first, so that a crash cannot leave a user whose token is lost.
+// createDemo creates the sample namespace and its user. It writes the user's token to a file first, so that a crash
+// cannot leave a user whose token is lost.
 func (p *Playground) createDemo(ctx context.Context, pd *pdclient.Client) error {
 	token, secret := access.NewToken("playground")
 	if err := os.Remove(p.plan.demoTokenFile()); err != nil && !os.IsNotExist(err) {

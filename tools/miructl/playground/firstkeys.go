@@ -22,12 +22,12 @@ var firstKeys = [...]struct{ key, value string }{
 	{"fruit/lime", "green"},
 }
 
-// errMisread says that a sample key was read back with a wrong value. It is not retried, because that would hide a
-// bug.
+// errMisread says that a sample key was read back with a wrong value. The read is not retried, because a retry could
+// hide a bug.
 var errMisread = errors.New("a first key was not read back as written")
 
-// awaitFirstKeys retries until ctx ends: the router may not listen or have
-// routes yet. The writes are conditional, so it is safe to repeat them.
+// awaitFirstKeys writes the sample keys. It retries until ctx ends, because the router may not listen or have routes
+// yet. The writes are conditional, so it is safe to repeat them.
 func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 	p.stage.Store(&stage{text: "writing the first keys"})
 	var last error
@@ -45,8 +45,8 @@ func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 	return cmp.Or(err, last)
 }
 
-// writeFirstKeys writes the absent keys and reads all of them back through the router. Changes
-// from an earlier run are preserved.
+// writeFirstKeys writes the sample keys that are absent, and reads all sample keys back through the router. A value
+// that the user has changed in an earlier run is preserved.
 func writeFirstKeys(ctx context.Context, router string) error {
 	conn, err := dial.GRPC("passthrough:///"+router, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {

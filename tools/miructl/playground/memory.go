@@ -15,10 +15,11 @@ func (c Config) minStoreMemory() memory.Size {
 	return memory.MinStore
 }
 
-// defaultMemory returns the memory for all processes. It leaves most of a large machine to other programs. On a
-// small machine it may exceed what is available, because a playground without heavy load uses far less.
+// defaultMemory returns the default for the total memory of all processes. The result leaves most of a large machine
+// to other programs. On a small machine the result may exceed the available memory, which is acceptable because a
+// playground without heavy load uses far less.
 func (c Config) defaultMemory(available memory.Size) memory.Size {
-	const extra = 512 * memory.MiB // per process
+	const extra = 512 * memory.MiB // what each process gets above its minimum
 	return max(c.minMemory(), min(available, c.minMemory()+memory.Size(c.processes())*extra))
 }
 

@@ -11,14 +11,15 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// node is one process of the plan.
+// node describes one process of the playground.
 type node struct {
 	spec  proc.Spec
-	addr  string   // where it serves gRPC
-	ports []string // every address it listens on
+	addr  string   // the address of the process's gRPC port
+	ports []string // all addresses on which the process listens
 
 	dataDir, raftLogDir string // set only for a store
-	// router describes the router in the process of a combined store. Its spec has only Args.
+	// router describes the router that runs in this store's process, if there is one. In the router's field spec,
+	// only Args is set.
 	router *node
 }
 
@@ -27,18 +28,18 @@ type plan struct {
 	dir    string // the absolute path of the data directory
 	pd     node
 	stores []node
-	router node // in a combined cluster, the router of the first store
+	router node // If the routers run in the stores' processes, this is the router of the first store.
 }
 
-// ports allocates addresses: at fixed offsets from the base, or on any free port.
+// ports allocates addresses, either at fixed offsets from a base port or on any free ports.
 type ports struct {
 	base int
-	free []string // free addresses, which are used in order if there is no base
+	free []string // free addresses, which are used in order if the field base is zero
 }
 
 const routerPorts, pdPorts, storePorts = 6, 4, 2
 
-// storeOffset is where the ten ports of store n begin.
+// storeOffset returns the offset from the base port at which the ten ports of the nth store begin.
 func storeOffset(n int) int { return 200 + 10*n }
 
 func newPorts(c Config) (*ports, error) {
@@ -49,7 +50,8 @@ func newPorts(c Config) (*ports, error) {
 	return &ports{free: free}, err
 }
 
-// allocate returns the address at the offset from the base, or the next free one.
+// allocate returns the address at an offset from the base port. Without a base port, it returns the next free
+// address.
 func (p *ports) allocate(offset int) string {
 	if p.base != 0 {
 		return launch.Loopback(p.base + offset)
@@ -70,8 +72,8 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	driver := launch.Driver{
 		Addr: addrs[0], EtcdClientAddr: addrs[1], EtcdPeerAddr: addrs[2], MetricsAddr: addrs[3],
 		DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards,
-		// The flag is passed only if the user has given it. If it were always passed, `cluster health` would report
-		// it as ignored once the setting raft.log has been changed.
+		// --raft-log is passed to the placement driver only if the user has given it. Otherwise `cluster health`
+		// would report an ignored flag after any change of the setting raft.log.
 		RaftLog: c.RaftLog,
 	}
 	made.pd = made.node(c, "placement driver", "pd-1", launch.DriverBinary, addrs,
@@ -96,8 +98,8 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	return made, nil
 }
 
-// routerNode plans a router whose four client ports listen on Config.Listen. If that is a wildcard, the node
-// records the loopback addresses, at which this machine reaches the router.
+// routerNode plans a router whose four client ports listen on Config.Listen. If that is a wildcard address, the
+// returned node has loopback addresses instead, at which this machine reaches the router.
 func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	at := func(n int) string { return ports.allocate(offset + n) }
 	addrs, masterAddr := []string{at(0), at(1), at(2), at(4), at(3)}, at(6)
@@ -112,7 +114,9 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 		Addr: bound[0], AdvertiseAddr: addrs[0], RedisAddr: bound[1], HTTPAddr: bound[2], SentinelAddr: bound[3],
 		MetricsAddr: addrs[4], PD: p.pd.addr,
 	}
-	if c.Listen.IsLoopback() { // otherwise a firewall or a container may hide the port from Sentinel's clients
+	// Use a separate port for Sentinel's master only on loopback. On other addresses, a firewall or a container may
+	// hide that port from the clients.
+	if c.Listen.IsLoopback() {
 		router.SentinelMasterAddr = net.JoinHostPort(c.Listen.String(), port(masterAddr))
 		addrs = slices.Insert(addrs, 4, router.SentinelMasterAddr)
 	}
@@ -126,7 +130,8 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost") // stops DNS rebinding
 	}
 	if c.NoPassword {
-		// A browser that comes through a container's published port has no loopback address.
+		// Allow the console for these host names, because a browser that comes through a container's published port
+		// does not connect from a loopback address.
 		host, _, _ := net.SplitHostPort(n.addr)
 		n.spec.Args = append(n.spec.Args, "--console-hosts=localhost,"+host)
 	}
@@ -134,8 +139,8 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	return n
 }
 
-// node plans a process, with its log file and pid file. The flag with the pid file also identifies the process in
-// the process table.
+// node plans a process, with its log file and pid file. The flag --pid-file also serves to recognize the process in
+// the operating system's process table.
 func (p plan) node(c Config, name, file, binary string, addrs, args []string) node {
 	mark := "--pid-file=" + filepath.Join(p.dir, "run", file+".pid")
 	return node{

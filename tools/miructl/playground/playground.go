@@ -19,10 +19,10 @@ type Playground struct {
 	plan   plan
 	lock   *os.File
 
-	// children has the process that this playground has last started under each name.
+	// children maps the name of each daemon to the last process that this playground has started for that daemon.
 	children map[string]*proc.Child
 	ready    launch.Ready
-	reused   bool // whether the data was there before
+	reused   bool // true if an earlier run has created the cluster
 	hasDemo  bool // whether the sample namespace exists, and the token file gives access to it
 	stopLogs func()
 
@@ -30,7 +30,8 @@ type Playground struct {
 	saying sync.Mutex            // guards config.Out
 }
 
-// New runs the preflight checks and starts nothing. Close or Stop the result.
+// New returns a playground after checking that it can start. No process is started yet. The caller must call Stop on
+// the result.
 func New(c Config) (*Playground, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -74,8 +75,8 @@ func (p *Playground) prepare(dir string) error {
 	return p.plan.writeRouterConfigs()
 }
 
-// Run starts the cluster and watches it until ctx ends, which is not an error. Always call
-// Stop afterwards.
+// Run starts the cluster and monitors its processes until ctx ends. The end of ctx is not an error. Always call Stop
+// afterwards.
 func (p *Playground) Run(ctx context.Context) error {
 	begin := time.Now()
 	err := p.startCluster(ctx)
@@ -98,8 +99,7 @@ func (p *Playground) start(n node) error {
 	return nil
 }
 
-// rotateLogs keeps the children's logs small from another goroutine, which
-// Stop ends.
+// rotateLogs starts a goroutine that rotates the daemons' log files. Playground.Stop ends that goroutine.
 func (p *Playground) rotateLogs() {
 	var files []string
 	for _, n := range p.plan.nodes() {
@@ -122,7 +122,7 @@ func (p *Playground) say(format string, args ...any) {
 	fmt.Fprintf(p.config.Out, format+"\n", args...)
 }
 
-// close gives up the data directory.
+// close releases the lock on the data directory. An ephemeral playground first removes its data.
 func (p *Playground) close() {
 	if p.config.Ephemeral && p.plan.dir != "" {
 		p.removeData()

@@ -29,8 +29,8 @@ func (p plan) preflight() error {
 	return p.checkPorts()
 }
 
-// checkBinaries names all daemons that are missing, as when miructl was
-// installed alone.
+// checkBinaries returns an error that names each daemon whose binary is missing. That happens if only miructl was
+// installed.
 func (p plan) checkBinaries() error {
 	var names, installs []string
 	dir := filepath.Dir(p.pd.spec.Path)

@@ -8,15 +8,16 @@ import (
 )
 
 const (
-	// reportInterval is how often the progress of a start is printed. A usual start is shorter, and prints none.
+	// reportInterval is how often the progress of a start is printed. A usual start takes less time than that, and so
+	// prints no progress.
 	reportInterval = 5 * time.Second
-	// slowReplicas is a number of replicas per store that takes about half a minute to create. Twice as many take
-	// four times as long.
+	// slowReplicas is the number of replicas per store above which the user is warned of a slow start. Creating that
+	// many replicas takes about half a minute, and twice as many take four times as long.
 	slowReplicas = 256
 )
 
-// stage says how far the start has come. The field led counts the shards that have a leader, and shards counts all
-// shards. Both are zero until the start waits for leaders.
+// stage says how far the playground's start has come. The field led counts the shards that have a leader, and the
+// field shards counts all shards. Both are zero until the playground begins to wait for leaders.
 type stage struct {
 	text        string
 	led, shards uint32
@@ -24,12 +25,14 @@ type stage struct {
 
 // progress estimates the remaining time of a start.
 type progress struct {
-	// base is the elapsed time at the first report in which a shard had a leader.
+	// base is the elapsed time at the first progress message in which a shard had a leader. The field baseLed is the
+	// number of shards that had a leader at that time.
 	base    time.Duration
 	baseLed uint32
 }
 
-// line describes a stage that was reached after the given time.
+// line returns the progress message for the current stage of the start, with an estimate of the remaining time if one
+// is possible.
 func (p *progress) line(s stage, elapsed time.Duration) string {
 	line := fmt.Sprintf("After %v: %s", elapsed.Round(time.Second), s.text)
 	if p.baseLed == 0 {
@@ -46,8 +49,9 @@ func (p *progress) line(s stage, elapsed time.Duration) string {
 
 var errStalled = errors.New("the start makes no progress")
 
-// followProgress prints the stage until stop is called, and ends the context once no shard has got
-// a leader for StartTimeout. It has its own goroutine, because a call to a busy cluster may block.
+// followProgress prints the progress of the start until the returned function is called. The returned context ends if
+// no further shard gets a leader for Config.StartTimeout. The printing runs on its own goroutine, because a call to a
+// busy cluster may block the caller.
 func (p *Playground) followProgress(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	p.stage.Store(&stage{text: "waiting for the placement driver"})

@@ -14,8 +14,8 @@ import (
 )
 
 // protect sets the administrator's password and enables authentication. It must run before the router starts. The
-// driver's --admin-password-file is not enough, because it would not protect a cluster that an earlier run has
-// created without a password.
+// placement driver's flag --admin-password-file is not enough, because that flag does not protect a cluster that an
+// earlier run has created without a password.
 func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.AdminPassword == "" {
 		return nil
@@ -35,9 +35,11 @@ func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	})
 }
 
-// protectBeforeStores protects an existing combined cluster before its stores start, so that their routers never
-// serve without authentication. A new cluster cannot have users until its stores have joined. Its driver therefore
-// creates it with a random password (see plan.combine).
+// protectBeforeStores enables authentication before the stores start, if the routers run in the stores' processes.
+// Those routers thus never serve without authentication.
+//
+// This works only for an existing cluster, because a new cluster cannot have users until its stores have joined. For
+// a new cluster, plan.combine makes the placement driver set a random password at the cluster's creation.
 func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Client) error {
 	if !p.plan.combined() || p.config.AdminPassword == "" {
 		return nil
@@ -54,8 +56,8 @@ func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Clien
 	return p.protect(ctx, pd)
 }
 
-// shareWithDefaultUser makes the user default an administrator with the same password, so that Redis clients can
-// log in without a user name. It does not change a user of that name that was set up for another purpose.
+// shareWithDefaultUser makes the user "default" an administrator with the given password, so that Redis clients can
+// log in without a user name. An existing user of that name is left unchanged if it was set up for another purpose.
 func shareWithDefaultUser(policy *pdpb.AccessPolicy, password *pdpb.Secret) {
 	u := access.Find(policy.Users, access.DefaultUser)
 	if u == nil {
@@ -67,7 +69,8 @@ func shareWithDefaultUser(policy *pdpb.AccessPolicy, password *pdpb.Secret) {
 	}
 }
 
-// asAdministrator adds the password, if there is one, to the calls of a context.
+// asAdministrator returns a context whose gRPC calls carry the administrator's credentials, if a password is
+// configured.
 func (p *Playground) asAdministrator(ctx context.Context) context.Context {
 	if p.config.AdminPassword == "" {
 		return ctx

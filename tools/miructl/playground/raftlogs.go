@@ -11,16 +11,18 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// Raft logs live below /dev/shm, which outlives a process. The data directory and its log
-// directory refer to each other, so that orphaned logs can be removed.
+// By default, Raft logs are kept below /dev/shm, where they stay after the process has ended. These two files make
+// the data directory and its log directory refer to each other, so that logs without a data directory can be found
+// and removed.
 
 const (
 	placeFile = "raft-logs" // this file in the data directory names the log directory
 	ownerFile = "owner"     // this file in the log directory names the data directory
 )
 
-// raftLogs returns the log directory of a data directory. A new one is in memory, unless space
-// is short or disk logs are configured; then it is beside the data, which is only slower.
+// raftLogs returns the Raft log directory that belongs to a data directory. A new log directory is put in /dev/shm.
+// If /dev/shm lacks space or disk logs are configured, the log directory is put beside the data instead, which works
+// too but is slower.
 func raftLogs(dir string, needBytes uint64, onDisk bool) (string, error) {
 	known, err := os.ReadFile(filepath.Join(dir, placeFile))
 	if err == nil {

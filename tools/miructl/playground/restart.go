@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// restart starts a process again if it has ended. It fails if the process keeps ending, so that a container exits
-// instead of running without it. restarts has the times of the recent restarts of each process.
+// restart starts a process again if the process has ended. If the process keeps ending, restart fails, so that a
+// container exits instead of running an incomplete cluster. The map has the times of the recent restarts of each
+// process.
 func (p *Playground) restart(n node, restarts map[string][]time.Time) error {
 	name := n.spec.Name
 	how, ended := p.children[name].Ended()

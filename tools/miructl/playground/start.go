@@ -23,7 +23,8 @@ func (p *Playground) startCluster(ctx context.Context) error {
 		return err
 	}
 	defer pd.Close()
-	// Authentication may have been enabled in an earlier run.
+	// Call the placement driver with the identity of a cluster node, because an earlier run may have enabled
+	// authentication.
 	ctx = pdclient.OnBehalfOf(ctx, tlsconfig.NodeName, "playground")
 
 	routers := "a router"
@@ -66,8 +67,8 @@ func (p *Playground) startCluster(ctx context.Context) error {
 	return p.publish()
 }
 
-// startAll starts every process. A new store waits for the previous one to register, so that
-// store n gets the ID n.
+// startAll starts every process. After starting a new store, it waits until that store has registered, so that the
+// nth store gets the ID n.
 func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 	if err := p.start(p.plan.pd); err != nil {
 		return err
@@ -143,7 +144,8 @@ func (p *Playground) tooLate(ctx context.Context, progress string) error {
 	return fmt.Errorf("not ready after %v without progress: %s. The logs in %s say more", p.config.StartTimeout, progress, p.plan.logDir())
 }
 
-// exitError describes a child that ended.
+// exitError returns an error if one of the started daemons has exited. The error includes the end of that daemon's
+// log.
 func (p *Playground) exitError() error {
 	for _, n := range p.plan.nodes() {
 		child, started := p.children[n.spec.Name]

@@ -10,17 +10,17 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// The three stages take at most 5 s together. The router stops first, so that no request is in
-// flight while the stores persist their state. The placement driver stops last, because the
-// others use it.
+// These are the times that the daemons get to stop before they are killed, at most 5 s in total. The router stops
+// first, so that no request is in flight while the stores persist their state. The placement driver stops last,
+// because the other daemons use it.
 const (
 	routerGrace = 1200 * time.Millisecond
 	storeGrace  = 2200 * time.Millisecond
 	pdGrace     = 1200 * time.Millisecond
 )
 
-// Stop ends all processes in order, including those restarted by hand. When ctx ends it kills
-// the rest. It is safe to call after any outcome of Run.
+// Stop stops all daemons in order, including daemons that the user has restarted by hand. Once ctx ends, the
+// remaining daemons are killed. Stop is safe to call after any outcome of Run.
 func (p *Playground) Stop(ctx context.Context) {
 	p.say("\nStopping.")
 	var killed []string
@@ -33,7 +33,7 @@ func (p *Playground) Stop(ctx context.Context) {
 	killed = append(killed, p.end(ctx, pdGrace, p.plan.pd)...)
 	p.stopLogs()
 	if p.config.ReadyFile != "" {
-		_ = os.Remove(p.config.ReadyFile) // absent if it never became ready
+		_ = os.Remove(p.config.ReadyFile) // the file is absent if the cluster never became ready
 	}
 	if len(killed) > 0 {
 		p.say("Did not end in time and were killed: %s.", strings.Join(killed, ", "))
@@ -46,7 +46,7 @@ func (p *Playground) Stop(ctx context.Context) {
 	p.close()
 }
 
-// end stops the processes of some nodes and returns those it had to kill.
+// end stops the processes of the given nodes, and returns the names of the processes that had to be killed.
 func (p *Playground) end(ctx context.Context, grace time.Duration, nodes ...node) []string {
 	var running []proc.Running
 	for _, n := range nodes {

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// watch reports exits and restarts, and prints the restart command. Without Config.Restart it
-// restarts nothing, so that the user can observe the degraded cluster.
+// watch tells the user when a daemon exits or comes back. With Config.Restart, it restarts the daemon. Otherwise it
+// only prints the command for a restart, so that the user can observe the degraded cluster.
 func (p *Playground) watch(ctx context.Context) error {
 	look := time.NewTicker(250 * time.Millisecond)
 	defer look.Stop()
@@ -48,8 +48,8 @@ func (p *Playground) observe(n node, gone map[string]bool) {
 	}
 }
 
-// lastPid is the pid under which a process was last seen; the ready file keeps
-// it.
+// lastPid returns the pid under which a process was last seen. The pid comes from p.ready, the content of the ready
+// file.
 func (p *Playground) lastPid(n node) int {
 	for _, s := range p.ready.Stores {
 		if s.Addr == n.addr {

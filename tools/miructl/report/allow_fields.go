@@ -12,14 +12,15 @@ import (
 type rule int
 
 const (
-	omit      rule = iota // also the rule of a field that is not listed
-	keep                  // the servers choose its content, and no part of it comes from a user
-	asAddress             // kept if it is a plain host and port
-	asMessage             // see filter.message
-	asAlias               // see filter.alias
+	omit      rule = iota // the field is left out; this is also the rule of an unlisted field
+	keep                  // the field is kept, because no part of its content comes from a user
+	asAddress             // the field is kept if it is a plain host and port
+	asMessage             // filter.message hides any words that may be users' data
+	asAlias               // filter.alias replaces the value with a numbered placeholder
 )
 
-// allowedFields has a rule for each response field for which needsRule is true. A test keeps it complete.
+// allowedFields has a rule for each response field that could hold users' data (needsRule). A test checks that no
+// such field is missing.
 var allowedFields = byField(map[rule]string{
 	keep: `ClusterStatusResponse.mode Finding.kind StoreProblem.kind ObservedMode.name HashRange.first HashRange.last
 		Operator.by Operator.from Operator.to Split.by Scheduler.name Setting.name Setting.default_value
@@ -64,7 +65,7 @@ func needsRule(field protoreflect.FieldDescriptor) bool {
 	}
 }
 
-// fields applies allowedFields to a response, in place.
+// fields removes or hides the content of a response's fields in place, according to the rules in allowedFields.
 func (f *filter) fields(m protoreflect.Message) {
 	// Health issues about backups and standbys quote the errors of a backup process, so their text is hidden
 	// completely. That process handles users' keys and S3 secrets, and the filter is designed only for the messages

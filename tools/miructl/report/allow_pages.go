@@ -15,7 +15,8 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// allowedLabels are the labels of metrics whose values the servers choose. Any other, such as the name of a namespace, gets an alias.
+// allowedLabels are the metric labels whose values the servers choose. The value of any other label, such as the name
+// of a namespace, is replaced with a numbered placeholder.
 var allowedLabels = strings.Fields(`by call cause code commit direction from kind loss of outcome policy reason relayed result route
 	stage state status step verdict version which`)
 
@@ -23,8 +24,8 @@ var plainLabel = regexp.MustCompile(`^[\w./{}+ -]{0,64}$`)
 
 var versionPage = regexp.MustCompile(`^[\w.-]+ \S+ \(commit \S+, go[^,\n]+, \w+/\w+\)\n(  feature level \d+\n)?`)
 
-// cleanVersion extracts the version from a page. It fails if there is none, which shows that another program
-// listens at the address.
+// cleanVersion extracts the version from a process's answer. It fails if the answer has no version, which means that
+// another program listens at the address.
 func cleanVersion(page []byte) ([]byte, error) {
 	if version := versionPage.Find(page); version != nil {
 		return version, nil
@@ -32,7 +33,7 @@ func cleanVersion(page []byte) ([]byte, error) {
 	return nil, errMalformed
 }
 
-// cleanFlags checks only the structure of the page with the flags, because the process has already hidden the
+// cleanFlags checks only the structure of a process's list of flags, because the process has already hidden the
 // secret values.
 func cleanFlags(page []byte) ([]byte, error) {
 	var flags struct {

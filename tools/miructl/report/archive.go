@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// archive writes files as they arrive, into one directory. After an error of its writer it discards the rest.
+// archive writes files to a .tar.gz stream as they arrive, all below one directory. After a write error, all further
+// files are discarded.
 type archive struct {
 	time time.Time
 
@@ -21,7 +22,7 @@ type archive struct {
 	err  error
 }
 
-// Name returns the name of the directory in a report of that time.
+// Name returns the name of the top directory in a report that was made at the given time.
 func Name(at time.Time) string { return "miruvor-report-" + at.UTC().Format("20060102-150405") }
 
 func newArchive(out io.Writer, at time.Time) *archive {
@@ -40,7 +41,8 @@ func (a *archive) add(name string, content []byte) error {
 	return nil
 }
 
-// finish adds the summary, for which there is always space. No call of add may be running.
+// finish adds the summary and closes the archive. The archive's size limit does not apply to the summary. No call of
+// the method add may be running.
 func (a *archive) finish(s Summary) error {
 	var text bytes.Buffer
 	s.print(&text)

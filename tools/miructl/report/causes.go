@@ -43,7 +43,7 @@ var causesByCode = map[codes.Code]cause{
 	codes.PermissionDenied:  "permission denied: a full report needs TLS, and the role admin or a node certificate",
 }
 
-// causesByText is for errors that gRPC has reduced to text. The first match counts.
+// causesByText recognizes, by a substring, the errors of which gRPC has kept only the text. The first match counts.
 var causesByText = []struct {
 	text string
 	is   cause
@@ -92,8 +92,8 @@ func causeOf(err error) string {
 	return string(errUnexpected)
 }
 
-// explain returns causeOf(err). It prints an unexpected error for the user, because its text must not go into the
-// archive.
+// explain returns causeOf(err) for the archive. The text of an unrecognized error must not go into the archive, so
+// that text is printed for the user instead.
 func (c *collector) explain(subject string, err error) string {
 	why := causeOf(err)
 	if why == string(errUnexpected) {

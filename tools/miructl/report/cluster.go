@@ -13,11 +13,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// query is a call to the leading placement driver, whose response becomes a file.
+// query is a call to the leading placement driver. The call's response becomes a file in the archive.
 type query struct {
 	file string
 	ask  func(*pdclient.Client, context.Context) (proto.Message, error)
-	// returns is a value of the response's type. The test of allowedFields uses it.
+	// returns holds a value of the response's type. A test uses this field to check that allowedFields covers the
+	// response.
 	returns proto.Message
 }
 

@@ -8,9 +8,11 @@ import (
 )
 
 const (
-	// maxDuration ends the collection. The archive then has what has arrived.
+	// maxDuration bounds the time for collecting a report. After that time, the archive is completed with what has
+	// arrived.
 	maxDuration = 10 * time.Minute
-	// maxArchiveBytes bounds the files before compression. A process takes about 200 KiB.
+	// maxArchiveBytes bounds the total size of the files before compression. The files of one process take about 200
+	// KiB.
 	maxArchiveBytes = 256 << 20
 	// maxProfileBytes bounds a profile after decompression.
 	maxProfileBytes = 32 << 20
@@ -18,27 +20,29 @@ const (
 	// parallelProcesses is how many processes are read concurrently. It equals the number of diagnostic pages that a
 	// relaying router fetches at once.
 	parallelProcesses = 8
-	// profileSlack is the time that a process needs to finish a CPU profile, beyond its length.
+	// profileSlack is the extra time that a process gets to deliver a CPU profile, on top of the profile's duration.
 	profileSlack = 2 * time.Second
-	// maxRelays is how many routers are tried as relays to a process. The second router helps if the first cannot
-	// reach the process.
+	// maxRelays is how many routers are asked to fetch the diagnostics of a process on behalf of miructl. The second
+	// router helps if the first router cannot reach the process.
 	maxRelays = 2
-	// maxRelayCandidates is how many of the routers that the cluster lists are asked whether they can relay.
+	// maxRelayCandidates bounds how many of the cluster's routers are asked whether they can fetch the diagnostics of
+	// other processes.
 	maxRelayCandidates = 8
 	maxOperations      = 1000
 )
 
-// Config says how to reach the cluster. Only MetricsAddrs, TLS, Login and CPUProfile may be zero.
+// Config says how to reach the cluster. Only the fields MetricsAddrs, TLS, Login and CPUProfile may be zero.
 type Config struct {
 	// Endpoints are routers or placement drivers.
 	Endpoints []string
-	// MetricsAddrs are the metrics ports of processes that the cluster may be unable to name.
+	// MetricsAddrs are the metrics addresses of further processes to read, in case the cluster cannot list those
+	// processes.
 	MetricsAddrs []string
 	TLS          tlsconfig.Files
 	Login        access.Credentials
-	// ContactTimeout bounds the first request to a process, and Timeout each later one.
+	// ContactTimeout bounds the first request to a process. The field Timeout bounds each later request.
 	ContactTimeout, Timeout time.Duration
-	// CPUProfile is the length of each CPU profile, in whole seconds. Zero takes none.
+	// CPUProfile is the length of each CPU profile, in whole seconds. If it is zero, no CPU profiles are taken.
 	CPUProfile time.Duration
 	// Progress receives lines for the user, one at a time. They are not part of the archive.
 	Progress func(line string)

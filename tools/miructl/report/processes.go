@@ -24,10 +24,10 @@ const (
 	roleUnknown = "process"
 )
 
-// defaultMetricsPorts has the metrics port of each daemon by its main port, if both are the default.
+// defaultMetricsPorts maps the default main port of each daemon to that daemon's default metrics port.
 var defaultMetricsPorts = map[string]string{"7400": "7403", "7510": "7513", "7520": "7523", "7530": "7533", "7610": "7611"}
 
-// process is a daemon to read. One of its addresses may be unknown.
+// process is a daemon whose diagnostics go into the report. One of its two addresses may be unknown.
 type process struct {
 	role              string // such as "router" or "store 2"
 	addr, metricsAddr string
@@ -39,9 +39,9 @@ var unsafeInFileName = regexp.MustCompile(`[^\w.]+`)
 
 func (p process) directory() string { return unsafeInFileName.ReplaceAllString(p.name(), "-") }
 
-// metricsPort returns the address at which to reach the metrics port, or "". A process reports the address on
-// which it listens. A wildcard or loopback host would lead to this machine, so it is replaced by the host of the
-// main address.
+// metricsPort returns the address at which to reach the process's metrics port, or "". A process reports its
+// listening address, whose host may be a wildcard or a loopback address. Such a host would lead to miructl's own
+// machine, so the host of the process's main address is used instead.
 func (p process) metricsPort() string {
 	host, port, err := net.SplitHostPort(p.addr)
 	if err != nil {
@@ -64,7 +64,7 @@ type relay struct {
 	conn *grpc.ClientConn
 }
 
-// discover asks all endpoints at once for the processes that they know. It returns those that have answered.
+// discover asks all endpoints at once for the processes that they know. It returns the endpoints that have answered.
 func (c *collector) discover(ctx context.Context, summary *Summary) (answered []string) {
 	responses, errs := askEach(c.config.Endpoints, func(addr string) (*pdpb.DiscoverResponse, error) { return c.discoverAt(ctx, addr) })
 	for i, addr := range c.config.Endpoints {
@@ -94,7 +94,8 @@ func (c *collector) discoverAt(ctx context.Context, addr string) (*pdpb.Discover
 	return pdpb.NewDiscoveryClient(conn).Discover(ctx, &pdpb.DiscoverRequest{})
 }
 
-// findProcesses completes the lists of processes and relays.
+// findProcesses completes the fields processes and relays, using the placement driver's responses and the endpoints
+// that have answered.
 func (c *collector) findProcesses(ctx context.Context, answered []string, state []result, summary *Summary) {
 	listed := false
 	for _, r := range state {
@@ -131,8 +132,8 @@ func (c *collector) findProcesses(ctx context.Context, answered []string, state 
 	}
 }
 
-// findRelays looks for routers that can fetch the pages of other processes. It tries the endpoints first, because
-// the routers' own addresses may be unreachable from outside a tunnel.
+// findRelays looks for routers that can fetch the diagnostics of other processes. It tries the user's endpoints
+// first, because miructl may be connected through a tunnel, and unable to reach the routers' own addresses.
 func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, endpoints)
 	if len(c.relays) > 0 {
@@ -147,7 +148,8 @@ func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, routers)
 }
 
-// tryRelays keeps the first routers that accept the user, and adds the stores that they know.
+// tryRelays connects to routers, and adds the first routers that accept the user's login to c.relays. The stores that
+// the routers know are added to the processes to read.
 func (c *collector) tryRelays(ctx context.Context, addrs []string) {
 	type candidate struct {
 		conn   *grpc.ClientConn
@@ -225,7 +227,7 @@ func (c *collector) addNeighbours() {
 	}
 }
 
-// add ignores a process that is known already.
+// add adds a process to the processes to read, unless that process is already listed.
 func (c *collector) add(p process) {
 	known := slices.ContainsFunc(c.processes, func(other process) bool {
 		if p.addr == "" {
@@ -243,7 +245,8 @@ func (c *collector) connect(addr string, options ...grpc.DialOption) (*grpc.Clie
 	return dial.GRPC("passthrough:///"+addr, append(options, grpc.WithTransportCredentials(c.creds))...)
 }
 
-// askEach calls ask for all addresses at once, and returns the outcomes in their order.
+// askEach runs the callback for all addresses concurrently. It returns the answers and errors in the order of the
+// addresses.
 func askEach[T any](addrs []string, ask func(addr string) (T, error)) ([]T, []error) {
 	answers, errs := make([]T, len(addrs)), make([]error, len(addrs))
 	var group sync.WaitGroup

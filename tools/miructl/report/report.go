@@ -16,7 +16,8 @@ import (
 	"github.com/miruvor/miruvor/proto/diagpb"
 )
 
-// collector is one run. Its lists are complete before the processes are read in parallel.
+// collector holds the state of one call of Write. The fields processes and relays are complete before the processes
+// are read in parallel.
 type collector struct {
 	config  Config
 	creds   credentials.TransportCredentials
@@ -25,14 +26,14 @@ type collector struct {
 
 	clusterID uint64
 	processes []process
-	storeAt   map[string]uint64 // by address
+	storeAt   map[string]uint64 // the ID of the store at each address
 	relays    []relay
 
 	progressMu sync.Mutex
 }
 
-// Write collects a report and writes it to out as a .tar.gz file. It fails only for a local cause, such as a full disk.
-// If ctx ends, it completes the archive with what it has.
+// Write collects a report and writes it in the .tar.gz format. Write fails only for a local cause, such as a full
+// disk. If ctx ends, the archive is completed with what was collected so far.
 func Write(ctx context.Context, out io.Writer, config Config) (Summary, error) {
 	creds, err := config.TLS.Client()
 	if err != nil {
@@ -78,8 +79,9 @@ type page struct {
 	clean func([]byte) ([]byte, error)
 }
 
-// pages lists the pages to read from each process. The version comes first, and tests the connection. The
-// goroutine profile precedes the pages that need locks, which a stuck process may never release.
+// pages lists the diagnostic outputs to read from each process. The version comes first, and also serves to test the
+// connection. The goroutine profile precedes the outputs that need locks, because a stuck process may never release a
+// lock.
 func (c *collector) pages() []page {
 	all := []page{
 		{diagpb.Page_PAGE_VERSION, "version.txt", cleanVersion},

@@ -15,14 +15,15 @@ import (
 	"github.com/miruvor/miruvor/proto/diagpb"
 )
 
-// source is one way to fetch the diagnostic pages of a process (see sourcesOf).
+// source is one way to fetch the diagnostics of a process: through a router, from the main port, or from the metrics
+// port.
 type source struct {
 	name string
 	get  func(context.Context, *diagpb.GetPageRequest) ([]byte, error)
 
 	contacted bool
-	// failure says why the first request has failed. The source is then not used again, so an unresponsive process
-	// costs only one short wait.
+	// failure says why the first request through this source has failed, or is empty. A failed source is not used
+	// again, so an unresponsive process costs only one short wait.
 	failure string
 }
 
@@ -67,7 +68,8 @@ func (c *collector) sourcesOf(p process) (all []*source) {
 	return all
 }
 
-// readPage returns the allowed content of a page from the first source that has it, or why each has failed.
+// readPage fetches one diagnostic output from the first source that delivers it, and returns the filtered content. If
+// all sources fail, the second result gives the reason for each source.
 func (c *collector) readPage(ctx context.Context, sources []*source, p page) (content []byte, why string) {
 	var causes []string
 	for _, s := range sources {
@@ -89,8 +91,9 @@ func (c *collector) readPage(ctx context.Context, sources []*source, p page) (co
 	return nil, strings.Join(causes, "\n")
 }
 
-// readInTurn reads a page. If the process is already taking a CPU profile, it waits for that profile to end and tries
-// again. This happens when a store and a router share a process, because the report asks both at once.
+// readInTurn reads one diagnostic output. If the process is already taking a CPU profile, readInTurn waits for that
+// profile to end and tries again. That case arises when a store and a router share a process, because the report asks
+// both at once.
 func (c *collector) readInTurn(ctx context.Context, s *source, p page) (content []byte, why string) {
 	if content, why = c.readFrom(ctx, s, p, c.config.Timeout); why != string(errProfiling) {
 		return content, why
@@ -118,7 +121,8 @@ func (c *collector) readFrom(ctx context.Context, s *source, p page, timeout tim
 	return content, c.explain(p.file+" "+s.name, err)
 }
 
-// getOverHTTP sends no credentials, and follows neither a redirection nor a proxy.
+// getOverHTTP fetches one diagnostic output from a metrics port. It sends no credentials, follows no redirection and
+// uses no proxy.
 func getOverHTTP(ctx context.Context, addr string, req *diagpb.GetPageRequest) ([]byte, error) {
 	if !plainAddress.MatchString(addr) {
 		return nil, errNoMetricsAddr
@@ -148,8 +152,8 @@ func getOverHTTP(ctx context.Context, addr string, req *diagpb.GetPageRequest) (
 	return nil, fmt.Errorf("%s: %.200s", resp.Status, content)
 }
 
-// dialMetricsPort connects to a metrics port. If the port is on this machine, it connects from a loopback address,
-// because the port serves profiles only to loopback clients.
+// dialMetricsPort connects to a metrics port. If the port is on this machine, the connection is made from a loopback
+// address, because by default the port serves profiles only to loopback clients.
 func dialMetricsPort(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 	if err != nil {

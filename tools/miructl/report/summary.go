@@ -18,7 +18,7 @@ type Summary struct {
 	// Health is nil if no placement driver has answered.
 	Health    *adminview.Health `json:"health,omitempty"`
 	Processes []ProcessSummary  `json:"processes"`
-	// Missing concerns the cluster as a whole.
+	// Missing lists the missing items that concern the whole cluster rather than one process.
 	Missing Gaps `json:"missing,omitempty"`
 }
 
@@ -32,10 +32,10 @@ type ProcessSummary struct {
 	Missing   Gaps   `json:"missing,omitempty"`
 }
 
-// Gaps lists what is missing, by cause.
+// Gaps lists the items that could not be collected, grouped by cause.
 type Gaps []Gap
 
-// Gap is all that is missing for one cause.
+// Gap lists the items that could not be collected for the same cause.
 type Gap struct {
 	What []string `json:"what"`
 	Why  string   `json:"why"`

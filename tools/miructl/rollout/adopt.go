@@ -19,12 +19,12 @@ import (
 type Adoption struct {
 	// Host is any machine of the cluster. An empty Host means the local machine.
 	Host string
-	// Files hold the descriptions of the cluster's machines. They are used if Rollout.Machines is nil, so that the
-	// machines cannot be asked directly.
+	// Files are the paths of files with the output of `cluster describe-machine`. They are used if Rollout.Machines
+	// is nil, which means that the machines cannot be asked directly.
 	Files []string
 	// Password, if set, is used for the user admin instead of the password that is stored on the machines.
 	Password string
-	// From is the directory of the new CA. If it is empty, a CA is created.
+	// From is the directory of the new CA. If this field is empty, a CA is created.
 	From authority.Dir
 }
 
@@ -49,8 +49,8 @@ func (r *Rollout) Adopt(ctx context.Context, a Adoption) (o Outcome, err error) 
 	return r.BeginRotation(ctx, a.From)
 }
 
-// discover gets the cluster's endpoints and credentials from one machine, and then asks the cluster for all its
-// machines.
+// discover gets the cluster's endpoints and credentials from one machine, and then asks the cluster for the list of
+// all machines.
 func (r *Rollout) discover(ctx context.Context, a Adoption) (found []bundle.Found, password string, err error) {
 	known, err := r.firstDescriptions(ctx, a)
 	if err != nil {
@@ -108,7 +108,7 @@ func (r *Rollout) describeSetup(ctx context.Context, known []bundle.Description,
 	return r.Machines.Describe(ctx, host, true)
 }
 
-// machinesOf returns the hosts of the stores, sorted.
+// machinesOf returns the host and zone of each store's machine, sorted by host.
 func machinesOf(v View) (found []bundle.Found, err error) {
 	zones := map[string]string{}
 	for _, s := range v.Stores {

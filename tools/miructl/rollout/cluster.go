@@ -15,19 +15,21 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// silentAfterMs is how long a draining store may go without a report before it counts as down. It covers several
-// report intervals. The age is needed because the state "draining" does not say whether the store runs.
+// silentAfterMs is how long a draining store may go without a report before the store counts as down. The value
+// covers several report intervals. This limit is needed because the state "draining" does not say whether the store
+// runs.
 const silentAfterMs = 5000
 
 // errLogin marks a failed login. It ends a retry loop, because retrying would not help.
 var errLogin = errors.New("if the password of the user admin has changed, give it with --password-file, or update admin-password in the directory")
 
-// Cluster is what a rollout asks of the placement drivers.
+// Cluster holds the calls that a Rollout makes to the placement drivers.
 type Cluster interface {
 	// Look returns the cluster's current state. It fails while the placement drivers have an incomplete view.
 	Look(ctx context.Context) (View, error)
 	SteerStore(ctx context.Context, request *pdpb.SteerStoreRequest) error
-	// GrantStop fails unless every shard stays available without the store.
+	// GrantStop asks for the permission to stop a store. It fails unless every shard stays available without the
+	// store.
 	GrantStop(ctx context.Context, store uint64) error
 	// ForgetRouter tells the cluster to stop reporting a router as missing. It also succeeds if no router is missing
 	// at that address.
@@ -101,7 +103,8 @@ type View struct {
 	Shards []*pdpb.ShardStatus
 }
 
-// storesOf returns the stores that are recorded at a machine's address.
+// storesOf returns the stores that are registered at a machine's address, divided into stores that run and stores
+// that do not.
 func (v View) storesOf(m bundle.Machine) (running, silent []*pdpb.StoreStatus) {
 	for _, s := range v.Stores {
 		switch state := s.Store.State; {
@@ -143,7 +146,7 @@ func (v View) checkStopped(m bundle.Machine) error {
 	return nil
 }
 
-// checkRebuilt fails while shards have too few voters on existing stores. Its error counts these shards.
+// checkRebuilt fails if any shard has too few voters on existing stores. The error has the number of such shards.
 func (v View) checkRebuilt() error {
 	exists := map[uint64]bool{}
 	for _, s := range v.Stores {
@@ -168,7 +171,7 @@ func (v View) checkRebuilt() error {
 }
 
 // looking returns a step for Rollout.await or Rollout.retry. The step fetches the cluster's current state, and passes
-// it to the callback.
+// that state to the callback.
 func looking(ctx context.Context, c Cluster, judge func(View) error) func() error {
 	return func() error {
 		v, err := c.Look(ctx)

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Depart moves, replaces or retires a machine. It also finishes earlier departures.
+// Depart moves, replaces or removes a machine. It also finishes any earlier such change that is still unfinished.
 func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, err error) {
 	before, err := r.Dir.State()
 	if err != nil {
@@ -39,7 +39,8 @@ func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, er
 	return o, cmp.Or(err, r.missed(o.State))
 }
 
-// checkSuccessors fails if a machine that must take over from the departing one cannot be given its bundle.
+// checkSuccessors fails if a machine that must take over a role from the departing machine cannot be given its
+// bundle.
 func (r *Rollout) checkSuccessors(before, after bundle.State, d bundle.Departure) error {
 	if err := r.skipped[d.To]; err != nil {
 		return fmt.Errorf("%w\nGive the machine that address first. If ssh knows the key of a former machine there, run ssh-keygen -R %s", err, d.To)
@@ -79,7 +80,8 @@ func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departur
 	return r.checkSpare(ctx, s, d.To, false)
 }
 
-// checkSpareDriver fails if the machine's placement driver runs, and the majority needs it.
+// checkSpareDriver fails if the machine's placement driver runs, and the other running drivers would be no majority
+// without that driver.
 func checkSpareDriver(v View, p bundle.Plan, m bundle.Machine) error {
 	seats := len(slices.DeleteFunc(slices.Clone(p.Machines), func(m bundle.Machine) bool { return m.Driver == "" }))
 	if running := len(v.Status.Pds); v.hasDriver(m) && 2*(running-1) <= seats {
@@ -88,8 +90,9 @@ func checkSpareDriver(v View, p bundle.Plan, m bundle.Machine) error {
 	return nil
 }
 
-// drain moves all replicas off the machine's store. It runs before the plan changes, so that store undrain can
-// still cancel the retirement. A store that is down is not waited for: its replicas are rebuilt after its removal.
+// drain moves all replicas off the machine's store. It runs before the plan changes, so that `store undrain` can
+// still cancel the machine's removal. If the store is down, drain does not wait, and the replicas are rebuilt after
+// the store is removed.
 func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.Machine) error {
 	err := r.retry(ctx, checkTimeout, looking(ctx, c, func(v View) error {
 		if err := v.checkStopped(m); err != nil && r.skipped[m.Host] != nil {
@@ -110,8 +113,9 @@ func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.
 				return remaining{int(s.Replicas), fmt.Sprintf("replicas to move off store %d", s.Store.Id)}
 			}
 		}
-		// Do a dry run of the removal while the store still runs. Only a running store can show the placement driver
-		// that it has no kept copy (data that it has set aside) with writes that the cluster has lost.
+		// Do a dry run of the removal while the store still runs. A store may have set aside a copy of a replica's
+		// data, with writes that the cluster has lost. The placement driver can rule that out only while the store
+		// runs.
 		err := steer(ctx, c, slices.Concat(running, silent), pdpb.StoreAction_STORE_ACTION_REMOVE, true)
 		return cmp.Or(err, checkSpareDriver(v, p, m))
 	}))

@@ -41,7 +41,8 @@ func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	return nil
 }
 
-// checkFollowed fails until the daemons run at the new host, and no longer at the former one.
+// checkFollowed fails until the daemons of a moved, replaced or removed machine have stopped at the former host, and
+// run at the new host if there is one.
 func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 	switch m, planned := p.Machine(d.To); {
 	case !planned: // the machine was removed, or has since left the new host too
@@ -64,8 +65,8 @@ func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 func (r *Rollout) removeFormer(ctx context.Context, c Cluster, v View, p bundle.Plan, d bundle.Departure) error {
 	old := bundle.Machine{Host: d.Host}
 	_, inUse := p.Machine(d.Host)
-	// Check again that the new store runs. If it has the same address and has stopped meanwhile, it would be
-	// removed with the old ones.
+	// Check again that the new store runs. A new store that has the former address and has stopped meanwhile would be
+	// removed together with the old stores.
 	if err := checkFollowed(v, p, d); err != nil || inUse && d.Kind == bundle.Move {
 		return err
 	}

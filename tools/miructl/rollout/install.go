@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// inspect asks the machines of a plan for their revisions. A machine that is down or broken is left out, so
-// that it cannot prevent the repair of another.
+// inspect asks each machine of a plan to describe itself, including which revisions of the plan it has installed. A
+// machine that is down or broken is skipped, so that it cannot prevent the repair of another machine.
 func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
 	if r.Machines == nil {
 		return nil
@@ -82,9 +82,10 @@ func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) 
 
 // turnOf returns the rank of a bundle in the order of installation.
 //
-// A machine that is being removed is directly followed by the machines that get a new address or take over its
-// placement driver, so that a driver is missing only briefly. The machines that run the backup come last. The backup
-// needs the other machines, and a failure of the backup's location must not hold them up.
+// A machine that is being removed comes first. The machines that get a new address or take over a placement driver
+// follow directly, so that a driver is missing only briefly. The machines that run the backup come last, for two
+// reasons: the backup needs the other machines, and a failure of the backup's location must not hold up the other
+// installations.
 func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
 	m, _ := s.Plan.Machine(b.Host)
 	switch d := r.described[b.Host]; {
@@ -107,8 +108,8 @@ func (r *Rollout) takesSeat(p bundle.Plan, m bundle.Machine) bool {
 }
 
 // checkSpare fails if the bundle of a host would stop a daemon that the cluster needs now. Every command needs this
-// check, because it may deliver the bundles of a departure or mode change that an earlier command has left
-// unfinished.
+// check, because an earlier command may have left a machine's move, removal or change of mode unfinished. The next
+// bundle then carries out that change.
 func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, retired bool) error {
 	d := r.described[host]
 	movesWhileServing := d.Cluster == s.Plan.ID && d.Host != host && d.HasHost
@@ -133,8 +134,8 @@ func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, r
 	}))
 }
 
-// postpone skips a machine in this run. If that machine is being removed, postpone also skips the machine that would
-// take over its placement driver.
+// postpone leaves a machine without its bundle in this run. If that machine is being removed, the machine that would
+// take over its placement driver gets no bundle either.
 func (r *Rollout) postpone(p bundle.Plan, b bundle.Written, cause error) {
 	r.skipped[b.Host] = fmt.Errorf("%s: %w", b.Host, cause)
 	for _, m := range p.Machines {

@@ -10,7 +10,7 @@ import (
 // Switch combines or separates the router and the store on the named machines, or on all machines if none is named.
 //
 // The plan changes for one machine at a time, just before that machine's restart. After an interruption, at most one
-// restart is therefore pending. The next command that delivers bundles carries it out.
+// restart is therefore pending. The next command that delivers bundles carries out that restart.
 func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (Outcome, error) {
 	s, err := r.Dir.State()
 	if err != nil {
@@ -24,7 +24,8 @@ func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (
 		result, err := r.Dir.Switch(mode, hosts...)
 		return Outcome{Result: result}, err
 	}
-	// The bundles of an unfinished departure must be installed in a different order than Switch uses.
+	// Refuse if a machine's move, replacement or removal is unfinished. The bundles for such a change must be
+	// installed in a different order than Switch uses.
 	if len(s.Unfinished) > 0 {
 		return Outcome{}, fmt.Errorf("an earlier change is not finished: first repeat %v", s.Unfinished[0])
 	}
@@ -60,7 +61,7 @@ func (r *Rollout) checkSwitch(p bundle.Plan, host string, mode bundle.Mode) erro
 	return nil
 }
 
-// switchMachine returns once the machine serves in its new mode.
+// switchMachine combines or separates the router and the store of one machine, and waits until both serve again.
 func (r *Rollout) switchMachine(ctx context.Context, s bundle.State, m bundle.Machine) error {
 	c, err := r.cluster(s)
 	if err != nil {
@@ -68,8 +69,8 @@ func (r *Rollout) switchMachine(ctx context.Context, s bundle.State, m bundle.Ma
 	}
 	if state := r.described[m.Host].Mode; state.Switches(m.Mode) {
 		err := r.await(ctx, looking(ctx, c, func(v View) error {
-			// Only a switch to Combined needs a running store. The switch back must work without one, because the
-			// embedded router may be the reason why the store is down.
+			// Only a switch to the mode Combined needs a running store. A switch to the mode Separate must work while
+			// the store is down, because the embedded router may be the cause of that failure.
 			if state.Configured == bundle.Separate && m.Mode == bundle.Combined && !v.hasStore(m) {
 				return fmt.Errorf("the store of %s does not run, so it cannot take over the router", m.Host)
 			}

@@ -13,27 +13,28 @@ import (
 )
 
 const (
-	// stallTimeout ends a wait in which nothing changes. A shard of 8 GiB moves in about two minutes.
+	// stallTimeout is how long a wait may go without progress before it fails. For comparison, a shard of 8 GiB moves
+	// in about two minutes.
 	stallTimeout = 5 * time.Minute
-	// checkTimeout lets the cluster notice a failure, or elect a placement driver, before a change is refused.
-	// A new leader waits 15 s for a lost store.
+	// checkTimeout is how long a safety check is retried before the change is refused. It gives the cluster time to
+	// notice a failure, or to elect a leader of the placement drivers. A new leader waits 15 s for a lost store.
 	checkTimeout = 40 * time.Second
 	// progressInterval is the least time between two progress messages during a wait.
 	progressInterval = 5 * time.Second
 )
 
-// Rollout is one run of a command.
+// Rollout is one run of a command that changes the plan of a cluster's machines and delivers the new bundles.
 type Rollout struct {
 	Dir bundle.Dir
-	// Machines is nil if the administrator installs the bundles.
+	// Machines is nil if the administrator installs the bundles by hand.
 	Machines Machines
 	// Connect returns a Cluster that uses the given endpoints and credentials.
 	Connect  func(bundle.Access) Cluster
 	Probe    func(ctx context.Context, addr string) (bundle.Handshake, error)
 	Progress io.Writer
 
-	// described has each host's description of itself. skipped has, for each host that gets no bundle in this run,
-	// the reason why.
+	// described has each host's description of itself. The field skipped has the reason for each host that gets no
+	// bundle in this run.
 	described map[string]bundle.Description
 	skipped   map[string]error
 }
@@ -41,14 +42,15 @@ type Rollout struct {
 // Outcome says how far a change has come.
 type Outcome struct {
 	bundle.Result
-	// AwaitsBundles is set if the administrator has yet to install the bundles. It says which of their effects the
-	// cluster does not show yet.
+	// AwaitsBundles is not empty if the administrator has yet to install the bundles. It describes an effect of the
+	// bundles that the cluster does not show yet.
 	AwaitsBundles string
-	// AwaitsClients says that a rotation goes on once the clients trust the new CA.
+	// AwaitsClients says that a CA rotation is paused until the clients trust the new CA.
 	AwaitsClients bool
 }
 
-// Change makes a change that needs nothing but new bundles.
+// Change runs a callback that changes the plan, and installs the new bundles unless the field Machines is nil. It is
+// for changes that are complete once the bundles are installed.
 func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, error)) (Outcome, error) {
 	if r.Dir.HasPlan() {
 		if _, err := r.begin(ctx); err != nil {
@@ -59,7 +61,8 @@ func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, erro
 	if err != nil || r.Machines == nil {
 		return Outcome{Result: result}, err
 	}
-	// Every machine gets the new revision, and then refuses a stale copy of the directory.
+	// Install bundles on all machines, even on machines that the change does not affect. Each machine thus learns the
+	// plan's new revision, and refuses bundles from a stale copy of the directory.
 	if result, err = r.Dir.Bundles(); err != nil {
 		return Outcome{}, err
 	}
@@ -67,7 +70,8 @@ func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, erro
 	return Outcome{Result: result}, cmp.Or(err, r.missed(result.State))
 }
 
-// Add adds machines, each given as HOST or HOST=ZONE. A mistyped host does not get into the plan.
+// Add adds machines, each given as HOST or HOST=ZONE. If the field Machines is set, each host is contacted first, so
+// that a mistyped host does not get into the plan.
 func (r *Rollout) Add(ctx context.Context, machines []string) (Outcome, error) {
 	return r.Change(ctx, func() (bundle.Result, error) {
 		for _, arg := range machines {
@@ -82,7 +86,8 @@ func (r *Rollout) Add(ctx context.Context, machines []string) (Outcome, error) {
 	})
 }
 
-// begin returns the directory's state. It fails if a machine has a revision that the directory lacks.
+// begin returns the state from the administrator's directory. It fails if the directory is outdated: a machine has
+// installed a revision of the plan that the directory lacks.
 func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 	s, err := r.Dir.State()
 	if err != nil {
@@ -107,18 +112,19 @@ func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() err
 	return ctx.Err()
 }
 
-// await repeats a step until it succeeds, for as long as it makes progress.
+// await repeats a step until the step succeeds. It gives up after stallTimeout without progress.
 func (r *Rollout) await(ctx context.Context, step func() error) error {
 	err := r.retry(ctx, stallTimeout, step)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errLogin) {
-		// The error is not wrapped, because the exit code of a refusal would promise that nothing has changed.
+		// Include only the error's text. A wrapped refusal would give the exit code that promises that nothing has
+		// changed.
 		return fmt.Errorf("no progress for %v: %s\nSee miructl cluster health, and repeat the command to go on", stallTimeout, err.Error())
 	}
 	return err
 }
 
-// remaining is the error of a step that still has work to do. await waits without a limit for as long as the count
-// keeps falling.
+// remaining is the error of a step that still has work to do. Rollout.await keeps waiting for as long as the field
+// count keeps falling.
 type remaining struct {
 	count int
 	what  string

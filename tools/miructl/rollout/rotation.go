@@ -47,7 +47,8 @@ func (r *Rollout) FinishRotation(ctx context.Context) (o Outcome, err error) {
 	return o, err
 }
 
-// runStage installs the bundles of a stage, and asks each machine's router what it has loaded.
+// runStage installs the bundles of the current stage of a CA rotation. It then checks which certificate and CAs each
+// machine's router has loaded.
 func (r *Rollout) runStage(ctx context.Context, o *Outcome) error {
 	r.sayf("%s", map[bundle.Stage]string{
 		bundle.TrustBoth: "round 1 of 3: the machines trust the new CA too",
@@ -83,7 +84,7 @@ func (r *Rollout) runStage(ctx context.Context, o *Outcome) error {
 }
 
 // checkAllPlanned fails if the cluster has a store or placement driver outside the plan. Such a process gets no
-// bundle, so a CA rotation would cut it off. A router outside the plan is treated like a client.
+// bundle, and so would lose its connections in a CA rotation. A router outside the plan is treated like a client.
 func checkAllPlanned(v View, p bundle.Plan) error {
 	addrs := slices.Clone(v.Status.Pds)
 	for _, s := range v.Stores {

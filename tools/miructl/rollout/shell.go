@@ -18,14 +18,16 @@ import (
 )
 
 const (
-	// commandTimeout is above the longest installation, in which a store waits for its turn to stop.
+	// commandTimeout bounds a command on a machine. It exceeds the longest installation, in which a store waits for
+	// permission to stop.
 	commandTimeout = 15 * time.Minute
-	// describeTimeout is long enough for the user to answer a prompt of ssh.
+	// describeTimeout bounds Shell.Describe. It is long enough for the user to answer a prompt of ssh.
 	describeTimeout = time.Minute
 	// asRoot is the prefix that runs a shell command as root. sudo must not ask for a password, because standard
 	// input carries a bundle.
 	asRoot = `$([ "$(id -u)" = 0 ] || echo sudo -n) `
-	// codeUsage is miructl's exit code for a usage error, which an older miructl returns for a command that it lacks.
+	// codeUsage is miructl's exit code for a usage error. A miructl of an older release exits with this code if it
+	// lacks the command.
 	codeUsage = 2
 )
 
@@ -38,7 +40,7 @@ type Machines interface {
 	Install(ctx context.Context, b bundle.Written) error
 }
 
-// Shell reaches machines with the system's ssh, so that its configuration and agent apply.
+// Shell reaches machines with the system's ssh program, so that the user's ssh configuration and ssh agent apply.
 type Shell struct {
 	// Progress gets the output of installations.
 	Progress io.Writer
@@ -94,7 +96,7 @@ func (Shell) run(ctx context.Context, host, args string, in io.Reader) (out []by
 		cmd = exec.CommandContext(ctx, "sh", "-c", "exec "+asRoot+`"$0" `+args, self)
 	}
 	var complaint strings.Builder
-	// A shared connection of ssh can hold the pipes open after the command has ended.
+	// WaitDelay is needed because a shared ssh connection can hold the pipes open after the command has ended.
 	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = in, &complaint, 5*time.Second
 	if out, err = cmd.Output(); err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return out, complaint.String(), nil

@@ -12,10 +12,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// sectionStart matches a top-level key without a value on its line, and the comments above it.
+// sectionStart matches a top-level key that has no value on the same line, together with the comments above that key.
 var sectionStart = regexp.MustCompile(`(?m)\n+((#.*\n)*[\w-]+:$)`)
 
-// File is a parsed file. Its Mapping is the top level.
+// File is a parsed YAML file. The embedded Mapping holds the top-level keys.
 type File struct {
 	Mapping
 	original string
@@ -23,17 +23,18 @@ type File struct {
 	changed  bool
 }
 
-// Mapping is the top level or a section. A missing section reads as empty, and appears with its first key.
+// Mapping is a file's top level, or a section (the mapping under a top-level key). A missing section reads as empty,
+// and is created when a key is set in it.
 type Mapping struct {
 	file    *File
 	section string
 }
 
-// Parse takes the text of a file whose first document is a mapping.
+// Parse parses the text of a YAML file. The file's first document must be a mapping.
 func Parse(text string) (*File, error) {
 	f := &File{original: text}
 	f.file = f
-	// With CRLF, the parser sees an empty line after each comment.
+	// Convert CRLF to LF, because the parser would otherwise see an empty line after each comment.
 	if err := yaml.Unmarshal([]byte(strings.ReplaceAll(text, "\r\n", "\n")), &f.document); err != nil {
 		return nil, err
 	}
@@ -46,13 +47,13 @@ func Parse(text string) (*File, error) {
 // Section returns the mapping under a top-level key.
 func (f *File) Section(name string) Mapping { return Mapping{f, name} }
 
-// CopySection copies a section from another file, with its comments.
+// CopySection copies a section and its comments from another file.
 func (f *File) CopySection(from *File, name string) {
 	section := from.entries()[name]
 	f.put(name, &section)
 }
 
-// Encode returns the original text if no value has changed.
+// Encode returns the file's text. If no value has changed, that is exactly the original text.
 func (f *File) Encode() (string, error) {
 	if !f.changed {
 		return f.original, nil
@@ -63,7 +64,8 @@ func (f *File) Encode() (string, error) {
 	if err := errors.Join(encoder.Encode(&f.document), encoder.Close()); err != nil {
 		return "", err
 	}
-	// The encoder drops empty lines, and spells out the tag of a merge key.
+	// Undo two effects of the encoder: restore the empty line before each section, and remove the tag !!merge before
+	// a merge key.
 	result := strings.ReplaceAll(sectionStart.ReplaceAllString(text.String(), "\n\n$1"), "!!merge <<", "<<")
 	_, err := Parse(result)
 	return result, err
@@ -72,13 +74,13 @@ func (f *File) Encode() (string, error) {
 // Keys returns the sorted keys, including those that are inherited through a YAML merge key (<<).
 func (m Mapping) Keys() []string { return slices.Sorted(maps.Keys(m.entries())) }
 
-// Text returns a single value, or "".
+// Text returns the scalar value of a key, or "" if the key has no such value.
 func (m Mapping) Text(key string) string {
 	value := m.entries()[key]
 	return strings.TrimSpace(resolve(&value).Value)
 }
 
-// List returns the items of a list, or of a value with commas.
+// List returns the items of a key whose value is a YAML list or a comma-separated string.
 func (m Mapping) List(key string) (items []string) {
 	value := m.entries()[key]
 	for _, n := range append([]*yaml.Node{&value}, resolve(&value).Content...) {
@@ -87,14 +89,14 @@ func (m Mapping) List(key string) (items []string) {
 	return items
 }
 
-// Set gives a key a single value.
+// Set sets a key to a scalar value.
 func (m Mapping) Set(key, value string) {
 	if m.Text(key) != value {
 		m.put(key, quoted(value))
 	}
 }
 
-// SetList gives a key a list.
+// SetList sets a key to a list of strings.
 func (m Mapping) SetList(key string, items []string) {
 	if slices.Equal(m.List(key), items) {
 		return

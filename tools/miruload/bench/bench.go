@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Run measures everything. It starts and stops all that it measures.
+// Run runs the whole benchmark. It starts and stops each cluster that it measures.
 func Run(ctx context.Context, c Config) (*result.Bench, error) {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -74,7 +74,7 @@ func newBench(c Config, all []contender, notes []string) *bench {
 	return b
 }
 
-// resume copies the results of Config.Earlier into this run, including the results of loads that this run does not
+// resume copies the results from Config.Earlier into this run, including the results of loads that this run does not
 // measure.
 func (b *bench) resume() error {
 	if b.Earlier == nil {
@@ -109,14 +109,16 @@ func (b *bench) resume() error {
 	return nil
 }
 
-// visit is one start of a system under test in one round, with the loads that are measured before it stops.
+// visit is one start of a system under test in one repetition of the benchmark. It lists the loads to measure before
+// the system is stopped.
 type visit struct {
 	round int
 	of    contender
 	jobs  []job
 }
 
-// visits lists what is still to be measured. The order of the contenders rotates between rounds.
+// visits lists what is still to be measured. The order of the systems under test rotates from one repetition of the
+// benchmark to the next.
 func (b *bench) visits(all []contender) (visits []visit) {
 	for round := range b.Rounds {
 		for i := range all {
@@ -130,7 +132,7 @@ func (b *bench) visits(all []contender) (visits []visit) {
 	return visits
 }
 
-// measure starts one contender, measures its jobs, and stops it.
+// measure starts one system under test, measures its loads, and stops the system.
 func (b *bench) measure(ctx context.Context, v visit) error {
 	left := b.clock.needs(cmp.Or(b.Window, b.clock.window(time.Now()))).Round(time.Second)
 	fmt.Fprintf(b.Out, "round %d of %d: %s (%s to go, about %v)\n", v.round+1, b.Rounds, v.of.name, plural.Of(b.clock.jobs, "load"), left)
@@ -170,10 +172,10 @@ func (b *bench) record(j job, r *result.Run) error {
 	return b.Save(b.out)
 }
 
-// errNotServed means that a cluster does not serve a target's protocol.
+// errNotServed means that a cluster does not serve the protocol that a load needs.
 var errNotServed = errors.New("the protocol is not served")
 
-// note adds a note to the report, unless it is already there.
+// note adds a note to the report, unless the report already has the same note.
 func (b *bench) note(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(b.out.Notes, text) {
 		b.out.Notes = append(b.out.Notes, text)
@@ -188,7 +190,7 @@ func (b *bench) job(ctx context.Context, on *cluster.Cluster, j job, fill bool) 
 	var connections []target.KV
 	defer func() {
 		for _, kv := range connections {
-			_ = kv.Close() // nothing is under way any more
+			_ = kv.Close() // no request is in flight any more
 		}
 	}()
 	for range j.connections {

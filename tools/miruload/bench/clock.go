@@ -17,11 +17,11 @@ const (
 	maxWindow = 15 * time.Second
 )
 
-// clock divides the time budget among the jobs.
+// clock divides the time of Config.Budget among the loads to be measured.
 type clock struct {
 	deadline time.Time
 	starts   int // the number of clusters still to be started
-	jobs     int // still to be measured
+	jobs     int // the number of loads still to be measured
 }
 
 func newClock(now time.Time, budget time.Duration, visits []visit) *clock {
@@ -32,14 +32,14 @@ func newClock(now time.Time, budget time.Duration, visits []visit) *clock {
 	return c
 }
 
-// window is how long the next job may be measured.
+// window returns how long the next load may be measured.
 func (c *clock) window(now time.Time) time.Duration {
 	left := c.deadline.Sub(now) - time.Duration(c.starts)*overhead
 	each := left/time.Duration(max(c.jobs, 1)) - warmup - between
 	return min(max(each, minWindow), maxWindow).Truncate(10 * time.Millisecond)
 }
 
-// needs is how long the remaining jobs take if each is measured for the window.
+// needs returns how long the rest of the run takes if each remaining load is measured for the given duration.
 func (c *clock) needs(window time.Duration) time.Duration {
 	return time.Duration(c.starts)*overhead + time.Duration(c.jobs)*(window+warmupFor(window)+between)
 }

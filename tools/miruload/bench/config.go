@@ -18,34 +18,34 @@ import (
 type Config struct {
 	// BinDir holds miructl and the daemons. Required.
 	BinDir string
-	// Beside holds another build of Miruvor that is measured as the peer "base".
-	// Empty means none.
+	// Beside is the directory of a second build of Miruvor, which is measured under the name "base". If this field is
+	// empty, no second build is measured.
 	Beside string
 	// Etcd and Redis are the server programs of the systems to compare with. A missing program is left out, and the
 	// report says so.
 	Etcd, Redis string
-	// Oxia is the server program of Oxia. If it is empty, Oxia is not measured.
+	// Oxia is the server program of Oxia. If this field is empty, Oxia is not measured.
 	Oxia string
 	// Loads replaces the default loads. A system that has no load in the list is not started.
 	Loads []Load
-	// Window, if set, is how long each load is measured, whatever the budget.
+	// Window, if set, is how long each load is measured, regardless of the field Budget.
 	Window time.Duration
-	// NoFill starts the loads on empty stores.
+	// NoFill skips writing the keys in advance, so that the loads start on empty stores.
 	NoFill bool
-	// Earlier holds the results of another run. Only the rounds that it lacks are measured.
+	// Earlier holds the results of a run that is to be resumed. Only the repetitions that are missing from those
+	// results are measured.
 	Earlier *result.Bench
 	// Save, if set, receives the results so far after each load.
 	Save func(*result.Bench) error
-	// Only names the contenders to measure. Empty means all.
+	// Only lists the names of the systems to measure. An empty list means all systems.
 	Only []string
 	// Budget bounds the duration of the whole run. Default 15 minutes.
 	Budget time.Duration
-	// Rounds is how often each cell is measured. Default 3, or 1 if the budget
-	// is small.
+	// Rounds is how often each load is measured. The default is 3, or 1 if the time in the field Budget is short.
 	Rounds int
 	// Keys is the number of keys that are written before the load begins. Default 100,000.
 	Keys uint64
-	// KeyBytes and ValueBytes are the sizes. Default 16 and 100.
+	// KeyBytes and ValueBytes are the sizes of each key and each value. The defaults are 16 and 100.
 	KeyBytes, ValueBytes int
 	// Out receives progress messages. Required.
 	Out io.Writer
@@ -88,7 +88,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// chosen lists the contenders that can be measured, and why others cannot.
+// chosen returns the selected systems that can be measured, and a note for each selected system whose program is
+// missing.
 func (c Config) chosen() (all []contender, missing []string) {
 	binaries := map[string]string{
 		"miruvor": filepath.Join(c.BinDir, "miructl"), "miruvor-settings": filepath.Join(c.BinDir, "miructl"),

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 
-// The systems by the names that reports use.
+// These are the names under which reports list the measured systems.
 const (
 	MiruvorStream = "Miruvor, Go client"
 	MiruvorUnary  = "Miruvor, unary gRPC"
@@ -27,7 +27,7 @@ const (
 	BaseUnary     = "Base, unary gRPC"
 )
 
-// The workloads and caller counts.
+// These are the names of the workloads.
 const (
 	Put = "put"
 	Get = "get"
@@ -44,7 +44,7 @@ type contender struct {
 	name  string
 	start func(context.Context) (*cluster.Cluster, error)
 	ways  []variant
-	loads []Load // the loads selected for all contenders; empty selects the default loads
+	loads []Load // loads is Config.Loads, which covers all systems. An empty list selects the default loads.
 }
 
 // variant is one client configuration.
@@ -57,8 +57,8 @@ type variant struct {
 	works       []string
 }
 
-// grpcConnections is how many connections plain gRPC clients share, Miruvor's
-// and etcd's alike.
+// grpcConnections is how many connections the callers of a plain gRPC client share. The number is the same for
+// Miruvor and etcd.
 const grpcConnections = 4
 
 func contenders(c Config) []contender {
@@ -118,7 +118,7 @@ func contenders(c Config) []contender {
 	return all
 }
 
-// build returns the contender for the build of Miruvor in binDir.
+// build returns the system under test for the Miruvor binaries in the given directory.
 func build(name, binDir, stream, unary string, more ...variant) contender {
 	return contender{
 		name:  name,
@@ -130,7 +130,7 @@ func build(name, binDir, stream, unary string, more ...variant) contender {
 	}
 }
 
-// ContenderNames lists what Only may choose from.
+// ContenderNames lists the names that Config.Only accepts.
 func ContenderNames() []string {
 	var names []string
 	for _, c := range contenders(Config{Beside: "any"}) {
@@ -150,7 +150,7 @@ func (j job) String() string {
 	return fmt.Sprintf("%s, %s, %s", j.system, j.work, plural.Of(j.callers, "caller"))
 }
 
-// endpoints returns the cluster's addresses that the job's clients connect to.
+// endpoints returns the cluster's addresses to which the clients of this load connect.
 func (j job) endpoints(on *cluster.Cluster) []string {
 	all := on.Endpoints(j.target)
 	if j.first && len(all) > 0 {
@@ -159,7 +159,7 @@ func (j job) endpoints(on *cluster.Cluster) []string {
 	return all
 }
 
-// key identifies a job.
+// key returns the Load that identifies this measurement.
 func (j job) key() Load { return Load{j.system, j.work, j.callers} }
 
 // Load identifies one measurement by its system, its workload and its number of callers.
@@ -168,7 +168,7 @@ type Load struct {
 	Callers      int
 }
 
-// jobs lists what is measured of a contender, in order.
+// jobs lists the loads to measure on this system, in order.
 func (c contender) jobs() []job {
 	var all []job
 	if len(c.loads) > 0 {

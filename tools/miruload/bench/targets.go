@@ -12,9 +12,9 @@ type goal struct {
 	metric  result.Metric
 
 	peer   string
-	than   result.Metric // the peer's figure to compare with
-	factor float64       // the target for the ratio of Miruvor's figure to the peer's
-	least  bool          // factor is a lower bound instead of an upper one
+	than   result.Metric // the other system's figure to compare with
+	factor float64       // the target for Miruvor's figure divided by the other system's figure
+	least  bool          // true if the field factor is a lower bound, false if it is an upper bound
 }
 
 func goals() []goal {
@@ -40,8 +40,8 @@ func goals() []goal {
 	}
 }
 
-// judge compares what was measured with the goals. A goal whose cells are
-// missing is left out.
+// judge compares the measurements with the performance goals. A goal is left out if a load that it needs was not
+// measured.
 func judge(b *result.Bench) []result.Verdict {
 	var all []result.Verdict
 	for _, g := range goals() {

@@ -1,3 +1,3 @@
-// Package cli is the command line of miruload. The studies are listed in study.go, which builds their
-// commands. Each other command has a file, and is registered in root.go.
+// Package cli is the command line of miruload. The file study.go lists the studies (experiments with several loads),
+// and builds their commands. Every other command has its own file, and is registered in root.go.
 package cli

@@ -104,7 +104,8 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 		return err
 	}
 	if f.load.Warmup == 0 {
-		f.load.Warmup = -1 // --warmup=0 asks for none, but in load.Config 0 selects the default
+		// --warmup=0 asks for no warm-up. In load.Config, that takes a negative value, because 0 selects the default.
+		f.load.Warmup = -1
 	}
 	f.load.Target = f.target
 	f.load.Progress = progress(errOut)
@@ -113,7 +114,7 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 	}
 	defer func() {
 		for _, kv := range f.load.Connections {
-			_ = kv.Close() // nothing is under way any more
+			_ = kv.Close() // no request is in flight any more
 		}
 	}()
 	if err := f.connect(ctx); err != nil {
@@ -160,7 +161,7 @@ func (f *runFlags) keep(r *result.Run) error {
 	return nil
 }
 
-// checkEndpoints rejects addresses that the target's client can never use.
+// checkEndpoints rejects addresses that the client for --target can never use.
 func (f *runFlags) checkEndpoints(cmd *cobra.Command, _ []string) (err error) {
 	f.endpoints, err = address.Usable(target.AddressForm(f.target), "--endpoints", f.endpoints, func(err error) {
 		cmd.PrintErrln("miruload: ignoring", err)
@@ -168,7 +169,7 @@ func (f *runFlags) checkEndpoints(cmd *cobra.Command, _ []string) (err error) {
 	return err
 }
 
-// findServers learns where the servers are and which processes they are.
+// findServers determines the servers' addresses and process IDs, from --ready-file or from the other flags.
 func (f *runFlags) findServers() error {
 	if f.readyFile != "" {
 		if len(f.serverPIDs) > 0 {
@@ -235,7 +236,7 @@ func (f *runFlags) connect(ctx context.Context) error {
 	return nil
 }
 
-// terminal returns out if it is a terminal, and otherwise nil. Progress is shown only on a terminal.
+// terminal returns the writer as a file if it is a terminal, and otherwise nil. Progress is shown only on a terminal.
 func terminal(out io.Writer) *os.File {
 	if f, ok := out.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		return f
@@ -243,7 +244,8 @@ func terminal(out io.Writer) *os.File {
 	return nil
 }
 
-// filling returns a callback that shows the progress of the fill in steps of 1 %, or nil without a terminal.
+// filling returns a callback that shows how many of the initial keys are written, in steps of 1 %. It returns nil if
+// the writer is not a terminal.
 func filling(out io.Writer, keys uint64) func(int) {
 	f := terminal(out)
 	if f == nil {

@@ -28,7 +28,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/watch"
 )
 
-// studies has one row for each study.
+// studies lists the function that declares each study. Each study becomes a command of miruload.
 var studies = []func(*runner.Runner) runner.Study{
 	backup.Study,
 	big.Study,
@@ -48,8 +48,8 @@ var studies = []func(*runner.Runner) runner.Study{
 	watch.Study,
 }
 
-// newStudy builds the command of a study. The command prints the report and writes it in each format,
-// also if the study has failed after some of its tables.
+// newStudy builds the command of a study. The command prints the report and writes it in each file format, even if
+// the study has failed after completing only some tables.
 func newStudy(declare func(*runner.Runner) runner.Study) *cobra.Command {
 	r := &runner.Runner{}
 	study := declare(r)
@@ -74,7 +74,7 @@ func newStudy(declare func(*runner.Runner) runner.Study) *cobra.Command {
 	return cmd
 }
 
-// orOwnDir returns dir, or the directory of this program if dir is empty.
+// orOwnDir returns the given directory, or the directory of this program if the argument is empty.
 func orOwnDir(dir string) (string, error) {
 	if dir != "" {
 		return dir, nil

@@ -22,7 +22,7 @@ type Cluster struct {
 	Machines []string
 
 	endpoints func(target string) []string
-	combined  Router   // the router in the first store, if the Layout has one
+	combined  Router   // the router in the first store's process, if Layout.Combined is set
 	pds       []string // the placement drivers' addresses; empty for systems other than Miruvor
 	dir       string
 	grace     time.Duration // how long a process may take to stop before it is killed
@@ -32,13 +32,14 @@ type Cluster struct {
 	tls       tlsconfig.Files
 }
 
-// Endpoints lists the addresses for a target, or none if its protocol is not served.
+// Endpoints lists the addresses for a kind of client, such as "miruvor-redis". The list is empty if the cluster does
+// not serve that client's protocol.
 func (c *Cluster) Endpoints(target string) []string { return c.endpoints(target) }
 
-// Dir returns the directory with the logs. For a system other than Miruvor, it also holds the data.
+// Dir returns the directory with the logs. For a system other than Miruvor, the directory also holds the data.
 func (c *Cluster) Dir() string { return c.dir }
 
-// everywhere gives all clients the same endpoints.
+// everywhere returns a value for Cluster.endpoints that gives every kind of client the same addresses.
 func everywhere(addrs ...string) func(string) []string {
 	return func(string) []string { return addrs }
 }
@@ -52,7 +53,7 @@ func start(name string, grace time.Duration) (*Cluster, error) {
 	return &Cluster{dir: dir, grace: grace}, nil
 }
 
-// run starts one process; its output goes to a log in the directory.
+// run starts one process, whose output goes to a log file in the cluster's directory.
 func (c *Cluster) run(name, binary string, args ...string) (*proc.Child, error) {
 	child, err := proc.Start(proc.Spec{
 		Name: name, Path: binary, Args: args, Log: filepath.Join(c.dir, name+".log"),
@@ -63,7 +64,7 @@ func (c *Cluster) run(name, binary string, args ...string) (*proc.Child, error) 
 	return child, err
 }
 
-// started is like Cluster.run, but also adds the new process to those whose CPU time is measured.
+// started is like Cluster.run, but also adds the new process to c.Processes, so that its CPU time is measured.
 func (c *Cluster) started(kind, name, binary string, args ...string) error {
 	child, err := c.run(name, binary, args...)
 	if err == nil {
@@ -86,7 +87,8 @@ func (c *Cluster) await(ctx context.Context, ready func(context.Context) error) 
 	return c.Await(ctx, startTimeout, ready)
 }
 
-// Await polls until success, the exit of a process or the timeout.
+// Await repeats the callback until the callback succeeds. It fails if one of the cluster's processes exits, or if the
+// timeout passes.
 func (c *Cluster) Await(ctx context.Context, timeout time.Duration, ready func(context.Context) error) error {
 	err := launch.Await(ctx, timeout, func(ctx context.Context) error {
 		err := ready(ctx)
@@ -104,7 +106,7 @@ func (c *Cluster) Await(ctx context.Context, timeout time.Duration, ready func(c
 	return err
 }
 
-// CheckRunning fails if a process has ended, and shows the end of its log.
+// CheckRunning fails if one of the cluster's processes has ended. The error has the end of that process's log.
 func (c *Cluster) CheckRunning() error {
 	for _, child := range c.children {
 		if how, ended := child.Ended(); ended {
@@ -140,5 +142,5 @@ func (c *Cluster) Stop() {
 	}
 	proc.Stop(context.Background(), c.grace, running...)
 	c.children = nil
-	_ = os.RemoveAll(c.dir) // after a failure, only temporary files remain
+	_ = os.RemoveAll(c.dir) // if the removal fails, only temporary files are left behind
 }

@@ -12,9 +12,11 @@ import (
 )
 
 const (
-	// combinedMemory is the sum of what a local store and a local router get.
+	// combinedMemory is the memory flag of a local store that also runs a router. The value is the sum of what the
+	// two get as separate processes.
 	combinedMemory = "--memory=1792MiB"
-	// followTimeout bounds the wait for a leader to move to the store that gets its requests.
+	// followTimeout bounds the wait for a shard's leadership to move to the store whose embedded router gets the
+	// shard's requests.
 	followTimeout = 2 * time.Minute
 )
 
@@ -34,8 +36,9 @@ func (s *starter) addRouterTo(store *launch.Store) error {
 	return launch.WriteRouterConfig(store.RouterConfig, slices.Concat(c.routerArgs(c.combined, s.memoryFlag("router")), c.tlsFlags(), s.RouterFlags))
 }
 
-// AwaitLocalReads repeats a read through the router of a Combined layout. It returns once the shard's leadership has
-// moved to the store in the router's process, and that store serves the read locally. The cluster must have leases.
+// AwaitLocalReads repeats a read through the router that runs in a store's process (Layout.Combined). It returns once
+// the shard's leadership has moved to that store, so that the reads need no network hop. The cluster must have lease
+// reads enabled.
 func (c *Cluster) AwaitLocalReads(ctx context.Context, read func(context.Context) error) error {
 	const reads = 200
 	return c.Await(ctx, followTimeout, func(ctx context.Context) error {

@@ -9,15 +9,17 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/delay"
 )
 
-// Delays slow down the stores of a local Layout. The CPU time for injecting the delays is not charged to the cluster.
+// Delays are artificial latencies for the stores of a cluster on this machine. The CPU time for injecting the delays
+// does not count as the cluster's CPU time.
 type Delays struct {
-	// RoundTrip is added between a store and every process that connects to it.
+	// RoundTrip is added to each network round trip between a store and any process that connects to the store.
 	RoundTrip time.Duration
-	// Sync is added to each sync of a store. It needs delay.Tracer.
+	// Sync is added to each disk sync of a store. This delay needs the program that delay.Tracer names.
 	Sync time.Duration
 }
 
-// behindProxy returns an address that reaches addr with a delay, until the cluster stops.
+// behindProxy starts a proxy that forwards to the given address with a delay, and returns the proxy's address. The
+// proxy runs until the cluster stops.
 func (c *Cluster) behindProxy(addr string, roundTrip time.Duration) (string, error) {
 	p, err := delay.NewProxy(addr, roundTrip)
 	if err != nil {
@@ -29,7 +31,7 @@ func (c *Cluster) behindProxy(addr string, roundTrip time.Duration) (string, err
 
 func (c *Cluster) syncLog(store string) string { return filepath.Join(c.dir, store+".syncs") }
 
-// MedianSync returns the time that the syncs of the first store have taken. It needs Delays.Sync.
+// MedianSync returns the median duration of the first store's disk syncs. It works only if Delays.Sync is set.
 func (c *Cluster) MedianSync() (time.Duration, error) {
 	return delay.MedianSync(c.syncLog(storeName(0)))
 }

@@ -24,23 +24,26 @@ type Layout struct {
 	WALSync string
 	// LogOnDisk selects raft.log=disk.
 	LogOnDisk bool
-	// Namespace, if set, is created before the routers must serve.
+	// Namespace, if set, names a namespace that is created during the cluster's start.
 	Namespace string
-	// Combined runs the first router in the process of the first store, which must be local.
+	// Combined runs the first router in the process of the first store. That store must run on this machine.
 	Combined bool
-	// TLS encrypts every connection, with certificates on both sides. Like Delays, it is for local daemons.
+	// TLS encrypts every connection, with certificates on both sides. This field and the field Delays work only for
+	// daemons on this machine.
 	TLS    bool
 	Delays Delays
-	// Flags go to all daemons, and each other list to one kind of daemon. They override the defaults.
+	// Flags are extra flags for all daemons. The other three fields are extra flags for one kind of daemon each. All
+	// of them override the defaults.
 	Flags, PDFlags, StoreFlags, RouterFlags []string
-	// SSH names the machines. Without any, all runs on loopback.
+	// SSH names the remote machines. If it names no machine, all daemons run on this machine's loopback interface.
 	SSH SSH
 }
 
 // Remote reports whether the daemons run on other machines.
 func (l Layout) Remote() bool { return len(l.SSH.Hosts) > 0 }
 
-// memoryFlag returns the --memory flag that gives a local daemon as much as it has in a playground.
+// memoryFlag returns the --memory flag for a kind of daemon. A local daemon gets as much memory as in a playground,
+// and a remote daemon gets a percentage of its machine's memory.
 func (l Layout) memoryFlag(kind string) string {
 	if l.Remote() {
 		return "--memory=" + map[string]string{"pd": "10%", "kvnode": "50%", "router": "20%"}[kind]
@@ -165,7 +168,8 @@ type placement struct {
 	metricsAddr string // always on loopback
 }
 
-// place chooses addresses on a machine for a daemon's listeners, and one more for its metrics.
+// place chooses the given number of listening addresses for a daemon on a machine, and one more address for the
+// daemon's metrics.
 func (s *starter) place(ctx context.Context, machine string, listeners int) (placement, error) {
 	h, err := s.host(ctx, machine)
 	if err != nil {
@@ -196,7 +200,7 @@ func (s *starter) start(h *host, kind, name string, wrapper, args []string) erro
 	return nil
 }
 
-// host returns the shell of a machine, which the first call opens.
+// host returns the shell on the named machine. The first call for a machine opens the shell.
 func (s *starter) host(ctx context.Context, name string) (*host, error) {
 	c := s.cluster
 	if i := slices.IndexFunc(c.hosts, func(h *host) bool { return h.name == name }); i >= 0 {
@@ -238,7 +242,8 @@ func (s *starter) takePorts(n int) (ports []int, _ error) {
 // that seems slow gets no leaders.
 const balanceTimeout = 20 * time.Second
 
-// awaitLeaders waits until all shards have leaders, and then until no store has two more than another.
+// awaitLeaders waits until all shards have leaders, and then until the stores' numbers of leaders differ by at most
+// one. If the leaders stay uneven, it only warns.
 func (s *starter) awaitLeaders(ctx context.Context) error {
 	c := s.cluster
 	if err := c.await(ctx, func(ctx context.Context) error { return listening(ctx, c.pds[0]) }); err != nil {
@@ -253,7 +258,8 @@ func (s *starter) awaitLeaders(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// checkLeaders fails if a shard has no leader, or if two stores differ by more leaders than maxGap.
+// checkLeaders fails if a shard has no leader, or if the numbers of leaders on two stores differ by more than the
+// argument maxGap.
 func (s *starter) checkLeaders(ctx context.Context, maxGap int) error {
 	pd, err := s.cluster.OpenPD()
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 
 const replicas = 3
 
-// Etcd starts three servers with default settings, so with fsync. The leader's
-// endpoint is the first.
+// Etcd starts three etcd servers with default settings, which include fsync. The leader comes first in the cluster's
+// endpoints.
 func Etcd(ctx context.Context, binary string) (*Cluster, error) {
 	c, err := start("etcd", peerGrace)
 	if err != nil {
@@ -51,14 +51,15 @@ func (c *Cluster) etcd(ctx context.Context, binary string) error {
 	}
 	return c.await(ctx, func(ctx context.Context) error {
 		leader, err := etcdLeader(ctx, clients)
-		// The leader comes first, for clients that ask it alone.
+		// List the leader first, for clients that connect only to the leader.
 		others := slices.DeleteFunc(slices.Clone(clients), func(addr string) bool { return addr == leader })
 		c.endpoints = everywhere(append([]string{leader}, others...)...)
 		return err
 	})
 }
 
-// etcdLeader fails unless all servers agree on a leader.
+// etcdLeader returns the address of the etcd leader. It fails if any server knows no leader, or if no server says
+// that it is the leader.
 func etcdLeader(ctx context.Context, servers []string) (leader string, err error) {
 	for _, addr := range servers {
 		var status struct {

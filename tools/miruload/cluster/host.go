@@ -16,38 +16,40 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// host is a shell on a machine that runs daemons, here or behind ssh.
+// host is a shell that runs daemons, either on this machine or on a remote machine through ssh.
 //
-// The shell reads its commands from a pipe, so the remote user's login shell sees no word but "sh".
-// When the pipe closes, the shell kills its daemons and removes their directories. That also happens if
-// miruload is killed, or if sshd finds the connection broken.
+// The shell reads its commands from a pipe, so the only command that the remote user's login shell sees is "sh". When
+// the pipe closes, the shell kills its daemons and removes their directories. The pipe also closes if miruload is
+// killed, or if sshd finds the connection broken.
 type host struct {
-	name     string
-	shell    *proc.Child
-	in, out  *os.File
-	lines    *bufio.Reader // reads from the field out
-	marker   string        // begins the line that ends a command's output
+	name    string
+	shell   *proc.Child
+	in, out *os.File
+	lines   *bufio.Reader // reads from the field out
+	// marker is a random text that the shell prints after each command, to mark the end of the command's output.
+	marker   string
 	warnings io.Writer
 
 	// host.prepare sets these fields.
 	ip       string
-	raftLogs string // a directory on tmpfs
+	raftLogs string // the directory on tmpfs for the stores' Raft logs
 	daemons  []daemon
 }
 
 type daemon struct {
 	usage.Process
-	name string // also the name of the daemon's log
+	name string // the daemon's name, which is also the name of its log file
 }
 
 const (
-	// commandTimeout also covers a login, and the removal of the data.
+	// commandTimeout bounds one command in a host's shell. It is long enough for an ssh login, and for the removal of
+	// the data.
 	commandTimeout = time.Minute
 	// maxOutputLines bounds the output of a command, or of a login script.
 	maxOutputLines = 1000
 )
 
-// openHost starts a shell by the given command.
+// openHost starts a shell, either directly or through ssh as the given proc.Spec says, and connects pipes to it.
 func openHost(name string, shell proc.Spec, warnings io.Writer) (_ *host, err error) {
 	h := &host{name: name, marker: rand.Text(), warnings: warnings}
 	if shell.Stdin, h.in, err = os.Pipe(); err != nil {
@@ -65,8 +67,9 @@ func openHost(name string, shell proc.Spec, warnings io.Writer) (_ *host, err er
 	return h, nil
 }
 
-// cleanUpAtExit is a script that makes the shell kill its daemons and remove their data when it exits. It
-// kills only its own children, because the pid of a daemon that has ended may have been reused.
+// cleanUpAtExit is a script that makes the shell kill its daemons and remove their data when the shell exits. The
+// script kills a pid only if that process is still a child of the shell, because the pid of a daemon that has ended
+// may have been reused.
 const cleanUpAtExit = `
 pids='' data='' logs='' bin=''
 finish() {
@@ -82,10 +85,11 @@ trap finish EXIT
 trap 'exit 1' HUP INT TERM PIPE
 unset CDPATH $(env | sed -n 's/^\(MIRUVOR_[A-Z0-9_]*\)=.*/\1/p')`
 
-// prepare creates the temporary directories, and makes the data directory the shell's working directory. With
-// an empty binDir, the daemons are found on the PATH.
+// prepare creates the temporary directories, and makes the data directory the shell's working directory. If the
+// argument binDir is empty, the daemons are looked up on the PATH.
 func (h *host) prepare(ctx context.Context, binDir, dataParent string) (err error) {
-	defer context.AfterFunc(ctx, func() { _ = h.out.SetReadDeadline(time.Now()) })() // a pipe has deadlines
+	// Interrupt a blocked read when ctx ends. Pipes support deadlines, so the error can be ignored.
+	defer context.AfterFunc(ctx, func() { _ = h.out.SetReadDeadline(time.Now()) })()
 	if _, err := h.do(cleanUpAtExit); err != nil {
 		return err
 	}
@@ -134,8 +138,8 @@ func (h *host) lost(cause error) error {
 	return fmt.Errorf("%s: the shell does not answer (%w): %s", h.name, cause, proc.Tail(h.shell.Spec.Log, 10))
 }
 
-// start runs a daemon in the background. The optional wrapper is put before the daemon's command line. The daemon
-// must get the wrapper's pid, as it does with exec.
+// start runs a daemon in the background. The optional argument wrapper is a command that is put before the daemon's
+// command line. That command must exec the daemon, or otherwise give the daemon the command's own pid.
 func (h *host) start(kind, name string, wrapper, args []string) (usage.Process, error) {
 	command := `"$bin"` + proc.Spec{Path: "miruvor-" + kind, Args: args}.Command()
 	if len(wrapper) > 0 {

@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// Miruvor runs the playground of the miructl in binDir with the given flags. That starts a placement driver, three
-// stores and a router. The settings are the defaults, except that automatic splits are off, because the number of
-// shards is a parameter of a measurement.
+// Miruvor runs `miructl playground` from the given directory, with the given flags. The playground has a placement
+// driver, three stores and a router. The settings are the defaults, except that automatic splits are off, so that the
+// number of shards stays fixed during a measurement.
 func Miruvor(ctx context.Context, binDir string, flags ...string) (*Cluster, error) {
 	c, err := start("miruvor", playgroundGrace)
 	if err != nil {
@@ -46,14 +46,15 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 		c.Processes = ready.Processes()
 		c.endpoints = ready.Endpoints
 		c.pds = ready.PDs()
-		if err := c.Set(ctx, "split.auto", "off"); !pdclient.Refused(err) { // a release without splits lacks the setting
+		// A refusal is ignored, because a release without splits lacks this setting.
+		if err := c.Set(ctx, "split.auto", "off"); !pdclient.Refused(err) {
 			return err
 		}
 		return nil
 	})
 }
 
-// Set changes a setting of a cluster of Miruvor, and accepts its risk.
+// Set changes a setting of a Miruvor cluster, and gives the confirmation that a risky setting needs.
 func (c *Cluster) Set(ctx context.Context, name, value string) error {
 	pd, err := c.OpenPD()
 	if err != nil {
@@ -81,7 +82,8 @@ func (c *Cluster) CreateNamespace(ctx context.Context, name string, users ...*pd
 	return nil
 }
 
-// OpenPD returns a client of the placement drivers, without a user. The caller closes it.
+// OpenPD returns a client of the placement drivers that does not log in as any user. The caller must close the
+// client.
 func (c *Cluster) OpenPD() (*pdclient.Client, error) {
 	credentials, err := c.tls.Client()
 	if err != nil {
@@ -90,8 +92,8 @@ func (c *Cluster) OpenPD() (*pdclient.Client, error) {
 	return pdclient.Open(c.pds, pdclient.Options{Credentials: credentials})
 }
 
-// StartMiructl runs a lasting command against a cluster of Miruvor. It counts as one of the cluster's
-// processes, and ends with them.
+// StartMiructl starts a long-running miructl command against a Miruvor cluster. The new process counts as one of the
+// cluster's processes, and is stopped with the cluster.
 func (c *Cluster) StartMiructl(kind, binDir string, args ...string) (usage.Process, error) {
 	args = append([]string{"--endpoints=" + c.Endpoints("miruvor")[0]}, args...)
 	if err := c.started(kind, kind, filepath.Join(binDir, "miructl"), args...); err != nil {
@@ -137,7 +139,7 @@ func (c *Cluster) awaitRouter(ctx context.Context, r Router) error {
 	})
 }
 
-// WithRouter starts an additional router, passes it to the callback, and stops it afterwards.
+// WithRouter starts an additional router, runs the callback with that router, and then stops the router.
 func (c *Cluster) WithRouter(ctx context.Context, binDir string, use func(Router) error) error {
 	r, err := c.AddRouter(ctx, binDir)
 	if err != nil {

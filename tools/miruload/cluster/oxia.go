@@ -24,7 +24,7 @@ func Oxia(ctx context.Context, binary string) (*Cluster, error) {
 	return c, nil
 }
 
-// oxiaConfig spares Oxia the work that Miruvor does not do: recording notifications and
+// oxiaConfig turns off two features of Oxia that cost work which Miruvor does not do: recording notifications, and
 // sorting keys as paths.
 const oxiaConfig = `namespaces:
   - {name: default, initialShardCount: 16, replicationFactor: 3, notificationsEnabled: false, keySorting: natural}
@@ -52,7 +52,8 @@ func (c *Cluster) oxia(ctx context.Context, binary string) error {
 			return err
 		}
 	}
-	for n := range replicas { // the coordinator backs off from a server that does not listen yet
+	// Wait for the servers first, because Oxia's coordinator would back off from a server that does not listen yet.
+	for n := range replicas {
 		if err := c.await(ctx, func(ctx context.Context) error { return listening(ctx, addr(n, public)) }); err != nil {
 			return err
 		}

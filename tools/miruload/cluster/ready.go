@@ -10,10 +10,10 @@ import (
 // Ready is the content of the ready file of `miructl playground`.
 type Ready launch.Ready
 
-// ReadyStore is a store, and the command that starts it again.
+// ReadyStore describes a store in a playground's ready file, including the command that restarts the store.
 type ReadyStore = launch.ReadyStore
 
-// ReadReady reads the file.
+// ReadReady reads the ready file of a playground.
 func ReadReady(path string) (Ready, error) {
 	r, err := launch.ReadReady(path)
 	return Ready(r), err
@@ -36,7 +36,7 @@ func (r Ready) Processes() []usage.Process {
 	return all
 }
 
-// PDs lists the placement drivers.
+// PDs lists the addresses of the placement drivers.
 func (r Ready) PDs() []string {
 	var addrs []string
 	for _, p := range r.PD {
@@ -45,8 +45,8 @@ func (r Ready) PDs() []string {
 	return addrs
 }
 
-// Endpoints lists where the clients of a target connect: the protocols that
-// routers speak besides gRPC have ports of their own.
+// Endpoints lists the routers' addresses for a kind of client. The kinds "miruvor-redis" and "miruvor-http" have
+// ports of their own, and all other kinds use the gRPC port.
 func (r Ready) Endpoints(target string) []string {
 	var addrs []string
 	for _, r := range r.Routers {

@@ -15,11 +15,11 @@ import (
 )
 
 // Redis starts a master and two replicas with append-only files. The argument fsync is the value of appendfsync:
-// "everysec" or "always". The endpoint is the master's. The binary may be Valkey's.
+// "everysec" or "always". The cluster's only endpoint is the master. The binary may also be a Valkey server.
 func Redis(ctx context.Context, binary, fsync string) (*Cluster, error) {
 	return startReplicated(ctx, "redis", binary, replicas,
 		"--appendonly", "yes", "--appendfsync", fsync, "--save", "",
-		"--repl-diskless-sync-delay", "0") // only makes the start quicker
+		"--repl-diskless-sync-delay", "0") // this setting only makes the start quicker
 }
 
 // Kvrocks starts a master and two replicas with default settings, which do not sync RocksDB's log. If the last
@@ -31,12 +31,12 @@ func Kvrocks(ctx context.Context, binary string, syncs bool) (*Cluster, error) {
 	return startReplicated(ctx, "kvrocks", binary, replicas)
 }
 
-// SingleKvrocks is Kvrocks without replicas.
+// SingleKvrocks starts one Kvrocks server without replicas.
 func SingleKvrocks(ctx context.Context, binary string) (*Cluster, error) {
 	return startReplicated(ctx, "kvrocks", binary, 1)
 }
 
-// startReplicated starts servers that take Redis's flags.
+// startReplicated starts a master and its replicas. The binary must accept the flags of redis-server.
 func startReplicated(ctx context.Context, kind, binary string, servers int, flags ...string) (*Cluster, error) {
 	c, err := start(kind, peerGrace)
 	if err != nil {

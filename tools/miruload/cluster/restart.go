@@ -39,7 +39,7 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
-	const often = time.Millisecond // poll often, because measurements start at the exit
+	const often = time.Millisecond // poll often, because the caller's measurements start when the store exits
 	return poll(ctx, often, func() error {
 		if alive(s.PID) {
 			return fmt.Errorf("store %d (pid %d) still runs after %v", store, s.PID, how)
@@ -48,10 +48,12 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 	})
 }
 
-// restartTimeout lets a full store replay its log on a busy machine.
+// restartTimeout bounds the restart of a store. It is long enough for a store with much data to replay its log on a
+// busy machine.
 const restartTimeout = 5 * time.Minute
 
-// Restart starts a stopped store again with its original command line, and waits until the playground has noticed.
+// Restart starts a stopped store again with its original command line, and waits until the playground's ready file
+// shows the new pid.
 func (c *Cluster) Restart(ctx context.Context, store uint64) error {
 	before, err := c.store(store)
 	if err != nil {
@@ -88,8 +90,8 @@ func (c *Cluster) store(id uint64) (ReadyStore, error) {
 	return ReadyStore{}, fmt.Errorf("the playground has no store %d", id)
 }
 
-// alive reports whether a process exists and has not fully exited. It is not enough that the main thread is a zombie,
-// because other threads may still hold the process's files and locks.
+// alive reports whether a process exists and has not fully exited. A process whose main thread is a zombie counts as
+// alive while it has other threads, because those threads may still hold the process's files and locks.
 func alive(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

@@ -12,20 +12,23 @@ import (
 
 // SSH says how daemons run on other machines.
 type SSH struct {
-	// Hosts get one store each, and the first also the placement driver. A name is [user@]host.
+	// Hosts lists the machines as [user@]host. Each machine runs one store, and the first machine also runs the
+	// placement driver.
 	Hosts []string
-	// RouterHosts get the routers in turn. Default: Hosts.
+	// RouterHosts lists the machines over which the routers are distributed round-robin. The default is the field
+	// Hosts.
 	RouterHosts []string
 	Config      string // a file for ssh -F; optional
 	BinDir      string // the daemons' directory on the remote machines; empty means the PATH
 	Dir         string // the parent of the temporary directory on each machine
 	PortBase    int    // the first port that the daemons listen on
-	// Insecure allows addresses that are not private. The daemons have neither TLS nor users.
+	// Insecure allows the daemons to listen on public addresses, although they run without TLS and without
+	// authentication.
 	Insecure bool
 }
 
-// hostName admits nothing that ssh takes for an option, or that means anything to the shell of a
-// ProxyCommand.
+// hostName matches a safe [user@]host. It excludes names that ssh would take for an option, and characters that are
+// special to the shell that runs a ProxyCommand.
 var hostName = regexp.MustCompile(`^(\w[\w.-]*@)?[\w:][\w.:-]*$`)
 
 // Validate checks the host names, and that the configuration can run the given number of stores.

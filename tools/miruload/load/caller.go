@@ -17,11 +17,11 @@ type caller struct {
 	kv      target.KV
 	ops     *workload.Generator
 	shared  *shared
-	written uint64 // the number of writes so far; used if reads are not verified
+	written uint64 // the number of this caller's writes so far; used only without Config.Verify
 	missing bool   // the last operation read a key that was not there
 }
 
-// shared is what all callers use.
+// shared is the state that all callers of a load share.
 type shared struct {
 	config     Config
 	keys       workload.Keys
@@ -56,7 +56,7 @@ func (c *caller) work(ctx context.Context) {
 	}
 }
 
-// do carries an operation out within its timeout.
+// do executes one operation, with the timeout Config.Timeout.
 func (c *caller) do(ctx context.Context, op workload.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, c.shared.config.Timeout)
 	defer cancel()
@@ -76,7 +76,7 @@ func (c *caller) do(ctx context.Context, op workload.Op) error {
 		}
 	case workload.Insert:
 		defer c.shared.population.Inserted(op.Index)
-	case workload.Update: // only the write
+	case workload.Update: // an update consists only of the write below
 	}
 	return c.write(ctx, op.Index, key)
 }
@@ -142,8 +142,8 @@ func (c *caller) record(op workload.Op, due time.Time, err error) {
 	})
 }
 
-// unsent records an operation that was due, but that no caller was free to send before the window ended. Its
-// waiting time counts as its latency, which is a lower bound.
+// unsent records an operation that was due, but that no caller was free to send before the measured window ended. The
+// time that the operation has waited is recorded as its latency, although the real latency would be longer.
 func (c *caller) unsent(op workload.Op, due time.Time) {
 	now := time.Now()
 	if op.Kind == workload.Insert {

@@ -21,16 +21,17 @@ type Config struct {
 	// Servers are the processes whose CPU time is measured. The list may be empty.
 	Servers []usage.Process
 
-	// Mix is get, put, ycsb-a to ycsb-f, or weights such as read=9,update=1.
-	// Default get.
+	// Mix is the mix of operations: "get", "put", "ycsb-a" to "ycsb-f", or weights such as "read=9,update=1". The
+	// default is "get".
 	Mix string
-	// Distribution is uniform, zipfian or latest. Default: that of the mix.
+	// Distribution says how keys are chosen: "uniform", "zipfian" or "latest". The default depends on the field Mix.
 	Distribution string
 	// Keys is the number of keys that exist before the load begins. Default 100,000.
 	Keys uint64
 	// KeyBytes is the size of a key. Default 16.
 	KeyBytes int
-	// OrderedKeys makes the keys sort as their indexes do, so that Fill causes few compactions.
+	// OrderedKeys makes the key order match the order of the keys' indexes. Load.Fill then writes in key order, and
+	// causes few compactions.
 	OrderedKeys bool
 	// ValueBytes is the size of a value. Default 100; at most 4 MiB.
 	ValueBytes int
@@ -39,20 +40,21 @@ type Config struct {
 
 	// Callers is the number of concurrent callers. Default 64. In an open loop it bounds the operations in flight.
 	Callers int
-	// Rate is how many operations are due per second in an open loop; 0 is a
-	// closed loop.
+	// Rate is how many operations are due per second, however fast the store answers (an open loop). If it is 0, each
+	// caller sends its next operation when the previous operation is answered (a closed loop).
 	Rate float64
-	// Warmup passes before anything is counted. Default 2 s; negative is none.
+	// Warmup is how long the load runs before the measurement begins. The default is 2 s. A negative value means no
+	// warm-up.
 	Warmup time.Duration
-	// Interval is the time between two points of the timeline. Unless it is positive, it follows
-	// from Duration.
+	// Interval is the time between two points of the result's timeline. If it is not positive, it is derived from the
+	// field Duration.
 	Interval time.Duration
-	// Duration is the measured window. Default 10 s.
+	// Duration is how long the load is measured. The default is 10 s.
 	Duration time.Duration
 	// Timeout bounds one operation. Default 10 s.
 	Timeout time.Duration
-	// Verify checks every read against what was acknowledged. Writes to one key
-	// then wait for each other.
+	// Verify checks every read against the acknowledged writes. If it is set, writes to the same key run one at a
+	// time.
 	Verify bool
 	// Progress, if set, is called after every interval.
 	Progress func(result.Interval)
@@ -115,7 +117,8 @@ func (c Config) Validate() error {
 	return err
 }
 
-// keys returns the generator of the load's keys. Keys of 16 bytes or more reserve room for 2^32 inserts.
+// keys returns the generator of the load's keys. If keys have 16 bytes or more, the generator has room for 2^32
+// further keys from inserts.
 func (c Config) keys() (workload.Keys, error) {
 	const room = 1 << 32
 	if c.KeyBytes >= 16 {
@@ -124,7 +127,7 @@ func (c Config) keys() (workload.Keys, error) {
 	return workload.NewKeys(c.KeyBytes, c.Keys)
 }
 
-// describe is what a result says of the load.
+// describe returns the load's parameters in the form in which a result records them.
 func (c Config) describe() result.Load {
 	return result.Load{
 		Target: c.Target, Mix: c.Mix, Distribution: c.Distribution,

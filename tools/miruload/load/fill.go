@@ -18,11 +18,11 @@ const fillAttempts = 20
 // fillPause is the backoff between attempts. It is multiplied by the number of attempts so far.
 const fillPause = 50 * time.Millisecond
 
-// preloaders is enough callers to fill a store quickly.
+// preloaders is the least number of concurrent writers that Preload uses. It is enough to fill a store quickly.
 const preloaders = 256
 
-// Preload writes the keys for a load that does not set Config.Verify. It uses many callers even if the load itself
-// has few.
+// Preload writes the initial keys for a load that does not set Config.Verify. The keys are written with high
+// concurrency, even if Config.Callers is small.
 func Preload(ctx context.Context, c Config) error {
 	c.Callers = max(c.Callers, preloaders)
 	l, err := New(c)
@@ -55,7 +55,7 @@ func (l *Load) Fill(ctx context.Context) error {
 	return group.Wait()
 }
 
-// FirstValue returns the value that Fill writes for an index.
+// FirstValue returns the value that Fill writes for the key with the given index.
 func (l *Load) FirstValue(index uint64) []byte {
 	return stamp{l.shared.run, index, 1}.value(l.config.ValueBytes)
 }
@@ -67,7 +67,7 @@ func batchOf(kv target.KV) int {
 	return 1
 }
 
-// fill writes the keys from first up to but not including end.
+// fill writes the keys with the indexes in [first, end).
 func (l *Load) fill(ctx context.Context, kv target.KV, first, end uint64) error {
 	var keys, values [][]byte
 	var stamps []stamp

@@ -5,22 +5,22 @@ import (
 	"sync"
 )
 
-// keyState is the ledger's state of one key.
+// keyState holds what is known about the writes of one key, for verifying the reads of that key.
 type keyState struct {
 	writing chan struct{} // a semaphore that is held during each write of the key
 
 	mu      sync.Mutex
-	last    uint64 // the sequence of the last write that began
-	floor   uint64 // the highest sequence that was acknowledged or read
-	seen    uint64 // the highest sequence that was read
+	last    uint64 // the sequence number of the last write that began
+	floor   uint64 // the highest sequence number that was acknowledged or read
+	seen    uint64 // the highest sequence number that was read
 	refused map[uint64]bool
 	late    map[uint64]*late
 
-	// A logical clock that orders the completions of reads and writes.
+	// ends is a logical clock that orders the completions of reads and writes.
 	ends  uint64
-	began uint64 // the value of ends when the last write began
-	// shown lists the possibly delayed writes (see the type late) that a read has returned, and that no other write
-	// has replaced since.
+	began uint64 // the value of the field ends when the last write began
+	// shown lists the sequence numbers of the writes with an unknown outcome that a read has returned, and that no
+	// other write has replaced since.
 	shown []uint64
 }
 
@@ -44,8 +44,8 @@ func (p *keyState) mayBeLate(sequence uint64, again bool) {
 }
 
 // observe records that the write with this sequence number was the key's value at some time during an operation that
-// ends now. The second argument is the logical time at which the operation began. All other writes that were seen
-// before that time count as replaced, and cannot take effect again.
+// ends now. The second argument is the logical time at which the operation began. Any other write with an unknown
+// outcome that a read had returned by that time now counts as replaced, and must not be seen again.
 func (p *keyState) observe(sequence, began uint64) {
 	p.ends++
 	p.shown = slices.DeleteFunc(p.shown, func(other uint64) bool {

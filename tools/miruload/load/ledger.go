@@ -7,11 +7,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// ledger knows for every key which writes were acknowledged, and judges reads.
+// ledger records for every key which writes were acknowledged, and checks each read against those writes.
 //
-// Writes to one key are serialized, so their order is known. A read that begins after write n
-// was acknowledged or read must see n or later. A write with an unknown outcome may take
-// effect at any later time, but only once. A refused write must never be seen.
+// Writes to one key are serialized, so their order is known. A read that begins after write n was acknowledged or
+// read must see write n or a later write. A write with an unknown outcome may take effect at any later time, but only
+// once. A refused write must never be seen.
 type ledger struct {
 	run    uint64
 	size   int // the size of each value
@@ -46,8 +46,8 @@ func (l *ledger) keyState(index uint64) *keyState {
 	return p
 }
 
-// beginWrite waits for the key's previous write, and returns the stamp of the next write. The caller must call
-// endWrite afterwards.
+// beginWrite waits until the key's previous write has ended. It returns the stamp (run, key index and sequence
+// number) that identifies the next write. The caller must call endWrite afterwards.
 func (l *ledger) beginWrite(index uint64) stamp {
 	p := l.keyState(index)
 	p.writing <- struct{}{}
@@ -58,14 +58,14 @@ func (l *ledger) beginWrite(index uint64) stamp {
 	return stamp{l.run, index, p.last}
 }
 
-// outcome of a write.
+// outcome says how a write has ended.
 type outcome int
 
 const (
 	acknowledged outcome = iota
 	refused
 	unknown
-	repeated // acknowledged after attempts of unknown outcome
+	repeated // the write was acknowledged, but earlier attempts had an unknown outcome
 )
 
 func (l *ledger) endWrite(s stamp, o outcome) {
@@ -94,7 +94,8 @@ func (l *ledger) endWrite(s stamp, o outcome) {
 	}
 }
 
-// beginRead returns the key's state at the start of a read. It determines the oldest write that the read may return.
+// beginRead returns the key's state at the start of a read. That state determines the oldest write that the read may
+// return.
 func (l *ledger) beginRead(index uint64) readStart {
 	p := l.keyState(index)
 	p.mu.Lock()
@@ -102,7 +103,7 @@ func (l *ledger) beginRead(index uint64) readStart {
 	return readStart{p.floor, p.ends}
 }
 
-// endRead judges what the read saw.
+// endRead checks the result of a read against the key's writes, and records any violation.
 func (l *ledger) endRead(index uint64, before readStart, value []byte, found bool) {
 	floor := before.floor
 	l.count(func(v *result.Verify) { v.Reads++ })

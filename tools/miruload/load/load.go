@@ -17,7 +17,7 @@ type Load struct {
 	mix          workload.Mix
 	distribution workload.Distribution
 	shared       *shared
-	callers      uint64 // counts the callers of all runs, so that each gets its own random sequence
+	callers      uint64 // callers counts the callers of all runs, so that each caller gets its own random sequence.
 }
 
 // New prepares a load.
@@ -54,16 +54,18 @@ func New(c Config) (*Load, error) {
 	return l, nil
 }
 
-// Key returns the key of an index.
+// Key returns the key with the given index.
 func (l *Load) Key(index uint64) []byte { return l.shared.keys.Key(index) }
 
-// Judge checks what a copy of the data holds for a key after the last run. It needs Config.Verify.
+// Judge checks a value that was read from a copy of the data after the last run, as if the load itself had read the
+// value. Config.Verify must be set.
 func (l *Load) Judge(index uint64, value []byte, found bool) {
 	ledger := l.shared.ledger
 	ledger.endRead(index, ledger.beginRead(index), value, found)
 }
 
-// Verdict returns what all runs and Judge have found. It needs Config.Verify.
+// Verdict returns the results of verifying all reads, including the values passed to the method Judge. Config.Verify
+// must be set.
 func (l *Load) Verdict() *result.Verify { return l.shared.ledger.verdict() }
 
 // Run generates the load and returns the measurements. If ctx ends within the measured window, it returns the result
@@ -95,7 +97,7 @@ func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 	if err != nil {
 		cancel()
 	}
-	callers.Wait() // each operation has a timeout
+	callers.Wait() // this wait is bounded, because each operation has a timeout
 	if err != nil && !m.interrupted {
 		return nil, err
 	}

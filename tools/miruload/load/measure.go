@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// measurement is the state of the current window, owned by the goroutine of Run.
+// measurement collects the results of one measured time window. Only the goroutine that calls Load.Run uses it.
 type measurement struct {
 	load *Load
 	window
@@ -19,7 +19,7 @@ type measurement struct {
 	timeline []result.Interval
 	last     time.Time // the end of the last interval
 
-	interrupted bool // the window ended early, and its end was moved
+	interrupted bool // true if the measurement ended early; window.end is then the actual end
 
 	begun           marks
 	servers, client []usage.Spent
@@ -35,8 +35,8 @@ const (
 	maxInterval = 10 * time.Second
 )
 
-// watch samples the processes' resource usage at both ends of the window. In between, it collects the callers'
-// results once per interval.
+// watch samples the processes' resource usage at the start and at the end of the measured window. In between, it
+// collects the callers' results once per interval.
 func (m *measurement) watch(ctx context.Context) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -93,8 +93,8 @@ func (m *measurement) mark() (at marks, err error) {
 	return at, err
 }
 
-// charge computes the CPU time that was used during the window. If a server has died, it only adds a note,
-// because the latencies are still valid.
+// charge computes the CPU time that was used during the measured window. If that fails, as after the death of a
+// server, the result only gets a note, because the latencies are still valid.
 func (m *measurement) charge() {
 	now, err := m.mark()
 	if err == nil {
@@ -113,8 +113,8 @@ func (m *measurement) charge() {
 	}
 }
 
-// pass adds a tally to the total, and to the timeline as an interval that ends at the given time. A zero time marks
-// results that arrived after the window, which count only in the total.
+// pass adds the callers' latest results to the total. It also appends them to the timeline, as an interval that ends
+// at the given time. A zero time marks results that arrived after the measured window, which count only in the total.
 func (m *measurement) pass(t *tally, now time.Time) {
 	m.total.merge(t)
 	if now.IsZero() {

@@ -19,9 +19,9 @@ func newHistogram() *hdr.Histogram { return hdr.New(1, maxMicros, digits) }
 
 // tally holds the results of one interval.
 type tally struct {
-	latency [workload.Kinds]*hdr.Histogram // nil where nothing happened
+	latency [workload.Kinds]*hdr.Histogram // nil for a kind of operation that has not occurred
 	errors  map[string]int64
-	done    int64 // answered within the window
+	done    int64 // the number of operations that were answered within the measured window
 	missing int64
 	unsent  int64
 }
@@ -30,7 +30,7 @@ func (t *tally) add(kind workload.Kind, took time.Duration) {
 	if t.latency[kind] == nil {
 		t.latency[kind] = newHistogram()
 	}
-	// Never fails: the value is within the bounds.
+	// RecordValue cannot fail, because the value is clamped to the histogram's bounds.
 	_ = t.latency[kind].RecordValue(min(max(took.Microseconds(), 1), maxMicros))
 }
 
@@ -60,7 +60,7 @@ func (t *tally) fail(reason string, n int64) {
 	t.errors[reason] += n
 }
 
-// all is the histogram of all kinds together.
+// all returns one histogram with the latencies of all kinds of operations.
 func (t *tally) all() *hdr.Histogram {
 	sum := newHistogram()
 	for _, h := range t.latency {
@@ -78,8 +78,8 @@ func (t *tally) failures() (n int64) {
 	return n
 }
 
-// recorder collects the callers' results. A fixed set of stripes limits both lock contention
-// and memory.
+// recorder collects the callers' results. The callers share a fixed number of stripes, each with its own lock. That
+// limits both lock contention and memory.
 type recorder struct{ stripes []stripe }
 
 type stripe struct {
@@ -97,7 +97,7 @@ func newRecorder(callers int) *recorder {
 	return r
 }
 
-// note lets a caller add to the tally.
+// note runs the callback on the results of a caller's stripe, while it holds the stripe's lock.
 func (r *recorder) note(caller int, what func(*tally)) {
 	s := &r.stripes[caller%len(r.stripes)]
 	s.mu.Lock()

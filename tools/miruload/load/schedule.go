@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// window is the measured time.
+// window is the time span in which a load is measured.
 type window struct{ begin, end time.Time }
 
 func (w window) holds(t time.Time) bool { return !t.Before(w.begin) && t.Before(w.end) }
 
 // schedule says when operations are due.
 type schedule interface {
-	// next waits until the caller's next operation is due. The result late is true if no caller was free to send the
-	// operation before the window ended. The result ok is false when the schedule or ctx has ended.
+	// next waits until the caller's next operation is due. The second result is true if no caller was free to send
+	// the operation before the measured window ended. The third result is false when the schedule or ctx has ended.
 	next(ctx context.Context, timer *time.Timer) (due time.Time, late, ok bool)
 	// counts reports whether the latency of an operation belongs to the window.
 	counts(due, answered time.Time) bool
@@ -30,11 +30,12 @@ func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, o
 	return now, false, now.Before(c.end) && ctx.Err() == nil
 }
 
-// counts reports whether an operation's latency is recorded. It includes operations still in flight when the
-// window ends, so that a stalled store shows.
+// counts reports whether an operation's latency is recorded. Operations that are still in flight at the end of the
+// measured window are recorded too, so that the latencies reveal a stalled store.
 func (c closed) counts(_, answered time.Time) bool { return !answered.Before(c.begin) }
 
-// open is an open loop: callers take turns at a constant rate.
+// open is the schedule of an open loop: operations are due at a constant rate, and any free caller sends the next
+// operation.
 type open struct {
 	window
 	start time.Time
@@ -60,7 +61,7 @@ func (o *open) next(ctx context.Context, timer *time.Timer) (due time.Time, late
 
 func (o *open) counts(due, _ time.Time) bool { return o.holds(due) }
 
-// wait sleeps for d. It returns false if ctx ended first.
+// wait sleeps for the given duration. It returns false if ctx ended first.
 func wait(ctx context.Context, timer *time.Timer, d time.Duration) bool {
 	timer.Reset(d)
 	select {

@@ -7,13 +7,13 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/workload"
 )
 
-// A value that is large enough starts with a stamp: run, key index and write number. The stamp
-// determines the remaining bytes.
+// headerBytes is the size of the stamp with which a value begins, if the value is large enough. The stamp holds the
+// run's ID, the key's index and the write's sequence number. The value's remaining bytes are derived from the stamp.
 const headerBytes = 24
 
 type stamp struct{ run, index, sequence uint64 }
 
-// value makes the value of a stamp.
+// value returns the value of the given size for the write that this stamp identifies.
 func (s stamp) value(size int) []byte {
 	b := make([]byte, size)
 	rest := b
@@ -27,7 +27,8 @@ func (s stamp) value(size int) []byte {
 	return b
 }
 
-// stampOf reads the stamp of a value; ok is false if any bit is wrong.
+// stampOf reads the stamp at the start of a value. The second result is false unless the whole value is exactly what
+// that stamp generates.
 func stampOf(value []byte, size int) (s stamp, ok bool) {
 	if len(value) != size || size < headerBytes {
 		return stamp{}, false

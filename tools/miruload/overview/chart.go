@@ -18,7 +18,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// The layout, in points. The texts have spare room, because a browser may show them in a wider font.
+// These are the chart's dimensions, in points. The texts have spare room, because a browser may show them in a wider
+// font.
 const (
 	chartWidth  = 620
 	chartHeight = 340
@@ -35,7 +36,8 @@ var (
 	peerColour = color.Gray{Y: 165}
 )
 
-// SVG draws the CPU time of a put and of a get on each system, and names their throughput.
+// SVG draws a bar chart of the CPU time of a put and of a get on each system. The chart also gives each system's
+// throughput as text.
 func SVG(out io.Writer, b *result.Bench) error {
 	c := chart{plot: plot.New()}
 	var setUp string
@@ -59,7 +61,7 @@ func SVG(out io.Writer, b *result.Bench) error {
 type chart struct {
 	plot *plot.Plot
 	y    float64 // the position of the current row
-	err  error   // what went wrong while rows were added; write returns it
+	err  error   // the errors from adding rows, which the method write returns
 }
 
 // addRow starts a row with a text at the left margin.
@@ -85,7 +87,8 @@ func (c *chart) addBar(s system, cell *result.Cell) {
 	c.addText(fmt.Sprintf("%s us, at %s per second", rounded(cpu), rounded(rate)), textSize, cpu, textSize/2)
 }
 
-// addText writes in the current row, at an offset from the value x on the scale of the bars.
+// addText writes a text in the current row. The argument x is a position on the scale of the bars, and the argument
+// offset shifts the text from that position.
 func (c *chart) addText(text string, size vg.Length, x float64, offset vg.Length) {
 	label, err := plotter.NewLabels(plotter.XYLabels{XYs: plotter.XYs{{X: x, Y: c.y}}, Labels: []string{text}})
 	if err != nil {
@@ -103,7 +106,7 @@ func (c *chart) write(out io.Writer) error {
 	}
 	svg := vgsvg.New(chartWidth, chartHeight)
 	canvas := draw.New(svg)
-	canvas.SetColor(color.White) // The page around the image may be dark.
+	canvas.SetColor(color.White) // Draw a white background, because the page around the image may be dark.
 	canvas.Fill(canvas.Path())
 	c.plot.HideAxes()
 	c.plot.Draw(draw.Crop(canvas, chartMargin, -rightMargin, chartMargin, -chartMargin))
@@ -111,7 +114,8 @@ func (c *chart) write(out io.Writer) error {
 	if _, err := svg.WriteTo(&text); err != nil {
 		return err
 	}
-	// Gonum names only its own font, which many readers lack. Arial and Helvetica have the same widths.
+	// Add fallback fonts. The plotting library names only Liberation Sans, which many machines lack. Arial and
+	// Helvetica have the same widths.
 	_, err := io.WriteString(out, strings.ReplaceAll(text.String(), "Liberation Sans", "Liberation Sans,Arial,Helvetica,sans-serif"))
 	return err
 }

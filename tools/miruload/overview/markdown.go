@@ -65,7 +65,7 @@ func rows(b *result.Bench, heading string, callers int, works ...string) (lines 
 	return lines
 }
 
-// withRange writes the median, and the range if the rounds differ.
+// withRange formats the median of repeated measurements, followed by their range if they differ.
 func withRange(s result.Spread) string {
 	if s.Min == s.Max {
 		return rounded(s.Median)
@@ -82,7 +82,7 @@ func rounded(x float64) string {
 	return report.Count(math.Round(x/unit) * unit)
 }
 
-// remarks say how far the figures can be trusted.
+// remarks returns notes for the report on how far the figures can be trusted.
 func remarks(b *result.Bench) []string {
 	var (
 		rounds     []int

@@ -1,5 +1,5 @@
-// Package overview lists the loads behind the manual's main figures, and turns a bench of them
-// into compact tables and a chart. The package bench does the measuring.
+// Package overview lists the loads behind the manual's main figures, and turns their results into compact tables and
+// a chart. The package bench does the measuring.
 package overview
 
 import (
@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/bench"
 )
 
-// system is a row of the tables and a bar of the chart.
+// system describes a measured system, which gets a row in the tables and a bar in the chart.
 type system struct {
 	name  string // the system's name in package bench
 	label string

@@ -18,7 +18,7 @@ type section struct {
 	firstNumber  int // the column, counted from 1, where numbers begin
 }
 
-// table lays the section out.
+// table returns the section's header and rows as a table that can be rendered.
 func (s section) table() table.Writer {
 	t := grid(s.firstNumber)
 	t.AppendHeader(s.header)
@@ -26,7 +26,7 @@ func (s section) table() table.Writer {
 	return t
 }
 
-// sections lists the tables of a bench in the order of the report.
+// sections returns the tables for a benchmark's results, in the order of the report.
 func sections(b *result.Bench) []section {
 	var all []section
 	for _, s := range []section{verdicts(b), ratios(b), cells(b), memoryByServer(b)} {
@@ -56,7 +56,7 @@ func verdicts(b *result.Bench) section {
 	return s
 }
 
-// ratios compares each Miruvor variant with each peer on the same workload.
+// ratios returns the table that compares each configuration of Miruvor with each other system on the same workload.
 func ratios(b *result.Bench) section {
 	s := section{
 		title:  "Miruvor beside its peers",

@@ -19,11 +19,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// chart is a few lines in one frame.
+// chart is a line chart with one or more lines.
 type chart struct {
 	title, x, y string
 	logX, logY  bool
-	tail        bool // x holds tail values, see tailOf
+	tail        bool // true if the X axis shows percentiles, as mapped by tailOf
 	lines       []line
 }
 
@@ -50,8 +50,9 @@ var palette = []color.RGBA{
 
 func colour(line int) color.RGBA { return palette[line%len(palette)] }
 
-// dashes tells lines of one colour apart: solid, then dashed, then with one more
-// dot between the dashes for each further pass through the palette.
+// dashes returns the dash pattern for the line with the given index, so that lines of the same colour can be told
+// apart. Lines are solid in the first pass through the palette, and dashed in the second. Each further pass adds one
+// dot between the dashes.
 func dashes(line int) []vg.Length {
 	pass := line / len(palette)
 	if pass == 0 {
@@ -60,14 +61,15 @@ func dashes(line int) []vg.Length {
 	return append([]vg.Length{6, 3}, slices.Repeat([]vg.Length{1, 3}, pass-1)...)
 }
 
-// svg draws an inline chart. The page adds title and legend, so they cover no data.
+// svg draws the chart as inline SVG. The HTML page adds the title and the legend outside the image, so that they
+// cover no data.
 func (c chart) svg() (template.HTML, error) {
 	p := plot.New()
 	p.X.Label.Text, p.Y.Label.Text = c.x, c.y
 	p.Y.Min = 0
 	if c.logY {
 		p.Y.Scale, p.Y.Tick.Marker = plot.LogScale{}, plot.TickerFunc(latencyTicks)
-		p.Y.Min = math.Inf(1) // found from the points
+		p.Y.Min = math.Inf(1) // adding the points lowers this to their minimum
 	}
 	if c.logX {
 		p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.ConstantTicks(pointTicks(c.lines))
@@ -86,7 +88,7 @@ func (c chart) svg() (template.HTML, error) {
 		p.Add(drawn)
 	}
 	for _, axis := range []*plot.Axis{&p.X, &p.Y} {
-		if axis.Min == axis.Max && axis.Min > 0 { // a single point, which has no extent
+		if axis.Min == axis.Max && axis.Min > 0 { // with only a single value, the axis would have no length
 			axis.Min, axis.Max = axis.Min/2, axis.Max*2
 		}
 	}
@@ -149,7 +151,7 @@ func pointTicks(lines []line) (ticks []plot.Tick) {
 	return ticks
 }
 
-// percentileLine is the distribution of a run's latencies.
+// percentileLine returns the chart line that shows a run's latency by percentile.
 func percentileLine(name string, r *result.Run) line {
 	l := line{name: name}
 	for _, p := range r.Percentiles {

@@ -39,13 +39,14 @@ func Compare(out io.Writer, from, to *result.Bench) (compared int) {
 	return compared
 }
 
-// change formats both medians and their difference. The difference counts as noise if the ranges of the rounds overlap.
+// change formats the medians of a figure in two results, and their difference in percent. If the ranges of the
+// repeated measurements overlap, the difference counts as noise and is shown as "~".
 func change(before, after *result.Cell, m result.Metric, unit float64, write func(float64) string) []any {
 	a, b := before.Of(m), after.Of(m)
 	if a.Median == 0 {
 		return []any{"", ""}
 	}
-	if b.Median == 0 { // answered nothing, or was not measured
+	if b.Median == 0 { // the second run got no answers, or did not measure this figure
 		return []any{write(a.Median/unit) + " -> none", ""}
 	}
 	percent := fmt.Sprintf("%+.1f %%", 100*(b.Median/a.Median-1))

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// unmeasured stands for a figure that a run did not yield.
+// unmeasured is printed in place of a figure that was not measured.
 const unmeasured = "-"
 
 // Micros writes a latency with the unit that fits it.
@@ -34,7 +34,7 @@ func Figure(x float64) string { return figure(x) }
 // Count formats a whole number with thousands separators.
 func Count(x float64) string { return count(x) }
 
-// Ratio writes the median of the rounds, and their range.
+// Ratio formats the median of repeated measurements, followed by their range if they differ.
 func Ratio(s result.Spread) string {
 	if s.Min == s.Max {
 		return figure(s.Median)
@@ -42,8 +42,8 @@ func Ratio(s result.Spread) string {
 	return fmt.Sprintf("%s (%s to %s)", figure(s.Median), figure(s.Min), figure(s.Max))
 }
 
-// figure formats a measurement with three digits, because more would be noise. It shows 0 as unmeasured: no
-// measured cost, time or ratio is exactly 0.
+// figure formats a measurement with three significant digits, because more would be noise. The value 0 is shown as a
+// dash for "not measured", because no measured cost, time or ratio is exactly 0.
 func figure(x float64) string {
 	if x == 0 || math.IsNaN(x) || math.IsInf(x, 0) {
 		return unmeasured
@@ -61,7 +61,7 @@ func count(x float64) string {
 	return digits
 }
 
-// Bytes writes a size, or a change of size.
+// Bytes formats a number of bytes, which may be negative.
 func Bytes(n int64) string {
 	if n < 0 {
 		return "-" + humanize.IBytes(uint64(-n))
@@ -69,7 +69,8 @@ func Bytes(n int64) string {
 	return humanize.IBytes(uint64(n))
 }
 
-// memory writes the resident size of processes, which is 0 if none was sampled.
+// memory formats the resident size of processes. The size 0 means that no process was sampled, and is shown as a
+// dash.
 func memory(n int64) string {
 	if n == 0 {
 		return unmeasured

@@ -17,7 +17,7 @@ import (
 //go:embed page.html
 var pageText string
 
-// page is what the template shows.
+// page holds the data for the HTML template of a report.
 type page struct {
 	Title    string
 	Preamble []string
@@ -42,10 +42,10 @@ type pageTable struct {
 	Title, Intro string
 	Header       table.Row
 	Rows         []table.Row
-	FirstNumber  int // counted from 0
+	FirstNumber  int // the first column that holds numbers, counted from 0
 }
 
-// BenchHTML writes a bench as one HTML file.
+// BenchHTML writes a benchmark's results as one HTML file.
 func BenchHTML(out io.Writer, b *result.Bench) error {
 	p := page{Title: title, Preamble: Preamble(b)}
 	for _, s := range sections(b) {
@@ -117,8 +117,8 @@ func runCharts(r *result.Run) []chart {
 	}
 }
 
-// benchCharts draws two charts for each load. A chart shows all systems, and uses each system's round with the median
-// throughput.
+// benchCharts draws two charts for each load, and each chart shows all systems. Among a system's repeated
+// measurements, the measurement with the median throughput is drawn.
 func benchCharts(b *result.Bench) []chart {
 	type load struct {
 		work    string
@@ -148,7 +148,7 @@ func benchCharts(b *result.Bench) []chart {
 	return all
 }
 
-// middle is the round with the median throughput.
+// middle returns the measurement with the median throughput among the repetitions of a load.
 func middle(c *result.Cell) *result.Run {
 	rounds := slices.Clone(c.Rounds)
 	slices.SortFunc(rounds, func(a, b *result.Run) int { return int(a.OpsPerSecond - b.OpsPerSecond) })

@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// title heads every report of a bench.
+// title is the heading of every benchmark report.
 const title = "Miruvor beside its peers: a benchmark"
 
-// Markdown writes a bench as one Markdown document.
+// Markdown writes a benchmark's results as one Markdown document.
 func Markdown(out io.Writer, b *result.Bench) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "# %s\n\n%s\n", title, strings.Join(Preamble(b), "\n\n"))
@@ -39,7 +39,8 @@ var method = []string{
 		"a failover may still lose it. Gets go to the master without a leadership check. Each caller has its own connection.",
 }
 
-// markup turns the little Markdown that method uses into HTML.
+// markup converts bold, italic and code spans from Markdown to HTML. The paragraphs in the variable method use no
+// other Markdown.
 func markup(text string) template.HTML {
 	text = template.HTMLEscapeString(text)
 	for mark, tag := range map[string]string{`\*\*(.+?)\*\*`: "b", "`(.+?)`": "code"} {

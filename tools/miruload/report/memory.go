@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// memoryByServer shows the memory of each system's servers. For each system it takes the load after which they used
-// the most.
+// memoryByServer returns the table with the memory of each system's servers. A system's figures come from the load
+// after which its servers used the most memory.
 func memoryByServer(b *result.Bench) section {
 	s := section{
 		title:  "Memory per server",

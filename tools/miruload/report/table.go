@@ -43,7 +43,7 @@ func latencies(r *result.Run) section {
 	all := max(r.Latency[result.All].Count, 1) // this count includes operations that were due but never sent
 	for _, kind := range kinds {
 		if len(kinds) == 2 && kind != result.All {
-			continue // with only one kind, its row would repeat the total
+			continue // with only one kind of operation, that kind's row would repeat the total
 		}
 		at := r.Latency[kind]
 		s.rows = append(s.rows, table.Row{
@@ -102,7 +102,8 @@ func remarks(r *result.Run) []string {
 // applies only if the servers' pids are known.
 const NoisyPercent = 20
 
-// grid returns a table without borders. The columns from firstNumber on hold numbers.
+// grid returns a table without borders. The argument is the first column that holds numbers, counted from 1. That
+// column and all later columns are aligned to the right.
 func grid(firstNumber int) table.Writer {
 	t := table.NewWriter()
 	t.SetStyle(table.Style{Box: table.BoxStyle{PaddingRight: "   "}})
@@ -116,7 +117,7 @@ func grid(firstNumber int) table.Writer {
 	return t
 }
 
-// Bench prints the tables of a bench.
+// Bench prints the tables with a benchmark's results.
 func Bench(out io.Writer, b *result.Bench) {
 	for _, s := range sections(b) {
 		fmt.Fprintf(out, "\n%s\n\n%s\n", s.title, s.table().Render())

@@ -13,23 +13,23 @@ type Bench struct {
 	Seconds float64   `json:"seconds"` // the duration of the whole bench
 	Machine Machine   `json:"machine"`
 	Cells   []*Cell   `json:"cells"`
-	// Verdicts compare Miruvor with its targets.
+	// Verdicts say whether Miruvor has met each of its performance targets.
 	Verdicts []Verdict `json:"verdicts,omitempty"`
 	Notes    []string  `json:"notes,omitempty"`
 }
 
-// Verdict says whether Miruvor has met one performance target, judged by the median of the rounds.
+// Verdict says whether Miruvor has met one performance target, judged by the median of the repeated measurements.
 type Verdict struct {
 	Target  string  `json:"target"`
-	Factor  float64 `json:"factor"` // the target, as a multiple of the peer's figure
+	Factor  float64 `json:"factor"` // the target, as a multiple of the other system's figure
 	AtLeast bool    `json:"at_least,omitempty"`
 	Ratio   Spread  `json:"ratio"`
-	// Kindest is the ratio against an etcd whose clients connect only to the leader.
+	// Kindest is the same ratio for etcd's most favourable setup, in which the clients connect only to the leader.
 	Kindest Spread `json:"kindest"`
 	Met     bool   `json:"met"`
 }
 
-// Cell is one load on one system, measured once per round.
+// Cell holds the repeated measurements (rounds) of one load on one system.
 type Cell struct {
 	System  string `json:"system"` // such as "Miruvor, Go client"
 	Work    string `json:"work"`   // such as "put"
@@ -37,7 +37,7 @@ type Cell struct {
 	Rounds  []*Run `json:"rounds"`
 }
 
-// Cell finds the cell of a load, if at least one round of it was measured.
+// Cell returns the results of a load on a system. It reports false if that load was never measured.
 func (b *Bench) Cell(system, work string, callers int) (*Cell, bool) {
 	i := slices.IndexFunc(b.Cells, func(c *Cell) bool {
 		return c.System == system && c.Work == work && c.Callers == callers && len(c.Rounds) > 0
@@ -66,7 +66,7 @@ func (c *Cell) Missing() (n int64) {
 	return n
 }
 
-// AddCost adds a round of which only the CPU time per operation is known, in microseconds.
+// AddCost adds a measurement that consists only of the CPU time per operation, in microseconds.
 func (c *Cell) AddCost(micros float64) {
 	c.Rounds = append(c.Rounds, &Run{CPUPerOp: map[string]float64{Total: micros}})
 }
@@ -85,14 +85,14 @@ var (
 	Memory       Metric = func(r *Run) float64 { return float64(r.RSSBytes()) }
 )
 
-// Spread is the median, the minimum and the maximum of a figure over the rounds.
+// Spread is the median, the minimum and the maximum of a figure over repeated measurements.
 type Spread struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
 }
 
-// Of is the spread of a metric over the rounds of a cell.
+// Of returns the median, the minimum and the maximum of a metric over the cell's repeated measurements.
 func (c *Cell) Of(m Metric) Spread {
 	var values []float64
 	for _, r := range c.Rounds {
@@ -101,8 +101,8 @@ func (c *Cell) Of(m Metric) Spread {
 	return SpreadOf(values)
 }
 
-// Ratio divides a metric of this cell by a metric of another. It divides round by round, because the figures
-// of one round were measured close together in time.
+// Ratio divides a metric of this cell by a metric of another cell. It divides the nth measurement of this cell by the
+// nth measurement of the other cell, because those two were taken close together in time.
 func (c *Cell) Ratio(m Metric, other *Cell, by Metric) Spread {
 	var values []float64
 	for i := range min(len(c.Rounds), len(other.Rounds)) {

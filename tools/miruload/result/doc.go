@@ -1,7 +1,7 @@
-// Package result defines benchmark results and their files. Files carry a format version;
-// newer versions are rejected.
+// Package result defines benchmark results and their files. Each file carries a format version, and a version above
+// the constant Format is rejected.
 //
-// Units are in the names: microseconds, bytes, operations per second. The
-// figure that counts is CPU microseconds per operation, user and system, summed
-// over all server processes: it is stable where throughput is noise.
+// Units are in the names: microseconds, bytes, operations per second. The main figure is CPU microseconds per
+// operation, user and system, summed over all server processes. That figure is stable even when the throughput is
+// noisy.
 package result

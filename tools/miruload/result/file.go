@@ -18,7 +18,7 @@ func WriteFile(path string, figures any) error {
 	return os.WriteFile(path, append(text, '\n'), 0o644)
 }
 
-// ReadFile reads a Bench, or a Run as a Bench of one cell and one round.
+// ReadFile reads a file with a Bench or a Run. A Run is returned as a Bench with that single measurement.
 func ReadFile(path string) (*Bench, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -50,7 +50,7 @@ func ReadFile(path string) (*Bench, error) {
 	return r.alone(), nil
 }
 
-// alone wraps the run in a Bench with one cell and one round.
+// alone returns a Bench whose only measurement is this run.
 func (r *Run) alone() *Bench {
 	return &Bench{
 		Format: r.Format, Version: r.Version, Started: r.Started, Seconds: r.Seconds, Machine: r.Machine,

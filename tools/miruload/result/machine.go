@@ -39,7 +39,8 @@ func ThisMachine() Machine {
 	return m
 }
 
-// field finds the first line "name <separator> value" of a file.
+// field returns the value from the first line of a file that has the form "name <separator> value", or "" if there is
+// no such line.
 func field(file, name, separator string) string {
 	f, err := os.Open(file)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// Run is one load against one target.
+// Run is the result of measuring one load on one system.
 type Run struct {
 	Format  int       `json:"format"`
 	Version string    `json:"version"` // the version of miruload
@@ -21,32 +21,34 @@ type Run struct {
 	OpsPerSecond float64 `json:"ops_per_second"`
 	// Missing counts reads of keys that were not there.
 	Missing int64 `json:"missing"`
-	// Unsent counts operations of an open loop that were due within the window
-	// and that no caller was free to send.
+	// Unsent counts the operations of a fixed-rate load that were due within the measured window, but that no caller
+	// was free to send.
 	Unsent int64            `json:"unsent,omitempty"`
-	Errors map[string]int64 `json:"errors,omitempty"` // by kind and reason
+	Errors map[string]int64 `json:"errors,omitempty"` // Errors counts the failed operations, by kind of error and reason.
 
-	Latency     map[string]Latency `json:"latency"` // by kind of operation, and "all"
+	// Latency has an entry for each kind of operation, and the entry "all" for all kinds together.
+	Latency     map[string]Latency `json:"latency"`
 	Percentiles []Percentile       `json:"percentiles"`
 	Timeline    []Interval         `json:"timeline"`
 
 	Servers []Server `json:"servers,omitempty"`
-	// LogBytes is the size of Miruvor's Raft logs after a load of a bench.
+	// LogBytes is the size of Miruvor's Raft logs after the load. It is set only for a run that is part of a Bench.
 	LogBytes int64 `json:"log_bytes,omitempty"`
-	// CPUPerOp sums the servers by kind; "total" is all of them. It is absent if the servers' pids
-	// are unknown.
+	// CPUPerOp is the CPU time per operation in microseconds, for each kind of server. The entry "total" is the sum
+	// over all servers. The map is nil if the servers' pids are unknown.
 	CPUPerOp       map[string]float64 `json:"cpu_us_per_op,omitempty"`
 	ClientCPUPerOp float64            `json:"client_cpu_us_per_op"`
-	// OtherCPUPercent is the CPU use of all other processes, in percent of one core. Throughput is
-	// reliable only if it is small.
+	// OtherCPUPercent is the CPU use of unrelated processes, in percent of one core. The measured throughput is
+	// reliable only if this value is small.
 	OtherCPUPercent float64 `json:"other_cpu_percent"`
 
 	Verify *Verify `json:"verify,omitempty"`
-	// Notes say what a reader must know of these figures.
+	// Notes are caveats about these figures, for the reader of the report.
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Total is the key of the sum in Run.CPUPerOp, and All is the key for all operations in Run.Latency.
+// These are special map keys. Total is the key of the sum in Run.CPUPerOp. The constant All is the key for all
+// operations in Run.Latency.
 const (
 	Total = "total"
 	All   = "all"
@@ -97,7 +99,7 @@ type Percentile struct {
 	Micros  int64   `json:"us"`
 }
 
-// PercentilesOf returns points of a histogram's distribution, which lie closer together towards the tail.
+// PercentilesOf returns points of a histogram's distribution. The points lie closer together towards the tail.
 func PercentilesOf(h *hdr.Histogram) []Percentile {
 	var points []Percentile
 	if h.TotalCount() == 0 {
@@ -120,14 +122,14 @@ type Interval struct {
 	Errors       int64   `json:"errors"`
 }
 
-// Server is what one server process cost.
+// Server holds the CPU time and the memory that one server process has used.
 type Server struct {
 	Kind       string  `json:"kind"`
 	PID        int     `json:"pid"`
 	CPUMicros  int64   `json:"cpu_us"`
 	CPUPerOp   float64 `json:"cpu_us_per_op"`
 	RSSBytes   int64   `json:"rss_bytes"`
-	CPUPercent float64 `json:"cpu_percent"` // of one core
+	CPUPercent float64 `json:"cpu_percent"` // the CPU use, in percent of one core
 }
 
 // Charge records the resource usage of the server processes, and computes their CPU time per operation.
@@ -160,6 +162,6 @@ type Verify struct {
 	Reads      int64    `json:"reads"` // the number of checked reads
 	Wrong      int64    `json:"wrong"`
 	Examples   []string `json:"examples,omitempty"` // descriptions of a few wrong reads
-	Unknown    int64    `json:"unknown_writes"`     // with an unknown outcome
-	Unverified int64    `json:"unverified"`         // reads of values of an earlier run
+	Unknown    int64    `json:"unknown_writes"`     // the number of writes with an unknown outcome
+	Unverified int64    `json:"unverified"`         // the number of reads that returned a value of an earlier run
 }

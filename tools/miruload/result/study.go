@@ -16,12 +16,13 @@ type Study struct {
 	Machine Machine   `json:"machine"`
 
 	Title  string   `json:"title"`
-	Intro  []string `json:"intro"` // what was done, a paragraph each
+	Intro  []string `json:"intro"` // paragraphs that say what was measured
 	Tables []Table  `json:"tables"`
 	Charts []Chart  `json:"charts"`
 }
 
-// Stamp records which program made the study, on which machine, and the time from began until now.
+// Stamp records the version of miruload, the machine, and the study's start and duration. The argument is the time at
+// which the study started.
 func (s *Study) Stamp(began time.Time) {
 	s.Format = Format
 	s.Version = version.Release() + " " + version.Commit()
@@ -30,7 +31,7 @@ func (s *Study) Stamp(began time.Time) {
 	s.Machine = ThisMachine()
 }
 
-// Table is a table as every report shows it.
+// Table is a table of a study's report, independent of the output format.
 type Table struct {
 	Title  string     `json:"title"`
 	Intro  string     `json:"intro,omitempty"`
@@ -40,12 +41,12 @@ type Table struct {
 	Numbers int `json:"numbers"`
 }
 
-// Chart is some lines in one frame.
+// Chart is a line chart with one or more lines.
 type Chart struct {
 	Title string `json:"title"`
 	X     string `json:"x"`
 	Y     string `json:"y"`
-	// LogX and LogY select logarithmic axes. LogX puts ticks at the first line's points.
+	// LogX and LogY select logarithmic axes. A logarithmic X axis has a tick at each point of the chart's first line.
 	LogX  bool     `json:"log_x,omitempty"`
 	LogY  bool     `json:"log_y,omitempty"`
 	Lines []Series `json:"lines"`

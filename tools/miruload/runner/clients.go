@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Connect opens a client of a target, such as "miruvor" or "etcd". The Runner closes it.
+// Connect opens a client of the named kind, such as "miruvor" or "etcd". The Runner closes the client during its
+// cleanup.
 func (r *Runner) Connect(ctx context.Context, name string, options target.Options) (target.KV, error) {
 	kv, err := target.Open(ctx, name, options)
 	if err == nil {
@@ -23,7 +24,8 @@ func (r *Runner) Connect(ctx context.Context, name string, options target.Option
 	return kv, err
 }
 
-// ConnectGo opens the Go client for all routers of a cluster of Miruvor. The Runner closes it.
+// ConnectGo opens a Go client that uses all routers of a Miruvor cluster. The Runner closes the client during its
+// cleanup.
 func (r *Runner) ConnectGo(ctx context.Context, to *cluster.Cluster) (target.KV, error) {
 	credentials, err := to.TLS().Client()
 	if err != nil {

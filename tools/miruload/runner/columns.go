@@ -25,14 +25,14 @@ func AddRow(t *result.Table, cells ...Cell) {
 	t.Rows = append(t.Rows, row)
 }
 
-// Column is a figure that each round yields. T is the measurement of one round.
+// Column describes a table column that shows one figure of repeated measurements. The type T holds one measurement.
 type Column[T any] struct {
 	Title  string
 	Of     func(T) float64
 	Format func(float64) string
 }
 
-// The columns of a Load.
+// These are the usual table columns for the samples of a Load.
 var (
 	Rate = Column[Sample]{"per second", Sample.PerSecond, report.Count}
 	P50  = Column[Sample]{"p50", func(s Sample) float64 { return float64(s.p50.Microseconds()) }, FormatLatency}
@@ -52,7 +52,7 @@ func (c Column[T]) As(title string) Column[T] {
 	return c
 }
 
-// Median returns the median of the rounds.
+// Median returns the median of the column's figure over the given measurements.
 func (c Column[T]) Median(rounds []T) float64 {
 	var values []float64
 	for _, round := range rounds {
@@ -61,14 +61,15 @@ func (c Column[T]) Median(rounds []T) float64 {
 	return result.SpreadOf(values).Median
 }
 
-// Cell shows the median of the rounds.
+// Cell returns a table cell with the median of the column's figure over the given measurements.
 func (c Column[T]) Cell(rounds []T) Cell { return Cell{c.Title, c.Format(c.Median(rounds))} }
 
-// Cell shows the median of the load's samples.
+// Cell returns a table cell with the median of a column's figure over the load's samples.
 func (l *Load) Cell(c Column[Sample]) Cell { return c.Cell(l.Samples) }
 
-// Ratio divides a figure by that of another load, round by round, so that a machine whose speed varies
-// affects both alike. The cell shows the median and the range, or a dash if there is no other load.
+// Ratio divides a figure of this load by the same figure of a base load. Each sample is divided by the base's sample
+// from the same repetition, so that changes in the machine's speed affect both alike. The cell shows the median and
+// the range of the ratios, or a dash if the base is nil or is this load.
 func (l *Load) Ratio(title string, c Column[Sample], base *Load) Cell {
 	if base == nil || base == l {
 		return Cell{title, "-"}
@@ -83,7 +84,7 @@ func (l *Load) Ratio(title string, c Column[Sample], base *Load) Cell {
 	return Cell{title, fmt.Sprintf("%.2f (%.2f to %.2f)", s.Median, s.Min, s.Max)}
 }
 
-// Refusals shows how many calls returned ErrTryAgain in all rounds.
+// Refusals returns a table cell with the number of calls that returned ErrTryAgain, summed over all samples.
 func (l *Load) Refusals() Cell {
 	refused := 0
 	for _, sample := range l.Samples {

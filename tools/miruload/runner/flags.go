@@ -12,8 +12,8 @@ import (
 // Flags is the flag set of a study. It also collects the checks of the flags' values.
 type Flags struct {
 	*pflag.FlagSet
-	// ZeroMeansDefault makes the value 0 select the default, for each flag declared with Number. The released studies
-	// "big", "failover", "scan" and "sweep" set it. New studies should not.
+	// ZeroMeansDefault makes the value 0 select the default, for each flag declared with the function Number. The
+	// released studies "big", "failover", "scan" and "sweep" set this field. New studies should not set it.
 	ZeroMeansDefault bool
 
 	runner *Runner
@@ -24,8 +24,8 @@ type number interface {
 	int | int64 | uint64 | time.Duration
 }
 
-// Number declares a flag for a count, a size or a time. Its value must be positive, unless the returned
-// limits are changed.
+// Number declares a flag for a count, a size or a time. The flag's value must be positive, unless the caller changes
+// the returned Limits.
 func Number[T number](f *Flags, p *T, name string, byDefault T, usage string) *Limits[T] {
 	switch p := any(p).(type) {
 	case *int:
@@ -47,7 +47,7 @@ func Number[T number](f *Flags, p *T, name string, byDefault T, usage string) *L
 	return limits
 }
 
-// Numbers declares a flag for a list of counts or sizes. The limits apply to each of them.
+// Numbers declares a flag for a list of counts or sizes. The returned Limits apply to each item of the list.
 func Numbers(f *Flags, p *[]int, name string, byDefault []int, usage string) *Limits[int] {
 	f.IntSliceVar(p, name, byDefault, usage)
 	limits := &Limits[int]{least: 1}
@@ -55,7 +55,7 @@ func Numbers(f *Flags, p *[]int, name string, byDefault []int, usage string) *Li
 	return limits
 }
 
-// Only declares --only, which selects some of the names. Its value becomes Runner.Only.
+// Only declares the flag --only, which selects some of the given names. The flag's value is stored in Runner.Only.
 func (f *Flags) Only(usage string, names []string) {
 	choices := strings.Join(names, ", ")
 	f.StringSliceVar((*[]string)(&f.runner.Only), "only", nil, usage+": "+choices)
@@ -107,7 +107,7 @@ func (l *Limits[T]) check(flag string, values ...T) error {
 	return nil
 }
 
-// Only is the value of --only. An empty one selects everything.
+// Only is the list of names that --only has selected. An empty list selects everything.
 type Only []string
 
 // Has reports whether a name is selected.

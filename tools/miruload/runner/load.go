@@ -17,21 +17,24 @@ import (
 // ErrTryAgain is a refusal under contention. A Load counts this error and continues. Any other error ends the run.
 var ErrTryAgain = errors.New("TRYAGAIN")
 
-// Load is a closed loop of callers on one cluster, with the samples that were taken of it.
+// Load describes concurrent callers that each repeat a call against one cluster without a pause. It also holds the
+// measurements of those calls.
 type Load struct {
 	Name string
 	// Cluster is the cluster whose CPU time is measured.
 	Cluster *cluster.Cluster
 	Callers int
-	// Pipelined is the number of commands in one Call. Default 1. Latency is that of the whole Call.
+	// Pipelined is the number of commands that the function in the field Call sends at once. The default is 1. The
+	// measured latency covers all those commands together.
 	Pipelined int
 	// Prepare, if set, runs before each measurement.
 	Prepare func(context.Context) error
 	// Call is what each caller repeats.
 	Call func(ctx context.Context, caller int) error
-	// Beside, if set, runs at the same time. Its calls are not counted, but their CPU time is.
+	// Beside, if set, is a second load that runs during each measurement. Its calls are not counted, but the CPU time
+	// that they cost the cluster is included.
 	Beside *Load
-	// Check, if set, verifies the data after the last round of Compare.
+	// Check, if set, verifies the data after Runner.Compare has taken all measurements.
 	Check func(context.Context) error
 
 	// Samples has one measurement for each round.
@@ -55,7 +58,7 @@ func (s Sample) PerSecond() float64 { return float64(s.Calls) / s.Took.Seconds()
 // CPUMicros is the CPU time of all servers for one call.
 func (s Sample) CPUMicros() float64 { return float64(s.CPU.Microseconds()) / float64(max(1, s.Calls)) }
 
-// Compare lets the loads take turns for all rounds, and then runs their checks.
+// Compare measures each load r.Rounds times, alternating between the loads. It then runs each load's Check function.
 func (r *Runner) Compare(ctx context.Context, loads ...*Load) error {
 	if err := Rounds(r, loads, func(l *Load) error { return l.Measure(ctx, r.Window) }); err != nil {
 		return err
@@ -71,7 +74,8 @@ func (r *Runner) Compare(ctx context.Context, loads ...*Load) error {
 	return nil
 }
 
-// Measure adds a sample. A warm-up before it opens the connections and wakes the shards.
+// Measure measures the load for the given duration, and adds the result to l.Samples. A warm-up first opens the
+// connections and wakes quiesced shards.
 func (l *Load) Measure(ctx context.Context, window time.Duration) error {
 	if l.Prepare != nil {
 		if err := l.Prepare(ctx); err != nil {
@@ -95,8 +99,8 @@ func (l *Load) Measure(ctx context.Context, window time.Duration) error {
 	return group.Wait()
 }
 
-// Record runs the callback, and adds the sample that it returns. The sample also gets the CPU time that the cluster
-// has spent meanwhile.
+// Record runs the callback, and adds the callback's result to l.Samples. That sample also gets the CPU time that the
+// cluster has spent meanwhile.
 func (l *Load) Record(measure func() (Sample, error)) error {
 	var s Sample
 	cost, err := Charge(l.Cluster.Processes, func() (err error) {
@@ -111,8 +115,8 @@ func (l *Load) Record(measure func() (Sample, error)) error {
 	return nil
 }
 
-// Run repeats the calls until the window has passed, and waits for those in flight. Each caller makes at least one
-// call.
+// Run repeats the calls for the given duration, and then waits for the calls in flight. Each caller makes at least
+// one call.
 func (l *Load) Run(ctx context.Context, window time.Duration) (Sample, error) {
 	var refused atomic.Int64
 	began, latencies := time.Now(), make([][]time.Duration, l.Callers)

@@ -1,6 +1,6 @@
-// Package runner runs the studies in miruload/studies. A study declares its flags and tables (study.go,
-// flags.go). The runner starts and stops its clusters and clients, lets its loads take turns in rounds
-// (load.go), and turns their samples into medians and ratios (columns.go).
+// Package runner runs the studies in miruload/studies. A study declares its flags and tables (study.go, flags.go).
+// The runner starts and stops the study's clusters and clients. It measures the study's loads in rounds, each load
+// once per round (load.go), and turns the samples into medians and ratios (columns.go).
 //
 // One goroutine owns a Runner. The package must not import a study.
 package runner
@@ -19,8 +19,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Runner is one run of a study. It owns the study's clusters and clients, and stops them in reverse order:
-// those of a table when the table ends, and the others when the study ends.
+// Runner is one run of a study. It owns the study's clusters and clients, and stops them in the reverse order of
+// their start. Whatever was started for one Table is stopped when that table is measured. The rest is stopped when
+// the study ends.
 type Runner struct {
 	// BinDir holds miructl and the daemons.
 	BinDir string
@@ -31,11 +32,11 @@ type Runner struct {
 	// Began is when the study started.
 	Began time.Time
 
-	// Rounds is how often each load is measured, and Window is the length of one measurement. A study binds its flags
-	// to both.
+	// Rounds is how often each load is measured. The field Window is the length of one measurement. A study sets both
+	// fields through its flags.
 	Rounds int
 	Window time.Duration
-	// Only selects the parts of the study.
+	// Only holds the parts of the study that --only has selected.
 	Only Only
 
 	cleanups []func()
@@ -53,7 +54,8 @@ func (r *Runner) cleanUp(keep int) {
 	r.cleanups = r.cleanups[:keep]
 }
 
-// StartMiruvor starts a playground. A study may stop this or any other cluster before the Runner does.
+// StartMiruvor starts a playground, which the Runner stops during its cleanup. A study may also stop the cluster
+// earlier, as it may any cluster of the Runner.
 func (r *Runner) StartMiruvor(ctx context.Context, flags ...string) (*cluster.Cluster, error) {
 	return r.Own(cluster.Miruvor(ctx, r.BinDir, flags...))
 }
@@ -63,10 +65,11 @@ func (r *Runner) StartDaemons(ctx context.Context, l cluster.Layout) (*cluster.C
 	return r.Own(cluster.Daemons(ctx, r.BinDir, l, r.Out))
 }
 
-// Shards is the number of shards of a playground, and of StartSmall.
+// Shards is the number of shards in a playground, and in a cluster that StartSmall starts.
 const Shards = 16
 
-// StartSmall starts three stores and a router, which share the cores as those of a playground do.
+// StartSmall starts a cluster with three stores and a router. The machine's cores are divided among the daemons as in
+// a playground.
 func (r *Runner) StartSmall(ctx context.Context, l cluster.Layout) (*cluster.Cluster, error) {
 	const stores, daemons = 3, 5
 	l.Stores, l.Routers, l.Shards = stores, 1, Shards
@@ -86,8 +89,8 @@ func (r *Runner) StartBesideRedis(ctx context.Context, program string) (ours, th
 	return ours, theirs, err
 }
 
-// CheckEtcd fails if the program of --etcd is missing, so that a study fails before it has measured anything.
-// An empty name leaves etcd out.
+// CheckEtcd fails if the program that --etcd names is missing, so that a study can fail before it has measured
+// anything. An empty name is accepted, and means that etcd is not measured.
 func CheckEtcd(program string) error {
 	if _, err := exec.LookPath(program); err != nil && program != "" {
 		return fmt.Errorf("install etcd, name it with --etcd, or leave it out with --etcd='': %w", err)
@@ -100,7 +103,8 @@ func (r *Runner) StartEtcd(ctx context.Context, program string) (*cluster.Cluste
 	return r.Own(cluster.Etcd(ctx, program))
 }
 
-// Own takes the results of a function that starts a cluster, and lets the Runner stop that cluster.
+// Own registers a cluster, so that the Runner stops the cluster during its cleanup. The arguments are the results of
+// a function that starts a cluster, and are returned unchanged.
 func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 	if err == nil {
 		r.Defer(c.Stop)
@@ -111,7 +115,8 @@ func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 // Say prints one line of progress.
 func (r *Runner) Say(format string, args ...any) { fmt.Fprintf(r.Out, format+"\n", args...) }
 
-// Rounds measures each item in each round, in an order that rotates. Messages name an item by %v.
+// Rounds measures every item r.Rounds times. The order of the items rotates from one repetition to the next. Progress
+// messages format an item with %v.
 func Rounds[T any](r *Runner, items []T, measure func(item T) error) error {
 	for round := range r.Rounds {
 		for i := range items {

@@ -9,27 +9,30 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Study declares a command of miruload. Its steps happen in the order of the fields: the flags are parsed
-// and checked, Run is called, and each selected table is measured. The command then prints the report, and
-// writes it as JSON, Markdown and HTML.
+// Study declares a command of miruload. The command's steps follow the order of the fields: the flags are parsed and
+// checked, Run is called, and each selected table is measured. The command then prints the report, and writes it as
+// JSON, Markdown and HTML.
 //
-// A Study is built before its flags are parsed. So its functions must reach their values through a pointer.
+// A Study is built before its flags are parsed, so its functions must read the flags' values through a pointer
+// instead of capturing a copy.
 type Study struct {
-	// Name is the command, and the name of its report files. The other three are its help.
+	// Name is the name of the command and of its report files. The fields Short, Long and Example are the command's
+	// help texts.
 	Name, Short, Long, Example string
 	// Flags declares each flag with its default and its limits.
 	Flags func(*Flags)
 	// Validate, if set, refuses combinations of flags.
 	Validate func() error
-	// Run starts what the tables share, and returns the report with its title and introduction. A study whose
-	// tables all show the same measurements makes them here, and declares no Tables. A report that is
-	// returned together with an error is still written.
+	// Run starts the clusters that the tables share, and returns the report with its title and introduction. If all
+	// tables of a study show the same measurements, Run also takes those measurements and builds the tables, and the
+	// field Tables stays empty. A report that is returned together with an error is still written.
 	Run func(context.Context) (*result.Study, error)
 	// Tables are measured in order, and added to the report. If there are several, --only selects among them.
 	Tables []Table
 }
 
-// Table is a part of a study that can be measured alone. The clusters and clients that it starts end with it.
+// Table is a part of a study that can be measured alone. The clusters and clients that its function Measure starts
+// are stopped when that function returns.
 type Table struct {
 	Name    string
 	Measure func(context.Context) (result.Table, error)
@@ -58,8 +61,8 @@ func (s Study) AddFlags(r *Runner, set *pflag.FlagSet) (validate func() error) {
 	return f.validate
 }
 
-// Measure runs the study, and stops all that it has started. After an error it returns the report with
-// the tables that were complete, or nil if none was.
+// Measure runs the study, and then stops all clusters and clients of the study. After an error, the returned report
+// has the completed tables, or is nil if no table was completed.
 func (s Study) Measure(ctx context.Context, r *Runner) (*result.Study, error) {
 	r.Began = time.Now()
 	defer r.cleanUp(0)

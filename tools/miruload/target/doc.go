@@ -1,8 +1,7 @@
-// Package target speaks to the stores that can be loaded: Miruvor through its
-// Go client or through plain gRPC, etcd and Redis through their own clients, and
-// Oxia through its gRPC protocol.
+// Package target has a client for each system that miruload can measure. It reaches Miruvor through the Go client,
+// plain gRPC, HTTP or the Redis protocol. It reaches etcd and Redis through their own clients, and Oxia through its
+// gRPC protocol.
 //
-// Each is used the way its makers advise, so that what is compared is stores
-// and not clients. A KV is one connection; it is safe for concurrent use.
-// Nothing here measures.
+// Each client is used as its makers advise, so that a comparison shows differences between the systems rather than
+// between the clients. A KV is one connection, and is safe for concurrent use. This package measures nothing.
 package target

@@ -26,7 +26,7 @@ type httpKV struct {
 	authorization string
 }
 
-// maxErrorBody bounds what is read of an answer that failed.
+// maxErrorBody bounds how much of the body of an error response is read.
 const maxErrorBody = 64 << 10
 
 func openHTTP(ctx context.Context, o Options) (KV, error) {
@@ -36,7 +36,7 @@ func openHTTP(ctx context.Context, o Options) (KV, error) {
 	}
 	h := httpKV{
 		client: &http.Client{Transport: &http.Transport{
-			// As many connections as callers: each waits for its answer.
+			// Keep a connection for each caller, because a connection carries only one request at a time.
 			MaxIdleConns: o.Callers, MaxIdleConnsPerHost: max(o.Callers, 1), IdleConnTimeout: time.Minute,
 			DisableCompression: true, TLSClientConfig: o.TLS,
 		}},
@@ -119,7 +119,7 @@ func (h httpKV) scan(ctx context.Context, start []byte, limit int, withTypes boo
 	return records, lines.Err()
 }
 
-// maxLine has room for the largest record as JSON writes it.
+// maxLine bounds a line of a scan's HTTP response. It has room for the largest record in JSON.
 const maxLine = 16 << 20
 
 func (h httpKV) ask(ctx context.Context, method, where string, body []byte) (*http.Response, error) {
@@ -137,8 +137,8 @@ func (h httpKV) do(r *http.Request) (*http.Response, error) {
 	return h.client.Do(r)
 }
 
-// absent returns nil if a response says that the key is missing, and an error for any other, such as that for
-// an unknown URL.
+// absent returns nil if a response says that the key is missing. For any other response, such as a 404 for an unknown
+// URL, it returns an error.
 func absent(answer *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(answer.Body, maxErrorBody))
 	if err != nil {

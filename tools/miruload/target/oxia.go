@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/internal/net/dial"
 )
 
-// oxia speaks Oxia's gRPC protocol itself, which keeps Oxia's modules out of the build. Like
-// Oxia's Go client, it has one connection per server, and one batch of puts and one of gets in
-// flight per shard.
+// oxia is a KV that implements Oxia's gRPC protocol by hand, so that the build does not depend on Oxia's Go modules.
+// Like Oxia's Go client, it has one connection per server. For each shard, at most one batch of puts and one batch of
+// gets are in flight.
 type oxia struct {
 	seed   string // the server that is asked for the leaders
 	shards []oxiaShard
@@ -33,14 +33,14 @@ type oxiaShard struct {
 	puts, gets chan *oxiaCall
 }
 
-// oxiaCall is one put or get. The oxiaLane that sends it owns it until done is closed.
+// oxiaCall is one put or get. The oxiaLane that sends the call owns this struct until the channel done is closed.
 type oxiaCall struct {
 	request, response message
 	err               error
 	done              chan struct{}
 }
 
-// The defaults of Oxia's asynchronous client. Its synchronous client does not batch.
+// These batching limits are the defaults of Oxia's asynchronous client. Oxia's synchronous client does not batch.
 const (
 	oxiaLinger     = 5 * time.Millisecond
 	oxiaBatchCalls = 1000

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// oxiaLane sends either the puts or the gets of one shard. One goroutine owns it.
+// oxiaLane sends either the puts or the gets of one shard. Only one goroutine uses each oxiaLane.
 type oxiaLane struct {
 	client *oxia
 	shard  oxiaAssignment
@@ -45,8 +45,8 @@ func (l *oxiaLane) run(ctx context.Context, queue <-chan *oxiaCall, linger time.
 	}
 }
 
-// collect returns a batch: the next call from the queue, and the calls that arrive within the given duration after
-// it. It returns nil once ctx ends.
+// collect returns a batch. It waits for one call from the queue, and then adds the calls that arrive within the given
+// duration. It returns nil once ctx ends.
 func collect(ctx context.Context, queue <-chan *oxiaCall, linger time.Duration) (calls []*oxiaCall) {
 	var due <-chan time.Time
 	for size := 0; size < oxiaBatchBytes && len(calls) < oxiaBatchCalls; {
@@ -98,7 +98,8 @@ func (l *oxiaLane) read(ctx context.Context, batch message) (responses []message
 }
 
 func (l *oxiaLane) findLeader(ctx context.Context) {
-	all, _ := l.client.assignments(ctx) // on an error the next batch fails too, and asks again
+	// An error is ignored. The next batch then fails too, and causes another lookup of the leaders.
+	all, _ := l.client.assignments(ctx)
 	for _, a := range all {
 		if a.id == l.shard.id {
 			l.shard = a

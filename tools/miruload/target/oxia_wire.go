@@ -17,13 +17,13 @@ const oxiaNamespace = "default"
 
 // Field numbers of io.oxia.proto.v1.
 const (
-	oxiaShardID      = 1 // of a batch and of an assignment
-	oxiaRequests     = 2 // of a batch
+	oxiaShardID      = 1 // a field of a batch, and also of a shard assignment
+	oxiaRequests     = 2 // a field of a batch
 	oxiaResponses    = 1
-	oxiaKey          = 1 // of a request
+	oxiaKey          = 1 // a field of a request
 	oxiaValue        = 2
 	oxiaIncludeValue = 2
-	oxiaStatus       = 1 // of a response; 0 is success
+	oxiaStatus       = 1 // a field of a response; the status 0 means success
 	oxiaFoundValue   = 3
 )
 
@@ -33,7 +33,7 @@ type oxiaAssignment struct {
 	lastHash uint32
 }
 
-// assignments returns the shards in the order of their hashes. It fails unless all have leaders.
+// assignments returns Oxia's shards in the order of their hash ranges. It fails unless all shards have leaders.
 func (o *oxia) assignments(ctx context.Context) (all []oxiaAssignment, err error) {
 	const namespace, mapValue, shards, leader, hashes, lastHash = 1, 2, 1, 2, 3, 2 // field numbers
 	ctx, cancel := context.WithCancel(ctx)
@@ -120,7 +120,7 @@ func (m message) number(field protowire.Number) (n uint64) {
 	return n
 }
 
-// each visits the values of a field, up to the first malformed one.
+// each passes every value of a protobuf field to the callback. It stops at the first malformed part of the message.
 func (m message) each(field protowire.Number, visit func(kind protowire.Type, encoded []byte)) {
 	for {
 		found, kind, size := protowire.ConsumeField(m)

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// redisKV is a client of any Redis-compatible server. Each caller has its own connection,
-// because WAIT blocks the commands behind it.
+// redisKV is a client of any Redis-compatible server. Each caller has its own connection, because WAIT blocks all
+// later commands on the same connection.
 type redisKV struct {
 	client *redis.Client
 	wait   int
@@ -28,7 +28,7 @@ const (
 
 func openRedis(ctx context.Context, o Options) (KV, error) {
 	c := redis.NewClient(&redis.Options{
-		Addr:     o.Endpoints[0], // writes go to the master; so do reads that must not be stale
+		Addr:     o.Endpoints[0], // Use only the master, which takes the writes and never serves stale reads.
 		PoolSize: max(o.Callers, 1),
 		Username: o.Login.User, Password: o.Login.Secret, TLSConfig: o.TLS,
 		// No retries: the load counts and handles every error.
@@ -53,7 +53,7 @@ func (r redisKV) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
 	return value, err == nil, err
 }
 
-// Put sends SET and WAIT together: one round trip.
+// Put sends SET, and WAIT if configured, in one round trip.
 func (r redisKV) Put(ctx context.Context, key, value []byte) error {
 	return r.Fill(ctx, [][]byte{key}, [][]byte{value})
 }
@@ -87,7 +87,7 @@ func (r redisKV) Scan(context.Context, []byte, int) (records int, err error) {
 	return 0, errors.New("the Redis protocol has no scan in key order")
 }
 
-// unacknowledged says that a write may be on the master alone.
+// unacknowledged is the error for a write that too few replicas have confirmed in the reply to WAIT.
 type unacknowledged struct{ got, want int }
 
 func (u unacknowledged) Error() string {

@@ -18,7 +18,8 @@ type stream struct {
 func openStream(ctx context.Context, o Options) (KV, error) {
 	c, err := client.Open(ctx, strings.Join(o.Endpoints, ","), client.Options{Credentials: o.Credentials, User: o.Login.User, Password: o.Login.Secret})
 	if err != nil {
-		return nil, errors.New(dial.Explain(err.Error())) // name the flags, not the options of the client
+		// Reword the error, so that it names the command-line flags instead of the Go client's options.
+		return nil, errors.New(dial.Explain(err.Error()))
 	}
 	return stream{client: c}, nil
 }

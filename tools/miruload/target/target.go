@@ -14,38 +14,38 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-// KV is one connection to a store.
+// KV is one connection to a system under test.
 type KV interface {
 	Get(ctx context.Context, key []byte) (value []byte, found bool, err error)
 	Put(ctx context.Context, key, value []byte) error
-	// Scan reads up to limit records in key order and returns how many came.
+	// Scan reads at most the given number of records in key order, and returns how many records were received.
 	Scan(ctx context.Context, start []byte, limit int) (records int, err error)
-	// Explain tells what an error means to the caller.
+	// Explain classifies an error of this KV for the report.
 	Explain(err error) Failure
 	Close() error
 }
 
-// Failure is an error as reports count it.
+// Failure is the classification of an error, by which reports count the errors.
 type Failure struct {
 	// Refused means that the operation had no effect. Otherwise the outcome is unknown.
 	Refused bool
-	Reason  string // with the kind, such as "refused NOT_LEADER"
-	// WrongType means that the operation has met a collection.
+	Reason  string // the error's kind and reason, such as "refused NOT_LEADER"
+	// WrongType means that the operation has failed because a key holds a collection.
 	WrongType bool
 }
 
-// Filler is a KV that fills a store faster than by one Put after another.
+// Filler is implemented by a KV that can write many keys at once, which is faster than single puts.
 type Filler interface {
 	// FillBatch is how many records one Fill takes.
 	FillBatch() int
 	Fill(ctx context.Context, keys, values [][]byte) error
 }
 
-// Options say where a store is and how it is asked.
+// Options say where a system under test is, and how the client connects to it.
 type Options struct {
 	Endpoints   []string
 	Credentials credentials.TransportCredentials
-	// TLS is for Redis and HTTP what Credentials is for gRPC.
+	// TLS configures TLS for Redis and HTTP. Clients that use gRPC take the field Credentials instead.
 	TLS *tls.Config
 	// Login holds the user's credentials. It is not sent to etcd or Oxia.
 	Login access.Credentials
@@ -68,10 +68,10 @@ var openers = map[string]opener{
 	"redis":          openRedis,
 }
 
-// Names lists the targets.
+// Names lists the kinds of clients that Open accepts.
 func Names() []string { return slices.Sorted(maps.Keys(openers)) }
 
-// AddressForm returns the form of a target's endpoints.
+// AddressForm returns a function that checks the syntax of an endpoint for the named kind of client.
 func AddressForm(name string) address.Form {
 	return func(addr string) error {
 		switch {
@@ -89,7 +89,7 @@ func AddressForm(name string) address.Form {
 	}
 }
 
-// Open connects to a target and checks that it responds.
+// Open connects with the named kind of client, and checks that the server responds.
 func Open(ctx context.Context, name string, o Options) (KV, error) {
 	open, ok := openers[name]
 	if !ok {

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Change is a compare-and-swap: it sets Key to New if its value is Old.
+// Change is a compare-and-swap. If the key holds the value in the field Old, it gets the value in the field New.
 type Change struct{ Key, Old, New []byte }
 
 // Transactor is a [KV] with transactions.
 type Transactor interface {
 	KV
-	// Swap makes all changes or none, in one Txn with a comparison and a put for each.
+	// Swap makes all changes or none. It sends one transaction, with a comparison and a put for each change.
 	Swap(ctx context.Context, changes ...Change) (swapped bool, err error)
 }
 

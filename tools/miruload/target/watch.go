@@ -38,7 +38,7 @@ func (s stream) Watch(ctx context.Context, key []byte, isPrefix bool, ready func
 	return ctx.Err()
 }
 
-// Watch shares one gRPC stream among the watches of a client, as etcd's client always does.
+// Watch implements Watcher. All watches of one client share a gRPC stream, as is usual with etcd's client.
 func (e etcd) Watch(ctx context.Context, key []byte, isPrefix bool, ready func(), put func([]byte)) error {
 	options := []clientv3.OpOption{clientv3.WithCreatedNotify()}
 	if isPrefix {

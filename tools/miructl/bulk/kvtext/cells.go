@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// maxCells is the width of the widest spreadsheets.
+// maxCells bounds the cells of a row. It is the number of columns of the widest spreadsheets.
 const maxCells = 16384
 
-// parseTSV reads a row of a spreadsheet's tab-separated export that begins with this line.
+// parseTSV reads one row of a spreadsheet's tab-separated export. The argument is the row's first line.
 func (r *Reader) parseTSV(line []byte) (Record, error) {
 	cells, err := splitRow(line, '\t', r.continuation)
 	switch {
@@ -51,8 +51,8 @@ func splitRow(text []byte, separator byte, more func() ([]byte, error)) (cells [
 	return nil, errors.New("more columns than any spreadsheet has: a value that holds the separator needs quotes")
 }
 
-// cutCell returns a copy of the first cell of text, and the rest of the row, which is empty or
-// begins with the separator.
+// cutCell splits the text of a row into a copy of the first cell, and the rest. The rest is empty or begins with the
+// separator.
 func cutCell(text []byte, separator byte, more func() ([]byte, error)) (cell, rest []byte, err error) {
 	text, quoted := bytes.CutPrefix(text, []byte{'"'})
 	if !quoted {
@@ -78,8 +78,8 @@ func cutCell(text []byte, separator byte, more func() ([]byte, error)) (cell, re
 	return nil, nil, errTooLong
 }
 
-// continuation returns the line break and the next line of a quoted cell. CSV keeps the break as
-// it is, so that an exported value loads unchanged.
+// continuation returns the line break and the next line of a quoted cell. In the format CSV, the line break is
+// exactly as in the file, so that an exported value loads unchanged.
 func (r *Reader) continuation() ([]byte, error) {
 	lineBreak := "\n"
 	if r.options.Format == CSV {

@@ -26,11 +26,11 @@ var csvColumns = []string{fieldKey, fieldValue, fieldExpires}
 // csvLayout is what a Reader has learned about a file of CSV.
 type csvLayout struct {
 	separator string
-	columns   []string // nil before the first row
-	header    [][]byte // the names as they are written; nil without a header
+	columns   []string // the names of the columns; nil before the first row
+	header    [][]byte // the header's cells as written in the file; nil without a header
 	headerAt  int      // the line number of the header
-	named     bool     // a header names the key and the value
-	begun     bool     // a record was read
+	named     bool     // true if the header has the columns "key" and "value"
+	begun     bool     // true once a record was read
 }
 
 // scanHeading learns the separator or the column names from a line before the first record. It reports whether the
@@ -68,7 +68,8 @@ func (r *Reader) scanHeading(line []byte) bool {
 	return false
 }
 
-// columnNames reads cells as a header, and reports whether it names the key and the value.
+// columnNames returns the cells of a row as lowercase column names, and reports whether the names include both "key"
+// and "value".
 func columnNames(cells [][]byte) (names []string, named bool) {
 	const longestName = 64
 	for _, cell := range cells {
@@ -130,7 +131,8 @@ func (r *Reader) parseCSV(line []byte) (_ Record, err error) {
 	return record, err
 }
 
-// checkForHeader keeps a title or a header from becoming a record unnoticed.
+// checkForHeader returns an error or prints a warning if a row looks like a title or a header, so that such a row is
+// not silently loaded as a record.
 func (r *Reader) checkForHeader(cells [][]byte) error {
 	names, named := columnNames(cells)
 	first := r.csv.columns == nil && r.options.FromLine <= 1
@@ -181,8 +183,8 @@ func (l *csvLayout) record(cells [][]byte) (record Record, err error) {
 	return record, nil
 }
 
-// explain adds the column to the error of a cell. Unless the header names that column and is as wide as the row,
-// it suggests that a value contains an unquoted separator.
+// explain adds the column number to the error of a cell. If the header has no name for that column, or has fewer
+// cells than the row, the error also suggests that a value contains an unquoted separator.
 func (l *csvLayout) explain(column, cells int, err error) error {
 	if cells <= len(l.header) && filled(l.header[column]) {
 		return fmt.Errorf("column %d, named %.64q in line %d: %w", column+1, l.header[column], l.headerAt, err)

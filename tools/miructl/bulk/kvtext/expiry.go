@@ -12,18 +12,20 @@ import (
 // 9999. Without a prefix, the number could be mistaken for seconds.
 const unixPrefix = "unix-ms:"
 
-// Expiry is what a file says about a record's lifetime. With neither At nor TTL it never expires.
+// Expiry is what a file says about a record's lifetime. If the fields At and TTL are both zero, the record never
+// expires.
 type Expiry struct {
-	// Stated is false if the file has no place for an expiry.
+	// Stated is false if the file has no column or field for the record's expiry.
 	Stated bool
 	At     time.Time
-	TTL    time.Duration // counted from the time of the write
+	TTL    time.Duration // the time to live, counted from the write of the record
 }
 
 // Passed reports whether the record has expired.
 func (e Expiry) Passed(now time.Time) bool { return !e.At.IsZero() && !e.At.After(now) }
 
-// Matches reports whether a stored expiry agrees with the file. A TTL agrees with any time.
+// Matches reports whether the expiry time that the cluster has stored agrees with the file. If the file gives a TTL,
+// any stored time other than "never" agrees.
 func (e Expiry) Matches(stored time.Time) bool {
 	if e.TTL > 0 {
 		return !stored.IsZero()
@@ -66,7 +68,8 @@ func parseTime(text string) (t time.Time, err error) {
 		ms, err := strconv.ParseInt(digits, 10, 64)
 		return time.UnixMilli(ms), err
 	}
-	for _, zone := range []string{"Z07:00", "Z0700", "Z07"} { // as in RFC 3339, strftime and PostgreSQL
+	// These are the time zone formats of RFC 3339, strftime and PostgreSQL.
+	for _, zone := range []string{"Z07:00", "Z0700", "Z07"} {
 		if t, err = time.Parse("2006-01-02T15:04:05"+zone, strings.Replace(text, " ", "T", 1)); err == nil {
 			break
 		}
@@ -74,7 +77,7 @@ func parseTime(text string) (t time.Time, err error) {
 	return t, err
 }
 
-// FormatTime writes an expiry as Reader reads it. The zero time is empty.
+// FormatTime formats an expiry time in a form that Reader accepts. It returns "" for the zero time.
 func FormatTime(t time.Time) string {
 	switch {
 	case t.IsZero():

@@ -11,7 +11,7 @@ import (
 	strictjson "sigs.k8s.io/json"
 )
 
-// jsonInput is a line of JSONL. The names are those of the HTTP API.
+// jsonInput is a line of JSONL. Its fields have the same JSON names as in the HTTP API.
 type jsonInput struct {
 	Key         json.RawMessage `json:"key"`
 	KeyBase64   []byte          `json:"key_base64"`
@@ -76,7 +76,7 @@ func (in *jsonInput) bytesOf(raw json.RawMessage, decoded []byte) ([]byte, error
 	return []byte(text), nil
 }
 
-// textOf returns the content of a string, nothing for null, and any other value as it is written.
+// textOf returns the content of a JSON string, "" for null, and the source text of any other JSON value.
 func textOf(raw json.RawMessage) (text string) {
 	if json.Unmarshal(raw, &text) != nil {
 		return string(raw)
@@ -84,8 +84,8 @@ func textOf(raw json.RawMessage) (text string) {
 	return text
 }
 
-// lostSurrogate reports whether decoding raw has produced a U+FFFD that the JSON does not contain. That happens
-// for an unpaired surrogate, and would silently change the data.
+// lostSurrogate reports whether a decoded text has more U+FFFD characters than its JSON source. The decoder replaces
+// an unpaired surrogate with U+FFFD, which would silently change the data.
 func lostSurrogate(raw json.RawMessage, text string) bool {
 	const replacement = string(utf8.RuneError)
 	decoded := strings.Count(text, replacement)

@@ -34,7 +34,7 @@ var errEmptyKey = errors.New("the key is empty")
 
 const hexDigits = "0123456789abcdef"
 
-// AppendEscaped appends the text form of raw.
+// AppendEscaped appends bytes to dst, with backslash escapes for tabs, newlines, backslashes and unprintable bytes.
 func AppendEscaped(dst, raw []byte) []byte {
 	for len(raw) > 0 {
 		r, size := utf8.DecodeRune(raw)
@@ -57,10 +57,10 @@ func AppendEscaped(dst, raw []byte) []byte {
 	return dst
 }
 
-// Escape returns the text form of raw.
+// Escape returns bytes as printable text with backslash escapes.
 func Escape(raw []byte) string { return string(AppendEscaped(nil, raw)) }
 
-// Unescape is the inverse of Escape. The result shares no memory with text.
+// Unescape is the inverse of Escape. The result shares no memory with the argument.
 func Unescape(text []byte) ([]byte, error) {
 	raw := make([]byte, 0, len(text))
 	for len(text) > 0 {
@@ -79,7 +79,8 @@ func Unescape(text []byte) ([]byte, error) {
 	return raw, nil
 }
 
-// unescapeOne reads the escape at the beginning of text.
+// unescapeOne decodes the backslash escape with which its argument begins. It returns the byte and the escape's
+// length.
 func unescapeOne(text []byte) (b byte, size int, err error) {
 	if len(text) < 2 {
 		return 0, 0, errors.New(`a backslash at the end: write \\ for a backslash`)
@@ -116,7 +117,7 @@ func hexValue(digit byte) (byte, bool) {
 	return 0, false
 }
 
-// AppendRecord appends a line with its newline.
+// AppendRecord appends a record as one line: the escaped key, a tab, the escaped value and a newline.
 func AppendRecord(dst []byte, r Record) []byte {
 	dst = AppendEscaped(dst, r.Key)
 	dst = append(dst, '\t')
@@ -124,7 +125,7 @@ func AppendRecord(dst []byte, r Record) []byte {
 	return append(dst, '\n')
 }
 
-// ParseRecord reads a line without its newline.
+// ParseRecord parses a line as AppendRecord writes it. The caller must have removed the newline.
 func ParseRecord(line []byte) (Record, error) {
 	key, value, found := bytes.Cut(line, []byte{'\t'})
 	switch {
@@ -146,7 +147,7 @@ func ParseRecord(line []byte) (Record, error) {
 	return r, nil
 }
 
-// Shorten keeps a long value from filling the screen.
+// Shorten truncates a text to 80 characters, so that a long value does not fill the screen.
 func Shorten(text string) string {
 	const most = 80
 	length := utf8.RuneCountInString(text)

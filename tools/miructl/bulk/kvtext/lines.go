@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// maxLine is a little more than the longest key and value need if every byte is escaped as in JSON. A longer line
-// is refused.
+// maxLine is the length in bytes above which a line is refused. It leaves room for the longest key and the longest
+// value, even if every byte is written as a JSON escape of six characters.
 const maxLine = 6*(4<<10+4<<20) + 1<<10
 
 const (
@@ -26,11 +26,11 @@ var (
 	errUTF16   = errors.New("the UTF-16 text is cut off or damaged: save the file again")
 )
 
-// lines splits a file into lines of UTF-8 and removes what editors add without
-// showing it: byte order marks, carriage returns at the end of a line, Ctrl-Z.
+// lines splits a file into lines of UTF-8. It removes the invisible characters that editors add: byte order marks,
+// carriage returns at the end of a line, and Ctrl-Z.
 type lines struct {
 	source   *bufio.Reader
-	verbatim bool // decode and remove nothing
+	verbatim bool // verbatim turns off the decoding of UTF-16 and the removal of invisible characters.
 
 	number int              // the number of the last line read
 	read   int64            // bytes taken from the source
@@ -41,7 +41,7 @@ type lines struct {
 	buf     []byte
 }
 
-// next returns a line without its end, valid until the next call.
+// next returns the next line without its line break. The result is valid until the next call.
 func (l *lines) next() ([]byte, error) {
 	l.number++
 	l.buf = l.buf[:0]
@@ -138,8 +138,8 @@ func (l *lines) codeUnit() (rune, error) {
 }
 
 // checkText refuses a line whose bytes would be stored as something other than what an editor shows. The output of
-// `kv scan` passes, because it escapes all such bytes. The check for errNotUTF8 comes last: the format Auto tolerates
-// that error, so it must not hide another.
+// `kv scan` passes, because that command escapes all such bytes. The check for errNotUTF8 comes last, because the
+// format Auto tolerates that error and would otherwise miss the line's other errors.
 func (r *Reader) checkText(line []byte) error {
 	orBytes := "; --format bytes takes every byte as it is"
 	if r.options.Format == CSV || r.options.Format == JSONL {

@@ -11,9 +11,9 @@ import (
 type Format string
 
 const (
-	// Auto reads like Escaped, but reports quotes and backslashes that would mean something else in a
-	// spreadsheet's export. It accepts bytes that are not UTF-8, with a warning. A file whose first record is not
-	// Escaped may be recognized as CSV or JSONL.
+	// Auto reads like the format Escaped, but reports quotes and backslashes that would mean something else in a
+	// spreadsheet's export. Bytes that are not UTF-8 are accepted with a warning. If a file's first record is not in
+	// the format Escaped, the file may be recognized as CSV or JSONL.
 	Auto Format = "auto"
 	// Escaped is what `kv scan` prints: backslashes escape, quotes are data.
 	Escaped Format = "escaped"
@@ -21,7 +21,8 @@ const (
 	TSV Format = "tsv"
 	// Keys is one escaped key per line. The values are empty.
 	Keys Format = "keys"
-	// Bytes is Escaped for files that are not text: nothing is decoded or removed.
+	// Bytes is like the format Escaped, but for files that are not text. UTF-16 is not decoded, and byte order marks
+	// and carriage returns are not removed.
 	Bytes Format = "bytes"
 	// CSV has the columns key, value, and perhaps expires or ttl. Quotes enclose cells.
 	CSV Format = "csv"
@@ -34,7 +35,8 @@ const (
 type Header string
 
 const (
-	// HeaderAuto writes a header, and recognizes one by the names key and value.
+	// HeaderAuto makes a Writer print a header. A Reader treats a row as the header if the row has the cells "key"
+	// and "value".
 	HeaderAuto Header = ""
 	// HeaderYes also accepts a header with names other than "key" and "value". The first two columns are then the key
 	// and the value.
@@ -43,21 +45,21 @@ const (
 	HeaderNo Header = "no"
 )
 
-// Options say how a file is read or written. The zero value reads all of it as Auto.
+// Options say how a file is read or written. With the zero value, the whole file is read in the format Auto.
 type Options struct {
 	Format Format
-	// Name is the file's name. Auto takes its extension as a hint.
+	// Name is the file's name. The format Auto uses the name's extension as a hint.
 	Name string
 	// Separator separates the columns of CSV. By default a Reader detects it, and a Writer uses a comma.
 	Separator string
 	Header    Header
 	// FromLine is the first line to read, counted from 1.
 	FromLine int
-	// Warn, if set, receives the first doubtful line of each kind.
+	// Warn, if set, receives warnings about doubtful lines. Each kind of warning is given only once.
 	Warn func(message string)
 }
 
-// Validate checks options that come from flags. The format must be one of those given.
+// Validate checks options that come from flags. The arguments are the formats that the caller allows.
 func (o Options) Validate(formats ...Format) error {
 	switch {
 	case o.FromLine < 1:

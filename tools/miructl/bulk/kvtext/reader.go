@@ -23,8 +23,8 @@ var jsonStart = regexp.MustCompile(`^[ \[]*(\{ *("|$)|$)`)
 type Reader struct {
 	options  Options
 	lines    lines
-	line     int  // where the last record began
-	detected bool // Auto has seen its first record
+	line     int  // the number of the line on which the last record began
+	detected bool // true once the format Auto has examined the first record
 	csv      csvLayout
 	warned   map[string]bool
 }
@@ -72,11 +72,12 @@ func (r *Reader) Line() int { return max(r.line, r.options.FromLine) }
 // Bytes is how much of the source was consumed, for a progress bar.
 func (r *Reader) Bytes() int64 { return r.lines.read }
 
-// Format is the given format, or the one that Auto has recognized.
+// Format returns the format from the options, or the detected format if the options say Auto.
 func (r *Reader) Format() Format { return r.options.Format }
 
-// endOfFile returns io.EOF unless FromLine lies beyond the file. The line after the last one is
-// valid: a file may hold only a header or nothing, and a load may stop after its last record.
+// endOfFile returns io.EOF, or another error if Options.FromLine lies beyond the end of the file. FromLine may name
+// the line just after the last line, because a file may be empty or hold only a header, and a load may stop after its
+// last record.
 func (r *Reader) endOfFile() error {
 	if r.options.FromLine > max(r.line, 2) {
 		return fmt.Errorf("the file ends with line %d, before --from-line %d", r.line-1, r.options.FromLine)
@@ -128,11 +129,11 @@ func (r *Reader) parse(line []byte) (Record, error) {
 	}
 }
 
-// detect chooses the format from the first line that is read. A line with exactly one tab keeps the format Auto
-// whatever the file's extension is, because `kv scan` may have printed it.
+// detect chooses the format from the first line that is read. If that line has exactly one tab, `kv scan` may have
+// printed the line, so the format stays Auto whatever the file's extension is.
 func (r *Reader) detect(line []byte) Format {
 	extension := strings.ToLower(path.Ext(r.options.Name))
-	trial := *r // probe a copy, because parseCSV must see the header again
+	trial := *r // Probe a copy of the Reader, because parseCSV must see the header again.
 	switch {
 	case r.csv.named && r.csv.separator != "\t":
 		return CSV
@@ -174,9 +175,9 @@ func (r *Reader) parseTabbed(line []byte) (Record, error) {
 	return record, nil
 }
 
-// checkAmbiguity looks for quotes and backslashes, which Escaped and TSV read differently. It refuses them in a
-// file that was saved by a Windows program. Any other file may come from `kv scan` and must load, so it gets at
-// most a warning.
+// checkAmbiguity looks for quotes and backslashes, which the formats Escaped and TSV read differently. These
+// characters are an error in a file that was saved by a Windows program. Any other file may come from `kv scan` and
+// must load, so the characters cause at most a warning there.
 func (r *Reader) checkAmbiguity(key, value []byte) error {
 	const choose = "give --format tsv for a spreadsheet's export, or --format escaped for the output of kv scan"
 	quoted := bytes.HasPrefix(key, []byte{'"'}) || bytes.HasPrefix(value, []byte{'"'})

@@ -19,8 +19,8 @@ type Writer struct {
 	line     []byte
 }
 
-// NewWriter returns a Writer, and writes the header if there is one. Any format other than CSV and JSONL is written
-// as Escaped. With keysOnly, the Writer leaves out values and expiries.
+// NewWriter returns a Writer, and writes the CSV header if one is needed. Any format other than CSV and JSONL is
+// treated as the format Escaped. If the argument keysOnly is true, the Writer leaves out values and expiries.
 func NewWriter(out io.Writer, o Options, keysOnly bool) (*Writer, error) {
 	o.Separator = cmp.Or(o.Separator, ",")
 	w := &Writer{out: out, options: o, keysOnly: keysOnly}
@@ -96,8 +96,8 @@ func (w *Writer) writeCSV(r Record) error {
 	return err
 }
 
-// unfitForCSV describes the content of a cell that Reader and other programs that read text would refuse or drop. It
-// returns "" if the cell is safe.
+// unfitForCSV says why a cell cannot be written as CSV, or returns "" if the cell is safe. A cell is unfit if it has
+// bytes that Reader or other programs would refuse or drop.
 func unfitForCSV(cell []byte) string {
 	switch {
 	case !utf8.Valid(cell):

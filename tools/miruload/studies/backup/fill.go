@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	fillBatch   = 1024 // the most that a batch may hold
+	fillBatch   = 1024 // the largest number of writes that a batch may hold
 	fillCallers = 8
 	// fillTimeout is long enough for a batch to wait out a write stall of RocksDB.
 	fillTimeout = 2 * time.Minute
 )
 
-// start starts a cluster that holds this number of keys, and none of the playground's samples. The caller stops it.
+// start starts a playground, deletes its sample keys, and writes the given number of keys. The caller stops the
+// cluster.
 func (r *run) start(ctx context.Context, shards int, keys uint64, flags ...string) (*cluster.Cluster, error) {
 	running, err := r.StartMiruvor(ctx, append(flags, fmt.Sprint("--shards=", shards))...)
 	if err != nil {
@@ -43,8 +44,8 @@ func (r *run) start(ctx context.Context, shards int, keys uint64, flags ...strin
 	return running, l.Fill(ctx)
 }
 
-// batchFiller is a target that writes the initial keys in batches, which cost less than single puts. It is used for
-// nothing else.
+// batchFiller is a target.KV that is used only to write the initial keys. It writes them in batches, which cost less
+// than single puts.
 type batchFiller struct {
 	target.KV
 	client *client.Client

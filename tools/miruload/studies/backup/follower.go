@@ -14,20 +14,20 @@ import (
 )
 
 const (
-	// followerKind names miructl among the processes of a cluster.
+	// followerKind is the usage.Process.Kind of the backup process among the processes of a cluster.
 	followerKind = "follower"
 	// loadTimeout bounds each of three waits: for a full backup, for a standby's initial load, and for a standby to
 	// catch up.
 	loadTimeout = time.Hour
 )
 
-// follower is a process of miructl backup follow. It ends with its cluster.
+// follower is a backup process, which runs `miructl backup follow`. The process is stopped together with its cluster.
 type follower struct {
 	usage.Process
 	location string
 }
 
-// follow starts a continuous backup, and waits for its first base.
+// follow starts a continuous backup, and waits until the backup's first full copy (base) is complete.
 func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err error) {
 	if f.location, err = os.MkdirTemp(r.dir, ""); err != nil {
 		return f, err
@@ -35,7 +35,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	if f.Process, err = c.StartMiructl(followerKind, r.BinDir, "backup", "follow", f.location, "--every="+r.Every.String()); err != nil {
 		return f, err
 	}
-	// The placement driver learns of the base only with the next delta.
+	// Look for the files of the full copy (base), because the placement driver learns of that copy only when the next
+	// delta is written.
 	return f, c.Await(ctx, loadTimeout, func(context.Context) error {
 		bases, err := filepath.Glob(filepath.Join(f.location, "term-*", "base-*", "manifest.json"))
 		if err == nil && len(bases) == 0 {
@@ -45,8 +46,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	})
 }
 
-// watchReports polls the status of the continuous backup until the callback returns true for it. It fails if the
-// backup chain has ended, because the study would then measure a new full backup instead of deltas.
+// watchReports polls the status of the continuous backup until the callback accepts that status. It fails if the
+// backup's chain of deltas has broken, because the study would then measure a new full backup instead of deltas.
 func watchReports(ctx context.Context, c *cluster.Cluster, done func(*pdpb.BackupStatus) bool) error {
 	pd, err := c.OpenPD()
 	if err != nil {

@@ -22,7 +22,7 @@ type side struct {
 	shards   int
 	followed bool
 
-	// puts has the measurement of each round.
+	// puts holds the repeated measurements of this row.
 	puts result.Cell
 	// peakBytes is the most memory that the backup process has used.
 	peakBytes int64
@@ -63,11 +63,11 @@ func (r *run) describeLoad() string {
 	return fmt.Sprintf("%s put one of %s keys %s for %v", plural.Of(r.Callers, "client"), report.Count(float64(r.Keys)), pace, r.putTime())
 }
 
-// putTime is how long the puts are measured. It is a multiple of the backup's interval, so that it always
-// includes the same number of deltas.
+// putTime returns how long the puts are measured. The duration is a multiple of the backup's interval, so that every
+// measurement includes the same number of deltas.
 func (r *run) putTime() time.Duration { return time.Duration(r.Deltas) * r.Every }
 
-// measure measures one more round for a row of the table.
+// measure adds one measurement to a row of the table, on a new cluster.
 func (r *run) measure(ctx context.Context, s *side) error {
 	running, err := r.start(ctx, s.shards, r.Keys)
 	if err != nil {
@@ -101,7 +101,8 @@ func hasDeltaAfter(t time.Time) func(*pdpb.BackupStatus) bool {
 	return func(b *pdpb.BackupStatus) bool { return !b.LacksBase && int64(b.NewestMs) > t.UnixMilli() }
 }
 
-// put measures the puts. It warms up for half an interval, so that the window begins and ends between two deltas.
+// put measures the puts. The warm-up lasts half of the backup's interval, so that the measurement begins and ends
+// between two deltas.
 func (r *run) put(ctx context.Context, c *cluster.Cluster) (*result.Run, error) {
 	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: c.Endpoints("miruvor"), Callers: r.Callers})
 	if err != nil {

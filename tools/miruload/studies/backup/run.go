@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload backup.
+// Study declares the command `miruload backup`.
 func Study(base *runner.Runner) runner.Study {
 	r := &run{Runner: base}
 	return runner.Study{

@@ -1,9 +1,8 @@
-// Package big loads more keys than the block caches hold and measures what that
-// does: the rate of the load, of reads from disk and of a scan, how long stores
-// take to serve again after all were killed at once, and memory and disk over
-// time. RunReads loads faster, in key order, and measures only the reads. FullStudy
-// measures steady overwrites of a single store, beside Kvrocks.
+// Package big loads more keys than the block caches hold. It measures the rates of loading, of reads from disk and of
+// a scan. It also measures how long the stores take to serve again after all were killed at once, and memory and disk
+// use over time. RunReads loads faster, in key order, and measures only the reads. FullStudy measures steady
+// overwrites of a single store, and compares them with Kvrocks.
 //
-// It starts the cluster that it measures. One goroutine watches the processes
-// and their directories as long as it lives; the phases follow each other.
+// The package starts the cluster that it measures. The phases run one after the other, while one goroutine samples
+// the processes and their directories.
 package big

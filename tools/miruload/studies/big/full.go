@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// FullStudy declares miruload full.
+// FullStudy declares the command `miruload full`.
 func FullStudy(r *runner.Runner) runner.Study {
 	s := &fullStudy{Runner: r}
 	return runner.Study{
@@ -35,7 +35,7 @@ and restarts it. Kvrocks gets the same puts and gets if it is installed.`,
 	}
 }
 
-// fullStudy holds the flags.
+// fullStudy holds the flags of `miruload full`.
 type fullStudy struct {
 	*runner.Runner
 	Keys, ValueBytes int
@@ -104,7 +104,7 @@ func (s *fullStudy) miruvorRow(ctx context.Context, shards int) ([]string, error
 		if err := running.Restart(ctx, store.ID); err != nil {
 			return nil, err
 		}
-		// With 16 keys for each shard, hardly any shard is missed.
+		// Read 16 random keys per shard, so that almost certainly every shard is read.
 		if err := running.Await(ctx, fullTimeout, func(ctx context.Context) error { return f.get(ctx, 16*shards) }); err != nil {
 			return nil, err
 		}

@@ -22,12 +22,12 @@ const (
 	fullConnections, fullPipeline = 8, 128
 	// The study makes one get for every keysPerColdGet keys. With so few gets, most find their block in no cache.
 	keysPerColdGet = 100
-	// A store that writes less than quietBytes in quietTime runs no compaction.
+	// If a store writes less than quietBytes within quietTime, its compactions count as finished.
 	quietBytes, quietTime = 1 << 20, 2 * time.Second
 	fullTimeout           = 10 * time.Minute
 )
 
-// fullStore is one process that stores keys, and a Redis client that reaches it.
+// fullStore is the store process that `miruload full` measures, together with a Redis client for its keys.
 type fullStore struct {
 	*fullStudy
 	cluster *cluster.Cluster

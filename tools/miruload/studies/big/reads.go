@@ -16,13 +16,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Reads holds the results of random reads. Warm is measured with the stores' files in the page cache, and Cold
-// without.
+// Reads holds the results of random reads. The field Warm is measured with the stores' files in the page cache, and
+// the field Cold after the files were dropped from that cache.
 type Reads struct {
 	Warm, Cold result.Cell
-	// Evicted means that the warm reads went to disk after all.
+	// Evicted is true if the reads for the field Warm went to disk although the page cache had been warmed.
 	Evicted bool
-	// Notes say how long the load took, and how much the reads took from disk.
+	// Notes say how long loading the keys took, and how many bytes the gets read from disk.
 	Notes []string
 }
 
@@ -79,7 +79,8 @@ const (
 	idleCPU = 200 * time.Millisecond
 )
 
-// checkSpace refuses a load that would fill the disk minutes later.
+// checkSpace fails if the disk has too little space for the keys. Without this check, the disk would fill up only
+// minutes into the run.
 func (r *run) checkSpace() error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(os.TempDir(), &disk); err != nil {
@@ -115,7 +116,8 @@ func (r *run) awaitIdle(ctx context.Context) (idle bool, err error) {
 	return false, nil
 }
 
-// readRounds measures the reads of all rounds. Before each round it calls prepare for each store's directory.
+// readRounds measures the reads r.Rounds times. Before each measurement, it runs the callback for each store's data
+// directory.
 func (r *run) readRounds(ctx context.Context, into *result.Cell, prepare func(dir string) error) (diskBytesPerGet int64, err error) {
 	ready, err := r.cluster.Ready()
 	if err != nil {

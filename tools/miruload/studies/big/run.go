@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Study declares miruload big.
+// Study declares the command `miruload big`.
 func Study(base *runner.Runner) runner.Study {
 	r := &run{Runner: base}
 	return runner.Study{
@@ -79,11 +79,11 @@ type run struct {
 	cluster *cluster.Cluster
 	watcher *watcher
 	phases  []span
-	seed    uint64 // Each window of reads has a new seed.
+	seed    uint64 // changes for each measurement of reads, so that different keys are read
 
 	loading  time.Duration
-	loadCost float64       // server CPU us per key
-	serving  time.Duration // from the restart of all stores until every read is answered
+	loadCost float64       // the servers' CPU time for loading one key, in microseconds
+	serving  time.Duration // the time from the restart of all stores until all shards answer reads
 	reads    *result.Run
 	scanned  uint64
 	scanning time.Duration
@@ -102,7 +102,7 @@ func (r *run) open(ctx context.Context) (target.KV, error) {
 	return target.Open(ctx, "miruvor", target.Options{Endpoints: r.cluster.Endpoints("miruvor"), Callers: r.Callers})
 }
 
-// config is the load of a phase.
+// config returns the load's configuration for one phase of the study.
 func (r *run) config(kv target.KV, ready cluster.Ready) load.Config {
 	return load.Config{
 		Target: "miruvor", Connections: []target.KV{kv}, Servers: ready.Processes(),
@@ -112,7 +112,8 @@ func (r *run) config(kv target.KV, ready cluster.Ready) load.Config {
 	}
 }
 
-// with runs the callback with a load on a new connection, and closes the connection afterwards.
+// with opens a new connection, and passes the callback a load.Load that uses this connection. The connection is
+// closed afterwards.
 func (r *run) with(ctx context.Context, do func(*load.Load, cluster.Ready) error) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -148,7 +149,8 @@ func (r *run) loadBy(ctx context.Context, fill func(context.Context, *load.Load)
 	})
 }
 
-// restart kills all stores right after the load, and starts them again. They must replay all that was not flushed.
+// restart kills all stores right after the keys were loaded, and starts the stores again. The stores must then replay
+// all writes that were not flushed.
 func (r *run) restart(ctx context.Context) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -175,10 +177,10 @@ func (r *run) restart(ctx context.Context) error {
 	return errors.Join(err, errors.Join(errs...))
 }
 
-// everyShard is enough keys to reach all shards.
+// everyShard is a number of different keys that is large enough to reach all shards.
 const everyShard = 512
 
-// answered waits until reads of all shards succeed. The router retries each until its shard has a leader.
+// answered waits until reads succeed on all shards. The router retries each read until the read's shard has a leader.
 func (r *run) answered(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -220,8 +222,7 @@ func (r *run) read(ctx context.Context) error {
 	})
 }
 
-// scan goes through the whole store in key order, as far as it gets within the
-// window.
+// scan reads all keys in key order, but stops once r.Window has passed.
 func (r *run) scan(ctx context.Context) error {
 	c, err := client.Open(ctx, r.cluster.Endpoints("miruvor")[0], client.Options{})
 	if err != nil {

@@ -19,15 +19,16 @@ import (
 )
 
 const (
-	sortedBatch     = 1024 // the most that a batch may hold
+	sortedBatch     = 1024 // the largest number of writes that a batch may hold
 	batchesInFlight = 4
 	// batchTimeout is long enough for a batch to wait out a write stall of RocksDB.
 	batchTimeout = 2 * time.Minute
-	sayEvery     = 2_000_000 // keys
+	sayEvery     = 2_000_000 // the number of keys between two progress messages
 )
 
-// loadSorted writes the same keys as run.load, but in batches, one shard at a time and in key order. That is faster:
-// the one active memtable gets the whole memory budget and is only appended to, and compactions have little to merge.
+// loadSorted writes the same keys as run.load, but in batches, one shard at a time and in key order. That is faster
+// for three reasons. Only one memtable is active, and gets all the memory for memtables. That memtable is only
+// appended to. Compactions have little to merge.
 func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	keys, err := workload.NewKeys(r.KeyBytes, r.Keys)
 	if err != nil {
@@ -43,7 +44,8 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	var batch []client.Op
 	begin, count := time.Now(), uint64(0)
 	for key := range keys.Sorted(r.Keys, runner.Shards, shardOf) {
-		// Take the value of a random index. Values of consecutive indexes would compress better than those of an unsorted load.
+		// Use the value of a randomly chosen key index. The values of consecutive indexes would compress better than
+		// the values of an unsorted load do.
 		batch = append(batch, client.PutOp(key, l.FirstValue(rand.Uint64N(r.Keys))))
 		if count++; count%sayEvery == 0 {
 			r.Say("  %s keys after %v", report.Count(float64(count)), time.Since(begin).Round(time.Second))
@@ -64,7 +66,7 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 // shardOf returns the index of a key's shard. It relies on a playground dividing the hashes evenly among its shards.
 func shardOf(key []byte) int { return int(uint64(partition.Of(key)) * runner.Shards >> 32) }
 
-// writeBatch retries after an unknown outcome. The client retries refusals itself.
+// writeBatch writes a batch, and repeats it after an unknown outcome. The client itself already retries refusals.
 func writeBatch(ctx context.Context, kv *client.Client, batch []client.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()

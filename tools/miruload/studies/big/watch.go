@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 
-// sample is one measurement of the watcher.
+// sample is a cluster's memory and disk use at one moment.
 type sample struct {
-	at     time.Duration // since the watcher started
+	at     time.Duration // the time since the sampling started
 	loaded uint64        // the number of keys loaded so far
 	stores []int64       // resident bytes of each store that runs
 	router int64
@@ -81,8 +81,7 @@ func (w *watcher) samples() []sample {
 	return w.seen[:len(w.seen):len(w.seen)]
 }
 
-// bytesBelow sums the files below a directory. Those that go away meanwhile are
-// left out.
+// bytesBelow returns the total size of the files below a directory. Files that are deleted meanwhile are left out.
 func bytesBelow(dir string) (sum int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload capacity.
+// Study declares the command `miruload capacity`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -66,12 +66,13 @@ type study struct {
 	Layout cluster.Layout
 
 	sizes []*size
-	// unlimited is the error that prevents CPU limits through cgroups on this machine, or nil.
+	// unlimited is the reason why cgroups cannot limit the processes' CPU on this machine, or nil if they can.
 	unlimited error
 	machines  []string
 }
 
-// loadNames lists the loads in the order of measurement. Gets are first, so that they meet no compactions.
+// loadNames lists the loads in the order of measurement. Gets come first, so that compactions caused by the other
+// loads do not disturb them.
 var loadNames = []string{"gets", "puts", "transfers"}
 
 const (
@@ -82,15 +83,16 @@ const (
 
 	keyBytes   = 16
 	valueBytes = 100
-	// Transfers run with 1/callersPerTransfer of the callers, because each transfer takes several writes.
+	// The number of callers is divided by callersPerTransfer for the load "transfers", because each transfer takes
+	// several writes.
 	callersPerTransfer = 4
 
 	// serverCores is the fraction of this machine's cores that the largest cluster may use. The load generator needs
 	// a third as much as the cluster. The rest stays idle, so that a throttled process finds a free core as soon as
 	// it may run again.
 	serverCores = 0.6
-	// saturated is the fraction of its CPU limit that the busiest process must use. Below that, the CPU did not
-	// limit the rate, and the measured gain does not count.
+	// saturated is the fraction of its CPU limit that the busiest process must use. If that process uses less, the
+	// CPU did not limit the rate, and the measured speedup does not count.
 	saturated = 0.85
 )
 
@@ -108,8 +110,8 @@ func (s *study) validate() error {
 
 func (s *study) routers(stores int) int { return (stores + s.StoresPerRouter - 1) / s.StoresPerRouter }
 
-// coresPerProcess divides this machine among the stores and routers of the largest cluster. The
-// placement driver is nearly idle.
+// coresPerProcess returns the CPU limit of each process, in cores. The servers' part of this machine is divided among
+// the stores and routers of the largest cluster. The placement driver is not counted, because it is nearly idle.
 func (s *study) coresPerProcess() float64 {
 	most := slices.Max(s.Stores)
 	return serverCores * float64(runtime.GOMAXPROCS(0)) / float64(most+s.routers(most))

@@ -90,7 +90,8 @@ func busiestCPU(kind string) runner.Column[runner.Sample] {
 	}
 }
 
-// busiest returns the most CPU time that one process of a kind has used. An empty kind stands for all.
+// busiest returns the largest CPU time among the processes of a kind, such as "router". An empty kind selects all
+// processes.
 func busiest(t runner.Sample, kind string) (most time.Duration) {
 	for _, p := range t.ByProcess {
 		if kind == "" || p.Kind == kind {

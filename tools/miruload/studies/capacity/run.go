@@ -24,17 +24,17 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// size holds what was measured with one number of stores.
+// size holds the measurements for one cluster size, which is a number of stores.
 type size struct {
 	stores  int
-	samples map[string]*runner.Load // by the name of the load
-	// clientCores is the most that the load generator used, by the name of the load.
+	samples map[string]*runner.Load // the measurements of each load, by the load's name
+	// clientCores maps the name of each load to the largest number of cores that the load generator has used for it.
 	clientCores map[string]float64
 }
 
 func (z *size) String() string { return fmt.Sprint(z.stores, " stores") }
 
-// run measures a new cluster of each size in each round.
+// run measures each cluster size s.Rounds times, on a new cluster each time.
 func (s *study) run(ctx context.Context) (*result.Study, error) {
 	for _, stores := range s.Stores {
 		z := &size{stores: stores, samples: map[string]*runner.Load{}, clientCores: map[string]float64{}}
@@ -113,7 +113,8 @@ func (s *study) layout(stores int) cluster.Layout {
 	return l
 }
 
-// prepareLoads writes the keys of the selected loads, while the CPU has no limit.
+// prepareLoads returns the selected loads, and writes the keys that they need. It runs before the processes' CPU is
+// limited.
 func (s *study) prepareLoads(ctx context.Context, on *cluster.Cluster, kv target.KV, stores int) (selected []*runner.Load, _ error) {
 	count, callers := s.KeysPerStore*uint64(stores), s.CallersPerStore*stores
 	keys, err := workload.NewKeys(keyBytes, count)
@@ -155,7 +156,8 @@ func (s *study) prepareLoads(ctx context.Context, on *cluster.Cluster, kv target
 	return selected, nil
 }
 
-// limitCPU gives each process a cgroup. It returns those that it has made, also after an error.
+// limitCPU puts each process into its own cgroup, limited to the given number of cores. Even after an error, it
+// returns the cgroups that were created.
 func limitCPU(processes []usage.Process, cores float64) (groups []cgroup.Group, _ error) {
 	for _, p := range processes {
 		group, err := cgroup.LimitCPU(cores)

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// backlog is the length of a queue. It is long enough for a tree of several nodes, so that pops delete records.
+// backlog is the number of elements in a measured queue. That many elements need a tree of several nodes, so that
+// pops cause the store to delete records.
 const backlog = 1000
 
 // aged compares two queues in the same shard: a new queue, and a queue through which many elements have already
@@ -40,7 +41,8 @@ func (s *study) aged(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// age passes the elements through a queue, one backlog at a time, and checks their order.
+// age pushes and pops s.Elements elements through a queue, in batches whose size is the constant backlog. It checks
+// that the elements leave in order.
 func (s *study) age(ctx context.Context, k *kind, key string) error {
 	if err := s.ours.fill(ctx, k, backlog, key); err != nil {
 		return err
@@ -56,7 +58,8 @@ func (s *study) age(ctx context.Context, k *kind, key string) error {
 	return nil
 }
 
-// popBacklog pops one backlog of elements. The last argument is the number of the element that must come first.
+// popBacklog pops as many elements as the constant backlog says, and checks their order. The last argument is the
+// number of the element that must come first.
 func (s *server) popBacklog(ctx context.Context, k *kind, key string, oldest int) error {
 	var popped []string
 	var err error

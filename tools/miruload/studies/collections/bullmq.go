@@ -26,10 +26,12 @@ type phase struct {
 	mode bullmq.Mode
 }
 
-// phases are the loads of BullMQ, in their order. Work empties the queue that Add has filled.
+// phases are the loads of BullMQ, in the order in which they run. The phase bullmq.Work empties the queue that
+// bullmq.Add has filled.
 var phases = []phase{{"add", bullmq.Add}, {"work off", bullmq.Work}, {"both at once", bullmq.AddAndWork}}
 
-// jobSystem is where and how BullMQ runs, with the measurements of each phase.
+// jobSystem is one setup on which BullMQ runs (a server and a worker concurrency), with the measurements of each
+// phase.
 type jobSystem struct {
 	name        string
 	server      *server
@@ -50,7 +52,7 @@ func (j *jobSystem) String() string {
 	return fmt.Sprintf("BullMQ, %s, concurrency %d", j.name, j.concurrency)
 }
 
-// addRow compares the rate of a phase with that on Redis.
+// addRow adds a table row that compares the rate of one phase on this setup with the same phase's rate on Redis.
 func (j *jobSystem) addRow(table *result.Table, p phase, onRedis *jobSystem) {
 	l := j.loads[p.mode]
 	runner.AddRow(table, runner.Text("phase", p.name), runner.Text("concurrency", strconv.Itoa(j.concurrency)), runner.Text("system", j.name),
@@ -109,7 +111,8 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	}
 	for _, phase := range phases {
 		for _, j := range many {
-			if phase.mode != bullmq.Add || len(j.addrs) == 1 { // the producer uses one router
+			// With two routers, the phase Add gets no row, because the producer uses only one router.
+			if phase.mode != bullmq.Add || len(j.addrs) == 1 {
 				j.addRow(&table, phase, many[0])
 			}
 		}
@@ -120,7 +123,7 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// inNamespace creates the namespace, and starts a router whose clients use it.
+// inNamespace creates the queue's namespace, and starts a router that serves this namespace to its Redis clients.
 func (s *study) inNamespace(ctx context.Context) (*server, error) {
 	ours := s.ours.cluster
 	if err := ours.CreateNamespace(ctx, namespace); err != nil {
@@ -147,7 +150,7 @@ func (s *study) startCombined(ctx context.Context) (*server, error) {
 	return srv, running.AwaitLocalReads(ctx, func(ctx context.Context) error { return srv.client.StrLen(ctx, "absent").Err() })
 }
 
-// measure runs each phase once. Without a failure, each job must run exactly once.
+// measure runs each phase once. No fault is injected, so each BullMQ job must run exactly once.
 func (j *jobSystem) measure(ctx context.Context, programs bullmq.Programs, queue string, jobs int, phases []phase) error {
 	// The limit ends a run in which BullMQ retries an error for ever.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(jobs)*50*time.Millisecond)

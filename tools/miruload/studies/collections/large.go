@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// These calls keep the size of a collection, so that a small one stays small.
+// These calls leave the size of a collection unchanged, so that a small collection stays small.
 var (
 	addAndDeleteField = call{"HSET of a new field, HDEL", hash, 0, func(ctx context.Context, s *server, key string, _ int) error {
 		n := s.next()
@@ -37,7 +37,7 @@ var (
 	}}
 )
 
-// large compares writes to one large collection with those to one small collection in the same shard.
+// large compares writes to one large collection with writes to one small collection in the same shard.
 func (s *study) large(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Large collections", Numbers: 1,

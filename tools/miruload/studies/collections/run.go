@@ -1,6 +1,6 @@
-// Package collections measures what hashes, lists, sorted sets and streams cost: small ones beside
-// Redis (small.go), as the queues of BullMQ (bullmq.go), after many pops (aged.go), and with a
-// million elements (large.go). Each load checks its replies, and what it leaves behind.
+// Package collections measures what hashes, lists, sorted sets and streams cost. It measures small collections in
+// comparison with Redis (small.go), the queues of BullMQ (bullmq.go), queues after many pops (aged.go), and
+// collections of a million elements (large.go). Each load checks the replies, and the data that it leaves behind.
 package collections
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload collections.
+// Study declares the command `miruload collections`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -77,8 +77,8 @@ func (s *study) connect(c *cluster.Cluster, protocol string) *server {
 	return &server{cluster: c, client: s.ConnectRedis(runner.RedisOptions(c.Endpoints(protocol)[0], max(s.Callers, fillers)))}
 }
 
-// addRow measures a load and a baseline in turns, and adds a row that compares them. baseName names the
-// baseline in the column titles.
+// addRow measures a load and a baseline alternately, and adds a row that compares the two. The argument baseName
+// names the baseline in the column titles.
 func (s *study) addRow(ctx context.Context, table *result.Table, c call, l *runner.Load, baseName string, base *runner.Load) error {
 	if err := s.Compare(ctx, l, base); err != nil {
 		return err

@@ -20,7 +20,7 @@ const (
 	fillers = 16
 )
 
-// server is a cluster and a pool of connections to it, without retries.
+// server is a cluster, together with a pool of Redis connections that never retry a command.
 type server struct {
 	cluster *cluster.Cluster
 	client  *redis.Client
@@ -51,8 +51,8 @@ func (s *server) expect(ctx context.Context, want int, args ...any) error {
 	return err
 }
 
-// next returns a number for a new element. It is above the numbers of the initial elements, and above all earlier
-// results.
+// next returns a number for a new element. The number is above the numbers of the initial elements, and above every
+// number that this method has returned before.
 func (s *server) next() int { return 1<<30 + int(s.serial.Add(1)) }
 
 func member(n int) string { return fmt.Sprintf("m%010d", n) }
@@ -74,12 +74,12 @@ var (
 	stream = &kind{"stream", "XADD", "XLEN", func(n int) []any { return []any{"*", "v", value(n)} }, 500, true}
 )
 
-// fill gives each key the elements from 0 to size-1.
+// fill adds the given number of elements to each key. The elements are numbered from 0.
 func (s *server) fill(ctx context.Context, k *kind, size int, keys ...string) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(fillers)
 	if len(keys) == 1 {
-		group.SetLimit(2) // calls on one key wait for each other, and more could time out
+		group.SetLimit(2) // Calls on one key wait for each other, so more concurrent calls could time out.
 	}
 	for _, key := range keys {
 		for from := 0; from < size && ctx.Err() == nil; from += k.perCall {
@@ -89,7 +89,7 @@ func (s *server) fill(ctx context.Context, k *kind, size int, keys ...string) er
 	return group.Wait()
 }
 
-// addRange adds the elements from first to end-1 in one call.
+// addRange adds the elements with the numbers in [first, end), in one round trip.
 func (s *server) addRange(ctx context.Context, k *kind, key string, first, end int) error {
 	args := []any{k.add, key}
 	if k.oneByOneOnly {

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// call is an operation on a collection that each caller of a load repeats. Its function gets the number of elements
-// with which the collection was filled.
+// call is an operation on a collection that each caller of a load repeats. The last argument of the function in the
+// field run is the collection's initial number of elements.
 type call struct {
 	name  string
 	kind  *kind
@@ -37,7 +37,7 @@ var (
 	}}
 )
 
-// small compares writes to many small collections with those of Redis.
+// small compares writes to many small collections on Miruvor with the same writes on Redis.
 func (s *study) small(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Small collections", Numbers: 1,
@@ -61,7 +61,8 @@ func (s *study) small(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// load repeats a call on random keys, and checks their number of elements afterwards.
+// load returns a load that repeats a call on randomly chosen keys. Afterwards the load checks the total number of
+// elements in those keys.
 func (s *study) load(name string, on *server, c call, size int, keys ...string) *runner.Load {
 	var calls atomic.Int64
 	return &runner.Load{

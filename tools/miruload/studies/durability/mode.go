@@ -17,7 +17,8 @@ import (
 
 const (
 	valueBytes = 100
-	// readKeys is the number of keys that the gets read. They are never overwritten, and are enough to reach every shard.
+	// readKeys is the number of keys that the gets read. These keys are never overwritten, and are enough to reach
+	// every shard.
 	readKeys = 256
 	// besideWriters is the number of writers that run beside the gets. It is enough to keep the stores syncing
 	// without a pause.
@@ -25,7 +26,7 @@ const (
 	fillers       = 1024
 )
 
-// mode is a cluster with one choice of durability, and a client of it.
+// mode is a cluster with one combination of durability settings, together with a client for that cluster.
 type mode struct {
 	name   string
 	layout cluster.Layout

@@ -1,7 +1,8 @@
-// Package durability measures what each mode of durability costs: on loopback, with TLS, and with the
-// delays of three zones. The tables are in run.go, and a mode's cluster and loads in mode.go.
+// Package durability measures what each mode of durability costs: on loopback, with TLS, and with the delays of three
+// zones. The tables are in run.go. A mode's cluster and loads are in mode.go.
 //
-// Each table starts a cluster for each mode. They take turns, and ratios are taken within a round.
+// Each table starts a cluster for each mode. The clusters are measured alternately, and each ratio compares
+// measurements from the same repetition.
 package durability
 
 import (
@@ -17,7 +18,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload durability.
+// Study declares the command `miruload durability`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -42,14 +43,14 @@ temporary files (TMPDIR) must be on a disk.`,
 	}
 }
 
-// study holds the flags.
+// study holds the flags of `miruload durability`.
 type study struct {
 	*runner.Runner
 	Callers []int
 	Keys    int
 }
 
-// zoneDelays are usual for three zones of a cloud's region, with disks on the network.
+// zoneDelays are typical latencies for a cluster in three zones of one cloud region, with network-attached disks.
 var zoneDelays = cluster.Delays{RoundTrip: time.Millisecond, Sync: 2 * time.Millisecond}
 
 func (s *study) introduce(context.Context) (*result.Study, error) {
@@ -85,7 +86,8 @@ func (s *study) zones(ctx context.Context) (result.Table, error) {
 	return table, err
 }
 
-// describeDelays gives the delays that the machine has really achieved.
+// describeDelays returns a paragraph for the report with the configured delays, and the delays that were actually
+// measured.
 func describeDelays(on *cluster.Cluster) (string, error) {
 	roundTrip, err := delay.MeasureRoundTrip(zoneDelays.RoundTrip)
 	if err != nil {
@@ -117,7 +119,7 @@ func (s *study) compare(ctx context.Context, title string, modes []*mode) (resul
 		}
 		for i, l := range loads {
 			cpu, cpuRatio := l.Cell(runner.CPU), l.Ratio("ratio of CPU", runner.CPU, loads[0])
-			if l.Beside != nil { // The writers cause most of the CPU time.
+			if l.Beside != nil { // Show no CPU time for this row, because the background writers cause most of that time.
 				cpu.Text, cpuRatio.Text = "-", "-"
 			}
 			runner.AddRow(&table, runner.Text("work", w.name), runner.Text("mode", modes[i].name),

@@ -13,15 +13,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// outage collects the results of the probers' writes while a store is down.
+// outage collects the results of the probe writes, which are sent to each shard continuously, while a store is down.
 type outage struct {
 	mu sync.Mutex
-	// began is when the store was signalled. dead is when its exit was seen, or zero.
+	// began is when the signal was sent to the store. The field dead is when the store's exit was seen, or zero
+	// before that.
 	began, dead time.Time
-	// first has, for each shard, the time from the signal until a write has succeeded again. Only writes that began
-	// after the store's exit count.
+	// first has, for each shard, the time from signalling the store until a write has succeeded again. Only writes
+	// that began after the store's exit count.
 	first map[ident.ShardID]time.Duration
-	// slowest is the latency of each shard's slowest write that ended after the signal.
+	// slowest has, for each shard, the latency of the slowest write that ended after the store was signalled.
 	slowest map[ident.ShardID]time.Duration
 	errors  map[string]int64
 }
@@ -34,7 +35,7 @@ func newOutage() *outage {
 	}
 }
 
-// gone notes that the process does not exist any more.
+// gone records that the store's process has exited.
 func (o *outage) gone() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -71,7 +72,8 @@ func (o *outage) back(shards []ident.ShardID) bool {
 	return true
 }
 
-// end sums the outage up for the shards that the store led.
+// end returns the length of the outage for each shard that the store led. After a planned stop, that length is the
+// latency of the shard's slowest write.
 func (o *outage) end(store ident.StoreID, led []ident.ShardID, planned bool) round {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -108,7 +110,7 @@ func (r *run) probe(ctx context.Context, kv target.KV, shard ident.ShardID, key 
 	}
 }
 
-// afterError is the backoff after a failed write. It limits the precision with which an outage is measured.
+// afterError is the backoff after a failed write. An outage cannot be measured more precisely than this.
 const afterError = time.Millisecond
 
 func put(ctx context.Context, kv target.KV, key, value []byte) error {
@@ -117,7 +119,7 @@ func put(ctx context.Context, kv target.KV, key, value []byte) error {
 	return kv.Put(ctx, key, value)
 }
 
-// keyOf finds a key that belongs to a range.
+// keyOf returns a key whose hash lies in the given range.
 func keyOf(r partition.Range) []byte {
 	for n := 0; ; n++ {
 		if key := fmt.Appendf(nil, "failover-%d", n); r.Contains(partition.Of(key)) {

@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Targets for the 99th percentile over all shards.
+// These are the targets for the 99th percentile of the shards' outages, after a kill and after a planned stop.
 const (
 	wantedKilled  = time.Second
 	wantedPlanned = 50 * time.Millisecond
 )
 
-// report builds the report of the rounds.
+// report builds the report from the results of all failovers.
 func (r *run) report() *result.Study {
 	s := &result.Study{}
 	what, wanted := "Time to the first acknowledged write", wantedKilled
@@ -43,7 +43,7 @@ func (r *run) report() *result.Study {
 	return s
 }
 
-// sorted returns the outages of all shards of all rounds.
+// sorted returns the length of every shard's outage in every failover, in ascending order.
 func (r *run) sorted() []time.Duration {
 	var all []time.Duration
 	for _, one := range r.rounds {
@@ -115,10 +115,10 @@ func millis(d time.Duration) string { return report.Micros(d.Microseconds()) }
 type Outages struct {
 	Count         int
 	P50, P99, Max time.Duration
-	Errors        int64 // The number of failed writes of the probers.
+	Errors        int64 // the number of probe writes that have failed
 }
 
-// Measure kills a leader this many times under the default load, and returns figures instead of a report.
+// Measure kills a store the given number of times under the default load, and returns figures instead of a report.
 func Measure(ctx context.Context, base *runner.Runner, kills int) (Outages, error) {
 	r := &run{Runner: base, Kills: kills, Callers: defaultCallers}
 	if err := r.measure(ctx); err != nil {

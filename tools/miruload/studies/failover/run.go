@@ -1,9 +1,8 @@
-// Package failover measures how long shards cannot be written when a store dies
-// or is stopped under load.
+// Package failover measures how long shards cannot be written when a store dies or is stopped under load.
 //
-// One prober per shard writes continuously (probe.go). After a kill, the outage lasts until
-// the first acknowledged write that began after the exit. For a graceful stop, it is the
-// latency of the slowest concurrent write.
+// For each shard, one goroutine (a prober) writes continuously (probe.go). After a kill, the outage lasts until the
+// first acknowledged write that began after the store's exit. For a graceful stop, the outage is the latency of the
+// slowest concurrent write.
 package failover
 
 import (
@@ -29,7 +28,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Study declares miruload failover.
+// Study declares the command `miruload failover`.
 func Study(base *runner.Runner) runner.Study {
 	r := &run{Runner: base}
 	return runner.Study{
@@ -58,7 +57,7 @@ const (
 	maxCallers     = 4096
 	maxKills       = 10_000
 
-	// The probers must write each shard within backTimeout after its leader has gone.
+	// Each shard must accept a write within backTimeout after the shard's leader has gone.
 	backTimeout = 30 * time.Second
 	// All replicas must be up to date within settleTimeout after a restart.
 	settleTimeout = 60 * time.Second
@@ -77,15 +76,15 @@ type run struct {
 	kv      []target.KV
 	rounds  []round
 
-	outage atomic.Pointer[outage] // nil between rounds
+	outage atomic.Pointer[outage] // the current outage, or nil between two failovers
 	cancel context.CancelFunc
-	busy   sync.WaitGroup // probers and callers
+	busy   sync.WaitGroup // the goroutines of the probe writes and of the background load
 
-	probed      []ident.ShardID // ascending
+	probed      []ident.ShardID // the shards that get probe writes, in ascending order
 	stopProbers context.CancelFunc
 }
 
-// measure starts a cluster, runs all rounds on it, and stops it.
+// measure starts a cluster, runs all failovers, and stops the cluster.
 func (r *run) measure(ctx context.Context) (err error) {
 	if r.cluster, err = r.StartMiruvor(ctx); err != nil {
 		return err
@@ -123,7 +122,7 @@ func (r *round) failures() (n int64) {
 	return n
 }
 
-// begin starts the probers and the background load.
+// begin starts the probe writes to each shard, and the background load.
 func (r *run) begin(ctx context.Context) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -136,8 +135,8 @@ func (r *run) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The probers have their own connection, so that the background load's calls to a dead store
-	// do not delay them.
+	// Open two connections, one for the probe writes and one for the background load. The background load's calls to
+	// a dead store then cannot delay the probe writes.
 	for range 2 {
 		kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: ready.Endpoints("miruvor"), Callers: r.Callers})
 		if err != nil {
@@ -150,8 +149,8 @@ func (r *run) begin(ctx context.Context) error {
 	return r.load(ctx)
 }
 
-// probeAll makes sure that each shard has a goroutine that writes to it (a prober). It restarts the probers if the
-// set of shards has changed, as after a split.
+// probeAll makes sure that each shard has a goroutine (a prober) that writes to that shard. All probers are restarted
+// if the set of shards has changed, as after a split.
 func (r *run) probeAll(ctx context.Context, shards map[ident.ShardID]known) {
 	ids := slices.Sorted(maps.Keys(shards))
 	if slices.Equal(ids, r.probed) {
@@ -187,14 +186,15 @@ func (r *run) close() {
 	}
 	r.busy.Wait()
 	for _, kv := range r.kv {
-		_ = kv.Close() // nothing is under way any more
+		_ = kv.Close() // no request is in flight any more
 	}
 	if r.pd != nil {
 		_ = r.pd.Close()
 	}
 }
 
-// round kills or stops the store that leads most shards, waits until they are written again, and restarts it.
+// round runs one failover. It kills or stops the store that leads most shards, waits until those shards accept writes
+// again, and restarts the store.
 func (r *run) round(ctx context.Context) (round, error) {
 	shards, err := r.awaitStable(ctx)
 	if err != nil {
@@ -235,7 +235,7 @@ type known struct {
 }
 
 // awaitStable waits for full replication and returns the shards with their leaders. The stores' reports are up to a
-// second old, so it also waits until the result has been unchanged for longer than that.
+// second old, so awaitStable also waits until the leaders have been unchanged for two seconds.
 func (r *run) awaitStable(ctx context.Context) (map[ident.ShardID]known, error) {
 	var last map[ident.ShardID]known
 	since := time.Now()
@@ -282,7 +282,8 @@ func (r *run) look(ctx context.Context) (map[ident.ShardID]known, error) {
 	return shards, nil
 }
 
-// agreed is the leader that all replicas of a shard name, 0 if there is none.
+// agreed returns the leader that all replicas of a shard report. It returns 0 if the replicas disagree, or if a
+// replica is disconnected or knows no leader.
 func agreed(replicas []*pdpb.ReplicaStatus) (leader ident.PeerID) {
 	for _, r := range replicas {
 		named := ident.PeerID(r.GetReport().GetLeader())

@@ -1,4 +1,4 @@
-// Package fairness measures what one heavy user does to the small commands of another.
+// Package fairness measures how much one user's heavy load slows the small commands of another user.
 package fairness
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload fairness.
+// Study declares the command `miruload fairness`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -42,7 +42,7 @@ runs endless scripts, with and without a quota.`,
 	}
 }
 
-// study holds the flags.
+// study holds the flags of `miruload fairness`.
 type study struct {
 	*runner.Runner
 	PlaygroundFlags   []string
@@ -50,7 +50,7 @@ type study struct {
 	Elements, Clients int
 }
 
-// aimMicros is the p99 that each small command should stay below.
+// aimMicros is the target for the p99 latency of each small command, in microseconds.
 const aimMicros = 100_000
 
 // run measures each selected case on one cluster.
@@ -84,7 +84,7 @@ func (s *study) run(ctx context.Context) (*result.Study, error) {
 			"The aim is that no small command fails, and each has a p99 below 100 ms.", s.Window, smallPerSecond, report.Count(float64(s.Elements)))}}, ctx.Err()
 }
 
-// row returns the cells of a case. It also prints the last error of each command.
+// row returns the table row for one kind of heavy load. It also prints the last error of each command.
 func row(out io.Writer, name string, heavy *tally, small []*tally) []string {
 	if heavy.lastErr != nil {
 		fmt.Fprintln(out, "  heavy:", heavy.lastErr)
@@ -151,12 +151,13 @@ func addUsers(ctx context.Context, running *cluster.Cluster) error {
 	return err
 }
 
-// connect returns a client that never retries. It logs in once, because the first login is slow.
+// connect returns a client that never retries. It logs in before the measurement begins, because a user's first login
+// is slow.
 func connect(ctx context.Context, addr, user string) *redis.Client {
 	options := runner.RedisOptions(addr, 2000)
 	options.Username, options.Password = user, password
 	client := redis.NewClient(options)
-	client.Ping(ctx) // the calls will show a failure
+	client.Ping(ctx) // an error is ignored here, because the measured calls will show it
 	return client
 }
 
@@ -184,7 +185,7 @@ const (
 	refusalPause = 100 * time.Millisecond
 )
 
-// command returns the words of a call.
+// command is a function that returns the name and the arguments of a Redis command.
 type command func() []any
 
 func key(prefix string) string { return fmt.Sprint(prefix, rand.N(1000)) }
@@ -200,7 +201,8 @@ var smallCommands = []struct {
 	{"EVAL", func() []any { return []any{"EVAL", "return redis.call('INCR', KEYS[1])", 1, key("light/n")} }},
 }
 
-// heavyUser sends a command at a fixed rate, or from clients that each wait for their reply.
+// heavyUser describes a heavy load. Its command is sent either at a fixed rate, or by a number of clients that each
+// wait for a reply before they send again.
 type heavyUser struct {
 	name, user string
 	command
@@ -250,7 +252,7 @@ func measure(ctx context.Context, addr string, h heavyUser, duration time.Durati
 	return heavy, small
 }
 
-// tally sends one command, and counts the results.
+// tally sends one kind of command repeatedly, and records the latencies and errors.
 type tally struct {
 	client *redis.Client
 	command
@@ -261,8 +263,8 @@ type tally struct {
 	lastErr error
 }
 
-// atRate sends the command at a constant rate until end, and at least once. Latency counts from when a call
-// was due, so that a stall shows in full.
+// atRate sends the command at a constant rate until the given time, and at least once. A call's latency counts from
+// the time at which the call was due, so that the latencies show the full length of a stall.
 func (t *tally) atRate(ctx context.Context, perSecond int, end time.Time) {
 	var calls sync.WaitGroup
 	defer calls.Wait()

@@ -38,7 +38,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Study declares miruload recording.
+// Study declares the command `miruload recording`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -59,7 +59,7 @@ and the difference of the two clusters that do not record as the noise.`,
 	}
 }
 
-// study holds the flags.
+// study holds the flags of `miruload recording`.
 type study struct {
 	*runner.Runner
 	ValueBytes, Callers []int
@@ -68,7 +68,7 @@ type study struct {
 
 const maxCallers = 1 << 16
 
-// The roles of the clusters.
+// These are the roles of the study's four clusters. The last constant is the number of roles.
 const (
 	plain = iota
 	recording
@@ -77,10 +77,12 @@ const (
 	roles
 )
 
-// orders lists the sequences in which the clusters take turns. Each cluster follows each other one equally often.
+// orders lists the orders in which the four clusters are measured. Across these orders, each cluster directly follows
+// each other cluster equally often.
 var orders = [][roles]int{{0, 1, 3, 2}, {1, 2, 0, 3}, {2, 3, 1, 0}, {3, 0, 2, 1}}
 
-// cost is the CPU time per put in microseconds, by the kind of server and as result.Total.
+// cost maps each kind of server to its CPU time per put, in microseconds. The key result.Total has the sum over all
+// servers.
 type cost map[string]float64
 
 // cell holds the measurements for one size of values and one number of callers.
@@ -89,7 +91,8 @@ type cell struct {
 	rounds              [][roles]cost
 }
 
-// run starts the clusters and measures each cell. The first round of a cell is a warm-up.
+// run starts the clusters, and measures each combination of value size and number of callers. The first repetition of
+// each combination is a warm-up.
 func (s *study) run(ctx context.Context) (*result.Study, error) {
 	var sides [roles]*side
 	for role := range sides {
@@ -157,9 +160,11 @@ func (s *study) runRound(ctx context.Context, sides [roles]*side, one cell, orde
 }
 
 const (
-	// feedRetain is the shortest --feed-retain that stores allow, so that they begin to trim their changes within the run.
+	// feedRetain is the shortest --feed-retain that stores allow. With this value, the stores begin to trim their
+	// recorded changes while the study still runs.
 	feedRetain = "1m"
-	// watchedPrefix has no hash tag, so a watch on it makes every shard record changes.
+	// watchedPrefix is the key prefix that the study watches. The prefix has no hash tag, so the watch makes every
+	// shard record changes.
 	watchedPrefix = "watched/"
 	watchTimeout  = 30 * time.Second
 )
@@ -169,9 +174,9 @@ type side struct {
 	cluster *cluster.Cluster
 	kv      target.Watcher
 
-	watching context.Context // ends with the watch
+	watching context.Context // a context that ends when the watch ends
 	endWatch context.CancelCauseFunc
-	seen     chan struct{} // the watch has begun, or has got an event
+	seen     chan struct{} // gets a signal when the watch has begun, and when an event arrives
 	running  sync.WaitGroup
 }
 
@@ -229,7 +234,7 @@ func (s *side) awaitWatch() error {
 	}
 }
 
-// load puts random keys in a closed loop for one turn, and returns the number of puts.
+// load puts random keys in a closed loop for the given duration, and returns the number of puts.
 func (s *side) load(ctx context.Context, one cell, keys int, turn time.Duration) (int64, error) {
 	values := make([][]byte, one.callers)
 	for i := range values {
@@ -243,21 +248,22 @@ func (s *side) load(ctx context.Context, one cell, keys int, turn time.Duration)
 	return int64(sample.Calls), err
 }
 
-// renewEvery is well within feedRetain.
+// renewEvery is how often a short watch is opened to keep the shards recording changes. It is well below feedRetain,
+// after which the shards would stop.
 const renewEvery = 25 * time.Second
 
-// unwatched keeps the shards of a cluster recording changes while no router fetches them. It does so by opening a
-// short watch from time to time. A router goes on fetching after its last watch has ended, so each watch uses a
-// temporary router.
+// unwatched keeps the shards of a cluster recording changes while no router fetches those changes. It does so by
+// opening a short watch from time to time. A router would go on fetching after its last watch has ended, so each
+// watch uses a temporary router that is stopped afterwards.
 type unwatched struct {
 	cluster *cluster.Cluster
 	binDir  string
 	renewed time.Time
-	token   []byte // The resume token of the last renewal.
+	token   []byte // the resume token from the last call of the method renew
 }
 
-// renew makes the shards record for another feedRetain. It fails if they have not recorded all
-// changes since the last call.
+// renew opens a short watch, which makes the shards record changes for one more period of --feed-retain. It fails if
+// the shards have not recorded all changes since the previous call.
 func (u *unwatched) renew(ctx context.Context) error {
 	u.renewed = time.Now()
 	return u.cluster.WithRouter(ctx, u.binDir, func(r cluster.Router) error {
@@ -275,7 +281,8 @@ func (u *unwatched) renew(ctx context.Context) error {
 	})
 }
 
-// awaitToken repeats firstToken after a temporary refusal, as the clients do. On a busy machine a shard may lack a leader.
+// awaitToken calls firstToken, and retries after a temporary refusal, as the client libraries do. Such refusals
+// happen because a shard may lack a leader on a busy machine.
 func (u *unwatched) awaitToken(ctx context.Context, kv kvpb.KVClient, resume []byte) (token []byte, err error) {
 	gaveUp := u.cluster.Await(ctx, watchTimeout, func(ctx context.Context) error {
 		token, err = firstToken(ctx, kv, resume)
@@ -287,7 +294,7 @@ func (u *unwatched) awaitToken(ctx context.Context, kv kvpb.KVClient, resume []b
 	return token, cmp.Or(gaveUp, err)
 }
 
-// firstToken starts a watch, and ends it at its first message.
+// firstToken starts a watch, returns the resume token from the watch's first message, and ends the watch.
 func firstToken(ctx context.Context, kv kvpb.KVClient, resume []byte) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -299,7 +306,7 @@ func firstToken(ctx context.Context, kv kvpb.KVClient, resume []byte) ([]byte, e
 	return first.GetResumeToken(), err
 }
 
-// parts are the servers whose cost is shown.
+// parts lists the groups of servers that each get a table in the report.
 var parts = []struct{ title, kind string }{{"All servers", result.Total}, {"Stores", "kvnode"}, {"Router", "router"}}
 
 func (s *study) report(cells []cell) *result.Study {
@@ -326,7 +333,8 @@ func (s *study) report(cells []cell) *result.Study {
 	return all
 }
 
-// mean formats the mean CPU time per put. Unlike a median, it includes the rare rounds with a compaction.
+// mean formats the mean CPU time per put. Unlike a median, the mean reflects the rare measurements that include a
+// compaction.
 func (c cell) mean(role int, kind string) string {
 	sum := 0.0
 	for _, round := range c.rounds {

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// peer is another store that speaks Redis's protocol.
+// peer is a Redis-compatible server, such as Kvrocks or Valkey, with which Miruvor is compared.
 type peer struct {
 	name, program string
 	condaPackage  string
@@ -72,7 +72,7 @@ func (s *study) peers(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// syncedPeers compares the default mode with peers that sync each write too.
+// syncedPeers compares Miruvor with Kvrocks and Valkey while all three sync each write, which is Miruvor's default.
 func (s *study) syncedPeers(ctx context.Context) (result.Table, error) {
 	table := result.Table{Title: "Beside Kvrocks and Valkey, all syncing each write", Numbers: 1, Intro: "Miruvor has wal.sync=always."}
 	theirs, err := s.startPeers(ctx, &table, s.syncedKvrocks(), s.valkey("always"))
@@ -105,7 +105,7 @@ func (s *study) valkey(fsync string) peer {
 	}}
 }
 
-// startPeers starts the peers that are installed, and describes them in the table's introduction.
+// startPeers starts the Redis-compatible servers that are installed, and describes them in the table's introduction.
 func (s *study) startPeers(ctx context.Context, table *result.Table, peers ...peer) (theirs []*server, _ error) {
 	notes := []string{table.Intro, "A peer has two replicas, and answers before they have a write."}
 	for _, p := range peers {
@@ -129,7 +129,8 @@ func (s *study) startPeers(ctx context.Context, table *result.Table, peers ...pe
 
 var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
-// startPeer starts a peer and connects to it. The returned server's name includes the peer's version.
+// startPeer starts a Redis-compatible server and connects to it. The name of the result includes the server's
+// version.
 func (s *study) startPeer(ctx context.Context, p peer) (*server, error) {
 	text, err := exec.CommandContext(ctx, p.program, "--version").CombinedOutput()
 	if err != nil {
@@ -146,8 +147,8 @@ func (s *study) startPeer(ctx context.Context, p peer) (*server, error) {
 	return s.connect(ctx, fmt.Sprintf("%s %s", p.name, version), running, access.Credentials{})
 }
 
-// compareWithPeers adds a row that compares Miruvor with the other systems. If a variant of Miruvor is given, it gets
-// a second row.
+// compareWithPeers adds a row that compares Miruvor with the other systems. If the argument variant is not nil, that
+// second setup of Miruvor gets a row too.
 func (s *study) compareWithPeers(ctx context.Context, table *result.Table, w work, ours, variant *server, theirs []*server) error {
 	own := []*runner.Load{s.load(w, ours)}
 	own[0].Name = w.name

@@ -1,8 +1,9 @@
-// Package resp measures commands of the Redis protocol: beside Kvrocks and Valkey (peers.go), in a combined
-// process (combined.go), and with and without a setting (settings.go). The commands are in work.go, and
-// the clusters in server.go.
+// Package resp measures commands of the Redis protocol: in comparison with Kvrocks and Valkey (peers.go), with the
+// router in a store's process (combined.go), and with and without a setting (settings.go). The commands are in
+// work.go, and the clusters in server.go.
 //
-// Each table starts its own clusters. The loads of a row take turns, and ratios are taken within a round.
+// Each table starts its own clusters. The loads of a row are measured alternately, and each ratio compares
+// measurements from the same repetition.
 package resp
 
 import (
@@ -16,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload redis.
+// Study declares the command `miruload redis`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -48,7 +49,7 @@ leases, and the effect of --timer-slack=0, of --reads-lease, and of
 	}
 }
 
-// study holds the flags.
+// study holds the flags of `miruload redis`.
 type study struct {
 	*runner.Runner
 	Kvrocks, Valkey string

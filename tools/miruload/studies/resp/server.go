@@ -23,10 +23,10 @@ const (
 	namespace = "bench"
 )
 
-// server is a cluster and a pool of connections to it, without retries.
+// server is a cluster, together with a pool of Redis connections that never retry a command.
 type server struct {
 	name    string
-	product string // A peer's name without its version.
+	product string // for a server other than Miruvor, its name without the version
 	cluster *cluster.Cluster
 	client  *redis.Client
 	keys    int // the number of keys, all of which have been written
@@ -65,22 +65,22 @@ func (s *study) connect(ctx context.Context, name string, to *cluster.Cluster, l
 	return srv, nil
 }
 
-// inNamespace connects to a new namespace of one shard, through the same router.
+// inNamespace creates a namespace with one shard, and connects to that namespace through the given server's router.
 func (s *study) inNamespace(ctx context.Context, root *server) (*server, error) {
 	token, secret := access.NewToken(namespace)
 	user := &pdpb.User{Name: namespace, Namespace: namespace, Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Read: true, Write: true}}}
 	if err := root.cluster.CreateNamespace(ctx, namespace, user); err != nil {
 		return nil, err
 	}
-	// Wait until the router knows the new user. Authentication is off, so until then it would serve that user the
-	// keys outside the namespace.
+	// Wait until the router knows the new user. Authentication is off, so until then the router would serve the root
+	// namespace to that user.
 	if err := root.cluster.Await(ctx, time.Minute, func(ctx context.Context) error { return checkApart(ctx, root, token) }); err != nil {
 		return nil, err
 	}
 	return s.connect(ctx, "in a namespace", root.cluster, access.Credentials{User: namespace, Secret: token})
 }
 
-// checkApart succeeds if a new connection with the token does not see the keys of the root.
+// checkApart succeeds if a new connection that logs in with the token does not see the keys of the root namespace.
 func checkApart(ctx context.Context, root *server, token string) error {
 	options := runner.RedisOptions(root.client.Options().Addr, 1)
 	options.Username, options.Password = namespace, token

@@ -33,7 +33,8 @@ func (s *study) walSync(ctx context.Context) (result.Table, error) {
 		alone(set), set, setPipelined, mset)
 }
 
-// withAndWithout compares a cluster that has a flag with one that has not.
+// withAndWithout runs the workloads on a cluster with a flag and on a cluster without that flag, and compares the
+// two.
 func (s *study) withAndWithout(ctx context.Context, flag string, without, with cluster.Layout, note string, works ...work) (result.Table, error) {
 	table := result.Table{
 		Title: "With " + flag, Numbers: 1, Intro: "Each ratio divides the figure with the flag by that without. " + note,

@@ -18,7 +18,7 @@ import (
 type work struct {
 	name      string
 	pipelined int  // commands in one call; default 1
-	alone     bool // one client
+	alone     bool // true if a single client runs the operation
 	call      func(ctx context.Context, s *server) error
 }
 
@@ -28,7 +28,7 @@ const (
 	limiterTTL    = time.Hour
 )
 
-// The commands are those of redis-benchmark -r, which has one collection of each type.
+// These workloads follow `redis-benchmark -r`, which uses one collection of each type.
 var (
 	set = work{name: "SET", call: func(ctx context.Context, s *server) error {
 		return s.client.Set(ctx, s.anyKey(), s.value, 0).Err()

@@ -1,4 +1,4 @@
-// Package scan shows that the router's memory stays flat during a scan, however many keys it passes. It
+// Package scan shows that the router's memory stays flat during a scan, however many keys the scan returns. The study
 // loads keys, scans all of them by each protocol, and samples the router's resident memory meanwhile.
 //
 // Every scan must find every key, once and in order.
@@ -30,7 +30,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload scan.
+// Study declares the command `miruload scan`.
 func Study(base *runner.Runner) runner.Study {
 	r := &run{Runner: base}
 	return runner.Study{
@@ -56,8 +56,8 @@ type run struct {
 	*runner.Runner
 	Keys                 uint64
 	KeyBytes, ValueBytes int
-	// MostGrowth is how far the router's memory may grow. It must allow for the garbage collector's slack and for
-	// the buffers of one scan.
+	// MostGrowth is how many bytes the router's memory may grow during a scan. The limit must allow for the garbage
+	// collector's slack and for the buffers of one scan.
 	MostGrowth int64
 
 	cluster *cluster.Cluster
@@ -151,7 +151,7 @@ func (r *run) write(ctx context.Context, kv *client.Client, keys workload.Keys, 
 		if err == nil || ctx.Err() != nil || attempt == loadAttempts {
 			return err
 		}
-		_ = runner.Sleep(ctx, time.Duration(attempt+1)*loadPause) // the next attempt sees the end of ctx
+		_ = runner.Sleep(ctx, time.Duration(attempt+1)*loadPause) // If ctx has ended, the next attempt fails and reports that.
 	}
 }
 
@@ -161,18 +161,18 @@ const (
 	loadPause    = 50 * time.Millisecond
 )
 
-// pass is one scan of everything, and what the router had resident meanwhile.
+// pass holds the results of one scan of all keys, including samples of the router's resident memory.
 type pass struct {
 	name   string
 	took   time.Duration
 	keys   uint64
-	before int64 // resident bytes when it began
+	before int64 // the router's resident bytes when the scan began
 	seen   []sample
 }
 
-// sample is one measurement of the router.
+// sample is one measurement of the router's resident memory during a scan.
 type sample struct {
-	keys     uint64 // The keys that had been scanned by then.
+	keys     uint64 // the number of keys scanned at the time of the sample
 	resident int64
 }
 
@@ -278,7 +278,7 @@ var walks = []walk{
 	{"SCAN of Redis", "miruvor-redis", byRedis},
 }
 
-// byGRPC is one Scan with values.
+// byGRPC reads all keys and values with one Scan of the Go client.
 func byGRPC(ctx context.Context, addr string, see func([]byte) error) error {
 	kv, err := client.Open(ctx, addr, client.Options{})
 	if err != nil {
@@ -336,7 +336,7 @@ func byHTTP(ctx context.Context, addr string, see func([]byte) error) error {
 	return lines.Err()
 }
 
-// maxLine has room for the largest record as JSON writes it.
+// maxLine bounds a line of a scan's HTTP response. It has room for the largest record in JSON.
 const maxLine = 16 << 20
 
 // scanCount is the COUNT of each SCAN.

@@ -16,10 +16,10 @@ import (
 
 const (
 	queuePrefix = "queue/"
-	liveKeys    = 10_000 // the keys that remain, which sort after the deleted ones
+	liveKeys    = 10_000 // the number of keys that are not deleted; they sort after the deleted keys
 	batchWrites = 1024
-	// These are numbers of scans to time. fewScans is so small that the scans end before the stores have compacted
-	// the tombstones.
+	// These say how many scans are timed. The constant fewScans is used right after the deletions, and is so small
+	// that the scans end before the stores have compacted the tombstones.
 	fewScans, manyScans = 5, 201
 )
 
@@ -87,7 +87,8 @@ func writeAll(ctx context.Context, kv *client.Client, count int, op func(n int) 
 	return nil
 }
 
-// timeFirstKey pauses, then adds the median latency of some scans to a cell.
+// timeFirstKey pauses, and then times the given number of scans for the first key of the queue. It adds the scans'
+// median latency to the given results.
 func timeFirstKey(ctx context.Context, kv *client.Client, pause time.Duration, scans int, want []byte, into *result.Cell) error {
 	if err := runner.Sleep(ctx, pause); err != nil {
 		return err

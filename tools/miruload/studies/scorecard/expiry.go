@@ -15,14 +15,14 @@ import (
 
 const (
 	expiryTTL = 2 * time.Second
-	// expiryWarmup outlasts the TTL, so that keys expire throughout the window.
+	// expiryWarmup is longer than the TTL, so that keys are already expiring when the measurement begins.
 	expiryWarmup = expiryTTL + time.Second
 
 	pipelines, pipelineSets = 16, 32
 )
 
-// expiry compares SETs with and without a short TTL. Each load gets a new cluster, so that it does not pay for
-// removing the expired keys of another.
+// expiry compares SETs with and without a short TTL. Each load gets a new cluster, so that removing the expired keys
+// of one load does not add to the CPU time of another load.
 func (r *run) expiry(ctx context.Context) error {
 	cells := map[time.Duration]*result.Cell{0: {}, expiryTTL: {}}
 	for round := range r.Rounds {
@@ -40,8 +40,8 @@ func (r *run) expiry(ctx context.Context) error {
 	return nil
 }
 
-// costOfSet measures the CPU time of a SET. It writes only new keys, because a key that is overwritten in time
-// would never expire.
+// costOfSet measures the CPU time of a SET. It writes only new keys, because a key that is overwritten before its TTL
+// ends would not expire.
 func (r *run) costOfSet(ctx context.Context, ttl time.Duration) (micros float64, _ error) {
 	running, err := r.StartMiruvor(ctx)
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// comparison is one load on Miruvor and on peers. It makes a row for each peer.
+// comparison is one load that is measured on Miruvor and on other systems (peers). The table gets a row for each
+// peer.
 type comparison struct {
 	name, text string
 	system     string
@@ -19,8 +20,8 @@ type comparison struct {
 	target     float64
 }
 
-// comparisons lists the rows that compare Miruvor with peers. etcd's clients all connect to its leader, which
-// is cheapest for etcd. Oxia is measured both without and with batches.
+// comparisons lists the rows that compare Miruvor with other systems. All clients of etcd connect to etcd's leader,
+// which is the cheapest setup for etcd. Oxia is measured both without and with batches.
 func comparisons() []comparison {
 	const stream, unary, put, get, many = bench.MiruvorStream, bench.MiruvorUnary, bench.Put, bench.Get, bench.Many
 	etcd, redis, oxia := []string{bench.EtcdLeader}, []string{bench.RedisEverysec}, []string{bench.OxiaUnbatched, bench.Oxia}
@@ -40,7 +41,8 @@ func comparisons() []comparison {
 	}
 }
 
-// peers runs one bench for all selected comparisons. It is the first study.
+// peers measures all selected comparisons with other systems in one call of bench.Run. It runs before the scorecard's
+// other measurements.
 func (r *run) peers(ctx context.Context) error {
 	selected := slices.DeleteFunc(comparisons(), func(c comparison) bool { return !r.Only.Has(c.name) })
 	if len(selected) == 0 {

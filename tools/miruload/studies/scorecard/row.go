@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// row is one line of the table.
+// row is one line of the table of performance targets.
 type row struct {
 	name, work, against string
 	target              float64 // the target for the ratio, or 0 if there is none
@@ -24,7 +24,7 @@ type row struct {
 	notes        []string
 }
 
-// quantity is what a row compares.
+// quantity is the metric that a row compares, such as CPU time, with its unit.
 type quantity struct {
 	of   result.Metric
 	unit string
@@ -42,7 +42,8 @@ var (
 	withLogs   = quantity{func(r *result.Run) float64 { return (result.Memory(r) + float64(r.LogBytes)) / mib }, "MiB"}
 )
 
-// compare fills in the figures. A cell that is nil was not measured.
+// compare returns the row with the figures of two results and their ratio. A nil result was not measured, and the row
+// is then marked as skipped.
 func (r row) compare(q quantity, ours, theirs *result.Cell) row {
 	r.ours = r.figure(q, ours)
 	r.theirs = r.figure(q, theirs)
@@ -54,7 +55,8 @@ func (r row) compare(q quantity, ours, theirs *result.Cell) row {
 	return r
 }
 
-// figure returns the median of a cell, and notes what makes it doubtful.
+// figure formats the median of repeated measurements. It adds a note to the row for anything that makes the figure
+// doubtful, such as failed operations.
 func (r *row) figure(q quantity, c *result.Cell) string {
 	if c == nil {
 		return ""
@@ -83,7 +85,7 @@ func (r row) verdict() string {
 	switch median := r.ratio.Median; {
 	case r.instead != "":
 		return r.instead
-	case r.ratio.Min <= 0: // a round without responses has no cost
+	case r.ratio.Min <= 0: // a measurement without any response gives a cost of 0
 		return "failed"
 	case r.target == 0:
 		verdict = "no target"

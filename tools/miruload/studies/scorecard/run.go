@@ -1,8 +1,8 @@
 // Package scorecard measures all performance targets in one run, and puts them in one table.
 //
-// peers.go lists the rows that compare with peers, and studies.go the others. The packages bench,
-// sweep, scripts, big and failover do most of the measuring. Studies run one after another, and
-// one that fails does not stop the rest.
+// The file peers.go lists the rows that compare Miruvor with other systems, and studies.go lists the remaining rows.
+// The packages bench, sweep, scripts, big and failover do most of the measuring. Studies run one after another, and a
+// study that fails does not stop the rest.
 package scorecard
 
 import (
@@ -18,7 +18,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload targets. The defaults are the scale that the targets are set for.
+// Study declares the command `miruload targets`. The performance targets are defined for the default values of its
+// flags.
 func Study(base *runner.Runner) runner.Study {
 	r := &run{Runner: base}
 	return runner.Study{
@@ -46,7 +47,7 @@ and the row "disk" needs 22 GiB in it.`,
 	}
 }
 
-// maxKeys is the most keys that can be sorted in memory.
+// maxKeys bounds the number of keys to load, because the keys are first sorted in memory.
 const maxKeys = 1_000_000_000
 
 // rowNames lists the choices of --only, in the order of measurement.

@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/sweep"
 )
 
-// With three stores, each has a replica of every shard.
+// These are the two numbers of shards that are compared. The cluster has three stores, so each store has a replica of
+// every shard.
 const fewShards, manyShards = 16, 256
 
-// shards compares the cost of operations on many shards with that on few.
+// shards compares the cost of operations in a cluster of 256 shards with their cost in a cluster of 16 shards.
 func (r *run) shards(ctx context.Context) error {
 	cells, err := sweep.Measure(ctx, sweep.Config{
 		Runner: r.Runner, Points: []int{fewShards, manyShards}, Mixes: []string{"put", "ycsb-e"}, Callers: 48,
@@ -30,14 +31,15 @@ func (r *run) shards(ctx context.Context) error {
 	return nil
 }
 
-// addedReplicas is the difference in replicas between two compared cluster starts. It equals the number of column
-// families that a store creates in one batch, so that each difference includes exactly one batch.
+// addedReplicas is how many more replicas per store the larger of two compared clusters has. A store creates this
+// many column families in one batch, so the starts of the two clusters differ by exactly one batch.
 const addedReplicas = 64
 
 var startSizes = []int{fewShards, fewShards + addedReplicas, manyShards - addedReplicas, manyShards}
 
-// create measures the cost of creating a replica, from the difference between new clusters with different numbers of
-// shards. Dividing a single start by its number of shards would mostly show the fixed cost of a start.
+// create measures the cost of creating a replica. It starts new clusters with different numbers of shards, and takes
+// the difference between the costs of these starts. Dividing the cost of a single start by its number of shards would
+// mostly show the fixed cost of a start.
 func (r *run) create(ctx context.Context) error {
 	starts := map[int]*result.Cell{}
 	for _, shards := range startSizes {

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload scripts.
+// Study declares the command `miruload scripts`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -33,7 +33,7 @@ a call fails or an increment is lost.`,
 	}
 }
 
-// study holds the flags.
+// study holds the flags of `miruload scripts`.
 type study struct {
 	*runner.Runner
 	Redis   string
@@ -89,7 +89,8 @@ func (s *study) calls(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// Limiter measures only the cost of the rate limiter on many keys. One router and Redis take turns.
+// Limiter measures only the cost of the rate limiter script on many keys. It alternates between Miruvor with one
+// router and Redis.
 func Limiter(ctx context.Context, r *runner.Runner, redisProgram string, callers int) (ours, theirs *result.Cell, _ error) {
 	miruvor, peer, err := r.StartBesideRedis(ctx, redisProgram)
 	if err != nil {
@@ -113,7 +114,7 @@ func Limiter(ctx context.Context, r *runner.Runner, redisProgram string, callers
 	return cells[miruvor], cells[peer], err
 }
 
-// workload is a call that adds one to a key, and gives it a TTL that outlasts the run.
+// workload is a call that increments a counter key, and gives the key a TTL that outlasts the run.
 type workload struct {
 	name string
 	keys int
@@ -130,7 +131,8 @@ var workloads = []workload{
 
 const windowMs = 24 * 3600 * 1000
 
-// RateLimiter counts a call on its key. Its argument is the TTL of a new key in ms.
+// RateLimiter is a script that increments the counter under its key. The script's argument is the TTL in ms that a
+// new counter gets.
 var RateLimiter = redis.NewScript(`
 local count = redis.call('INCR', KEYS[1])
 if count == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end

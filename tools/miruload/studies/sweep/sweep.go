@@ -1,7 +1,8 @@
-// Package sweep shows how the servers' CPU time per operation grows along one axis at a time: callers,
-// shards, the size of a value, or the number of keys.
+// Package sweep shows how the servers' CPU time per operation grows with one parameter (an axis) at a time: callers,
+// shards, the size of a value, or the number of keys. A point is one value of that parameter.
 //
-// Each round measures all points of an axis, and the median of a point counts, because a machine's noise varies.
+// The noise on a machine varies over time. So all points of an axis are measured repeatedly, one after the other, and
+// the median of each point is reported.
 package sweep
 
 import (
@@ -22,7 +23,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Study declares miruload sweep.
+// Study declares the command `miruload sweep`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Config: Config{Runner: r}}
 	var names []string
@@ -53,16 +54,16 @@ keys, one of these at a time.`,
 	}
 }
 
-// Config says where on an axis to measure, and what.
+// Config says which workloads a sweep measures, and at which values of the varied parameter.
 type Config struct {
 	*runner.Runner
-	// Points, if set, replace the usual points of the axis.
+	// Points, if set, replace the default values of the varied parameter.
 	Points []int
-	// Mixes are the workloads at each point, in this order.
+	// Mixes are the workloads that are measured for each value of the varied parameter, in this order.
 	Mixes []string
-	// Callers, if set, replaces the usual number of callers, unless the axis varies them.
+	// Callers, if set, replaces the default number of callers, unless that number is the varied parameter.
 	Callers int
-	// Most, if set, leaves out the points above it.
+	// Most, if set, is the largest value of the varied parameter that is measured.
 	Most int
 }
 
@@ -70,7 +71,7 @@ const maxRounds = 20
 
 var defaultMixes = []string{"put", "get"}
 
-// study holds the flags, and the report to which each axis adds its charts.
+// study holds the flags of `miruload sweep`, and the report that gets the charts for each varied parameter.
 type study struct {
 	Config
 	report *result.Study
@@ -120,16 +121,16 @@ func (s *study) vary(ctx context.Context, a axis) (result.Table, error) {
 	return m.table(), nil
 }
 
-// Cells holds the rounds of each workload at each point.
+// Cells holds the repeated measurements of each workload at each value of the varied parameter.
 type Cells map[At]*result.Cell
 
-// At is one workload at one point.
+// At identifies one workload at one value of the varied parameter.
 type At struct {
 	Mix   string
 	Point int
 }
 
-// Measure varies the axis with this name, and returns the figures instead of a report.
+// Measure sweeps the named parameter, such as "shards", and returns the figures instead of a report.
 func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
 	for _, a := range axes() {
 		if a.name == varied {
@@ -140,7 +141,7 @@ func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
 	return nil, fmt.Errorf("there is no axis %q", varied)
 }
 
-// measurement holds the results of one axis.
+// measurement holds the results of sweeping one parameter.
 type measurement struct {
 	Config
 	axis  axis
@@ -164,7 +165,8 @@ func newMeasurement(c Config, a axis) *measurement {
 	return &measurement{Config: c, axis: a, cells: Cells{}}
 }
 
-// measure runs all rounds of the axis, and rotates the order of the clusters between them.
+// measure measures every value of the varied parameter m.Rounds times. If each value needs its own cluster, the order
+// of the values rotates from one repetition to the next.
 func (m *measurement) measure(ctx context.Context) error {
 	points := m.axis.points
 	for round := range m.Rounds {
@@ -185,7 +187,7 @@ func (m *measurement) measure(ctx context.Context) error {
 	return nil
 }
 
-// on starts one cluster, and measures the given points of the axis on it.
+// on starts one cluster, and uses that cluster to measure the given values of the varied parameter.
 func (m *measurement) on(ctx context.Context, flags []string, points []int) error {
 	running, err := m.StartMiruvor(ctx, flags...)
 	if err != nil {
@@ -267,7 +269,8 @@ func (m *measurement) table() result.Table {
 	return t
 }
 
-// verdict says whether the cost has grown by more than the axis allows.
+// verdict returns a text that says whether the growth of the cost is within the target. It returns "" if the varied
+// parameter has no target.
 func (m *measurement) verdict() string {
 	asked := m.axis.asked
 	if asked == nil {
@@ -306,19 +309,19 @@ func (m *measurement) charts() []result.Chart {
 	return []result.Chart{cost, speed, tail}
 }
 
-// axis is the parameter that a sweep varies. It belongs either to the load or to the playground's flags. In
-// the second case, each point gets a cluster of its own.
+// axis is the parameter that a sweep varies. The parameter belongs either to the load or to the playground's flags.
+// In the second case, each value (point) gets a cluster of its own.
 type axis struct {
 	name, unit string
 	points     []int
-	callers    int                     // 0 if this axis varies the number of callers
-	load       func(*load.Config, int) // nil if all points have the same load
-	flags      func(int) []string      // nil: one cluster serves all points
+	callers    int                     // the number of callers, or 0 if that number is the varied parameter
+	load       func(*load.Config, int) // adapts the load to a value; nil if the load is always the same
+	flags      func(int) []string      // returns the playground's flags for a value; nil if one cluster serves all
 	// asked, if set, is the target for the growth of the cost.
 	asked *growth
 }
 
-// growth bounds the ratio of the costs at two points.
+// growth is an upper bound for the ratio of the costs at two values of the varied parameter.
 type growth struct {
 	from, to int
 	most     float64
@@ -329,7 +332,7 @@ const (
 	keys       = 100_000
 	valueBytes = 100
 	callers    = 256
-	many       = 1024 // the callers of the axis of shards, enough to keep all shards busy
+	many       = 1024 // the number of callers when the shards are varied; enough to keep all shards busy
 )
 
 func axes() []axis {
@@ -354,7 +357,8 @@ func axes() []axis {
 		{
 			name: "keys", unit: "keys", points: []int{10_000, 100_000, 1_000_000}, callers: callers,
 			load: func(c *load.Config, n int) { c.Keys = uint64(n) },
-			// Each point has its own cluster, so that it inherits no data from smaller ones.
+			// Setting this field gives each number of keys its own cluster, which holds no data from other
+			// measurements.
 			flags: func(int) []string { return nil },
 			asked: &growth{10_000, 1_000_000, 2},
 		},

@@ -33,7 +33,8 @@ func transferByMulti(ctx context.Context, c *redis.Client, from, to string) erro
 	return err
 }
 
-// hotKeys compares MULTI with scripts, and two routers with one, while transfers conflict.
+// hotKeys measures conflicting transfers between accounts. It compares MULTI with scripts, and two routers with one
+// router.
 func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 	if err := s.startRouters(ctx); err != nil {
 		return result.Table{}, err
@@ -92,7 +93,8 @@ func numbered(prefix string, n int) []string {
 	return keys
 }
 
-// zipfian returns a function that draws a number below n for a caller.
+// zipfian returns a function that draws a number in [0, n) with a zipfian distribution. Each caller has its own
+// random source.
 func zipfian(callers int, n uint64) func(caller int) uint64 {
 	shape, _ := workload.NewDistribution("zipfian", n) // fails only for an unknown name
 	shapes, sources := make([]workload.Distribution, callers), make([]*rand.Rand, callers)

@@ -17,7 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Half of the read keys exist. Each caller of MSET has keys of its own, so that it meets no locks.
+// Only half of the keys that MGET reads exist. Each caller of MSET has keys of its own, so that no MSET waits for a
+// lock.
 const (
 	readKeys         = 20_000
 	writtenPerCaller = 500
@@ -26,12 +27,12 @@ const (
 var (
 	keyCounts = []int{2, 10, 100}
 	value     = strings.Repeat("v", 100)
-	// toRead is the list of keys repeated twice, so that a slice of it can wrap around from the last key to the
-	// first.
+	// toRead holds the list of keys twice in a row, so that a subslice can wrap around from the last key to the first
+	// key.
 	toRead = slices.Repeat(numbered("read/", readKeys), 2)
 )
 
-// multiKey compares atomic MGET and MSET with those that run per key.
+// multiKey compares atomic MGET and MSET with the same commands on a router that runs them key by key.
 func (s *study) multiKey(ctx context.Context) (result.Table, error) {
 	if err := s.startRouters(ctx); err != nil {
 		return result.Table{}, err
@@ -88,7 +89,8 @@ func withValues(keys []string) (pairs []any) {
 	return pairs
 }
 
-// lockedReads counts the MGETs that take locks because their reads without locks have conflicted with writes.
+// lockedReads counts the MGETs that fall back to taking locks, because their lock-free reads have conflicted with
+// writes.
 func (s *study) lockedReads(ctx context.Context) (result.Table, error) {
 	if err := s.startRouters(ctx); err != nil {
 		return result.Table{}, err

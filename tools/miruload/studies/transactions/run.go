@@ -1,7 +1,8 @@
-// Package transactions measures what transactions over shards cost: beside those within a tag and
-// beside etcd (transfers.go), on hot keys (hot.go), and as MGET and MSET (multikey.go).
+// Package transactions measures what cross-shard transactions cost. It compares them with transactions within one
+// hash tag and with etcd (transfers.go). It also measures them on hot keys (hot.go), and as MGET and MSET
+// (multikey.go).
 //
-// The loads of a table take turns, and ratios are taken within a round.
+// The loads of a table are measured alternately, and each ratio compares measurements from the same repetition.
 package transactions
 
 import (
@@ -15,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload transactions.
+// Study declares the command `miruload transactions`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -48,7 +49,7 @@ type study struct {
 	Callers, HotCallers int
 
 	ours *cluster.Cluster
-	// routers have default flags, and perKey has --redis-multi-key=per-key.
+	// routers are two routers with default flags. The field perKey is a router with --redis-multi-key=per-key.
 	routers [2]cluster.Router
 	perKey  cluster.Router
 }
@@ -65,8 +66,8 @@ func (s *study) setUp(ctx context.Context) (_ *result.Study, err error) {
 			"Figures are medians of the rounds, and ratios have the lowest and the highest in brackets.", s.Window, plural.Of(s.Rounds, "round"))}}, nil
 }
 
-// startRouters adds the routers for Redis clients, once. They start late, so that their idle CPU time
-// does not count in the comparison with etcd.
+// startRouters starts the extra routers for Redis clients, unless they already run. These routers are not started
+// with the cluster, because their idle CPU time would then count in the comparison with etcd.
 func (s *study) startRouters(ctx context.Context) (err error) {
 	if s.perKey.Redis != "" {
 		return nil

@@ -18,7 +18,7 @@ import (
 
 const pairsPerCaller = 16
 
-// pair is two accounts that belong to one caller, who therefore knows their balances.
+// pair is two accounts that only one caller uses, so that the caller always knows their balances.
 type pair struct {
 	from, to []byte
 	moved    int64
@@ -32,7 +32,8 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 	}
 	tagged := transferLoad("within a tag", s.ours, kv, s.Callers, withinTag)
 
-	// With wal.sync=always, txn.sync has no effect.
+	// Measuring txn.sync=off needs a cluster with wal.sync=interval, because txn.sync has no effect with
+	// wal.sync=always.
 	weak, err := s.StartSmall(ctx, cluster.Layout{WALSync: "interval"})
 	if err != nil {
 		return table, err
@@ -91,7 +92,8 @@ func overShards(name string) pair {
 	return p
 }
 
-// Transfers returns a load of transfers over two shards, without conflicts. It fails if one is lost.
+// Transfers returns a load of transfers between accounts in two shards, without conflicts. The load fails if a
+// transfer is lost.
 func Transfers(name string, on *cluster.Cluster, kv target.KV, callers int) *runner.Load {
 	return transferLoad(name, on, kv, callers, overShards)
 }
@@ -147,5 +149,5 @@ func (p *pair) transfer(ctx context.Context, kv target.Transactor) error {
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
 // settingTakes is how long a changed setting may take to reach all stores. Stores get settings in the responses to
-// their reports, so it is longer than the report interval.
+// their reports, so this time is longer than the report interval.
 const settingTakes = 1200 * time.Millisecond

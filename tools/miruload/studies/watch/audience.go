@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// wrongEvents says that a watcher has missed an event, or got one twice or out of order.
+// wrongEvents returns the error for a watcher that has missed an event, or has got an event twice or out of order.
 func wrongEvents(format string, args ...any) error {
 	return runner.CheckError{Err: fmt.Errorf("safety violation: %s", fmt.Sprintf(format, args...))}
 }
@@ -22,13 +22,14 @@ func wrongEvents(format string, args ...any) error {
 const (
 	// opening bounds the watches that are being established at once.
 	opening = 200
-	// stripes is the number of histograms, each with a lock.
+	// stripes is the number of histograms over which the watchers spread their recorded delays. Each histogram has
+	// its own lock.
 	stripes = 16
-	// lookEvery is how often await counts the events.
+	// lookEvery is how often audience.await checks the number of received events.
 	lookEvery = 5 * time.Millisecond
 )
 
-// audience is the watchers of one measurement, each a goroutine.
+// audience holds the watchers of one measurement. Each watcher is a goroutine.
 type audience struct {
 	scenario scenario
 	watchers int
@@ -43,7 +44,7 @@ type audience struct {
 		micros *hdr.Histogram
 	}
 
-	ctx     context.Context // ends with the first failure
+	ctx     context.Context // a context that ends when the first watcher fails
 	fail    context.CancelCauseFunc
 	running sync.WaitGroup
 }
@@ -59,7 +60,7 @@ func newAudience(sc scenario, watchers int, w *writer) *audience {
 
 func newHistogram() *hdr.Histogram { return hdr.New(1, (10 * time.Minute).Microseconds(), 3) }
 
-// start returns when all watches are established.
+// start starts all watchers, and returns when their watches are established.
 func (a *audience) start(ctx context.Context, connections []target.Watcher) error {
 	ready := make(chan struct{}, a.watchers)
 	for n := range a.watchers + opening {
@@ -82,7 +83,7 @@ func (a *audience) start(ctx context.Context, connections []target.Watcher) erro
 	return nil
 }
 
-// watch runs watcher n, which expects each put of its keys once and in order.
+// watch runs the watcher with the given number. The watcher expects each put of its keys exactly once and in order.
 func (a *audience) watch(kv target.Watcher, n int, ready chan<- struct{}) {
 	key, first, keys := keyOf(n), n, 1
 	if a.scenario.shared {
@@ -104,7 +105,8 @@ func (a *audience) watch(kv target.Watcher, n int, ready chan<- struct{}) {
 		}
 		seen[at]++
 		delays.Lock()
-		_ = delays.micros.RecordValue((now - s.due).Microseconds()) // the timeouts keep it in range
+		// The timeouts keep the delay within the histogram's range, so RecordValue cannot fail.
+		_ = delays.micros.RecordValue((now - s.due).Microseconds())
 		delays.Unlock()
 		a.received.Add(1)
 	})
@@ -133,7 +135,7 @@ func (a *audience) await(ctx context.Context, puts int) error {
 	return a.failure()
 }
 
-// takeDelays returns the delays since the last call, in microseconds.
+// takeDelays returns a histogram of the events' delays since the previous call, in microseconds.
 func (a *audience) takeDelays() *hdr.Histogram {
 	all := newHistogram()
 	for i := range a.delays {

@@ -18,13 +18,14 @@ type measurement struct {
 	delay          result.Latency
 }
 
-// phase is what the servers spent on some puts.
+// phase holds a number of puts, and the CPU time and memory that the servers used for those puts.
 type phase struct {
 	puts int
 	runner.Cost
 }
 
-// The window is divided by these numbers to get the length of the phase without watchers, and of each warm-up.
+// The measuring time (Runner.Window) is divided by aloneDivisor for the phase without watchers, and by warmupDivisor
+// for each warm-up.
 const (
 	aloneDivisor  = 2
 	warmupDivisor = 5

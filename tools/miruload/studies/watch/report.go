@@ -69,8 +69,8 @@ func (s *study) report(cells map[cell][]measurement) *result.Study {
 	return all
 }
 
-// compare returns the ratio of our figure to theirs, taken round by round. It leaves out a round in which
-// noise has made a figure negative.
+// compare returns the ratio of Miruvor's figure to the other system's figure, computed separately for each
+// repetition. A repetition is left out if noise has made a figure zero or negative.
 func compare(col column, ours, theirs []measurement) runner.Cell {
 	var values []float64
 	for i, m := range theirs {

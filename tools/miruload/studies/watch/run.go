@@ -1,8 +1,8 @@
 // Package watch measures many watchers on one router, and on one server of etcd, in one run.
 //
-// A measurement starts a cluster and writes at a constant rate, first without watchers and then
-// with them. Each value names its key, its number among that key's puts, and when it was due. So
-// each watcher can tell the delay of an event, and whether one is missing or out of order.
+// A measurement starts a cluster and writes at a constant rate, first without watchers and then with them. Each value
+// contains its key, its number among that key's puts, and the time at which the put was due. From that, a watcher can
+// tell the delay of an event, and whether an event is missing or out of order.
 package watch
 
 import (
@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares miruload watch.
+// Study declares the command `miruload watch`.
 func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
@@ -40,7 +40,7 @@ repeated or out of order.`,
 	}
 }
 
-// study holds the flags.
+// study holds the flags of `miruload watch`.
 type study struct {
 	*runner.Runner
 	Etcd                  string
@@ -52,11 +52,12 @@ type study struct {
 const (
 	maxWatchers = 1_000_000
 	maxRate     = 1_000_000
-	// prefixKeys is the number of keys below the prefix.
+	// prefixKeys is the number of keys in the scenario in which all watchers watch one prefix.
 	prefixKeys = 64
 )
 
-// system is what is measured. Its clients use its first endpoint: the router, or etcd's leader.
+// system is a system under test. The clients use only the cluster's first endpoint, which is Miruvor's router or
+// etcd's leader.
 type system struct {
 	name, target string
 	start        func(context.Context) (*cluster.Cluster, error)
@@ -78,11 +79,11 @@ func (s *study) systems() []system {
 	return all
 }
 
-// scenario says who watches what.
+// scenario says which keys each watcher watches, and at which rate the keys are written.
 type scenario struct {
 	name string
 	keys int
-	// If shared is set, every watcher follows all keys. Otherwise watcher n follows key n.
+	// shared is true if every watcher watches all keys. Otherwise the nth watcher watches only the nth key.
 	shared bool
 	rate   int
 }
@@ -91,7 +92,7 @@ func (s *study) scenarios() []scenario {
 	return []scenario{{"a key each", s.Watchers, false, s.Rate}, {"one prefix", prefixKeys, true, s.PrefixRate}}
 }
 
-// cell is one scenario on one system, with a measurement for each round.
+// cell identifies the measurements of one scenario on one system.
 type cell struct {
 	scenario, system string
 }

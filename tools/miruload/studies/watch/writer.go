@@ -15,7 +15,7 @@ import (
 const (
 	keyPrefix  = "watched/"
 	valueBytes = 100
-	// maxLanes bounds the puts in flight.
+	// maxLanes bounds the goroutines that send puts, and thus the puts in flight.
 	maxLanes   = 256
 	putTimeout = 30 * time.Second
 )
@@ -47,8 +47,8 @@ func stampOf(value []byte) (s stamp, ok bool) {
 	return s, true
 }
 
-// writer puts the keys in turn, at a constant rate. Each key belongs to one lane, which is a
-// goroutine, so its puts never overtake each other.
+// writer puts the keys round-robin, at a constant rate. Each key is always written by the same goroutine (its lane),
+// so the puts of one key never overtake each other.
 type writer struct {
 	kv      target.KV
 	rate    int
@@ -87,8 +87,8 @@ func (w *writer) write(ctx context.Context, window time.Duration) (int, error) {
 	return puts, err
 }
 
-// put writes a key when it is due. Time that is lost behind an earlier put counts towards the event's delay,
-// but a timer that fires late does not.
+// put waits until the given time, and then writes a key. If the put is late because an earlier put was slow, that
+// lateness counts towards the event's delay. The lateness of a timer does not count.
 func (w *writer) put(ctx context.Context, key int, due time.Time) error {
 	if wait := time.Until(due); wait > 0 {
 		if err := runner.Sleep(ctx, wait); err != nil {

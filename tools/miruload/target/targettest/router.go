@@ -25,12 +25,13 @@ type Router struct {
 
 	mu     sync.Mutex
 	rows   map[string][]byte
-	refuse kvpb.Reason // answer to every put, if set
-	// collection makes every scan meet a collection. If it is false, the router behaves like one of release 0.2.
+	refuse kvpb.Reason // if set, every put is refused with this reason
+	// collection makes every scan behave as if its range had a collection. If this field is false, the router refuses
+	// the option with_types, as release 0.2 does.
 	collection bool
 }
 
-// NewRouter serves until the test ends.
+// NewRouter starts a fake router, which serves until the test ends.
 func NewRouter(t testing.TB) *Router {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -46,21 +47,21 @@ func NewRouter(t testing.TB) *Router {
 	return r
 }
 
-// Refuse answers every put with a reason from now on.
+// Refuse makes the router refuse every later put with the given reason.
 func (r *Router) Refuse(reason kvpb.Reason) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refuse = reason
 }
 
-// AddCollection makes every scan meet a collection from now on.
+// AddCollection makes every later scan behave as if its range had a collection.
 func (r *Router) AddCollection() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.collection = true
 }
 
-// Keys is how many keys there are.
+// Keys returns the number of keys that the router holds.
 func (r *Router) Keys() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,7 +76,7 @@ func (r *Router) Get(_ context.Context, q *kvpb.GetRequest) (*kvpb.GetResponse, 
 	return &kvpb.GetResponse{Found: found, Value: value}, nil
 }
 
-// Put writes a key, or refuses to.
+// Put writes a key. After a call of Router.Refuse, it returns an error instead.
 func (r *Router) Put(_ context.Context, q *kvpb.PutRequest) (*kvpb.PutResponse, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
