@@ -121,17 +121,6 @@ type conn struct {
 	interrupted bool                  // interruptRead has cut the current read short; guarded by c.mu
 }
 
-// clientInfo is the metadata that a client has set.
-type clientInfo struct {
-	name, libName, libVersion string
-	proto                     int
-	namespace                 uint64 // the namespace's ID
-	db                        int
-
-	channels, patterns, shardChannels int // the number of subscriptions of each kind
-	tracking                          trackingInfo
-}
-
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
 	caller.SetDefaultNamespace(s.config.Namespace)
@@ -438,17 +427,4 @@ func (c *conn) send(chunk []byte) (int, error) {
 	}
 	n, err := c.net.Write(chunk[written:])
 	return written + n, err
-}
-
-// getInfo returns the client's metadata.
-func (c *conn) getInfo() clientInfo {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.clientInfo
-}
-
-func (c *conn) updateInfo(change func(*clientInfo)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	change(&c.clientInfo)
 }
