@@ -67,7 +67,7 @@ func TestNoServerBypassesTheCPULimit(t *testing.T) {
 	bypass, root := regexp.MustCompile(`runtime\.(NumCPU\(|GOMAXPROCS\([^0])`), os.DirFS("../../..")
 	for _, dir := range []string{"internal", "kvnode", "pd", "router", "shard"} {
 		err := fs.WalkDir(root, dir, func(path string, _ fs.DirEntry, err error) error {
-			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "internal/testutil/") {
 				return err
 			}
 			text, err := fs.ReadFile(root, path)

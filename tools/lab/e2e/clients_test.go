@@ -61,7 +61,8 @@ func TestEndToEndCurl(t *testing.T) {
 		{"/v1/scan?prefix=fruit/", nil, "200", `{"key":"fruit/apple","value":"red","version":"`},
 		{"/v1/batch", []string{"-d", `{"operations":[{"op":"put","key":"b","value":"1"},{"op":"get","key":"b"}]}`}, "200", `"found":true,"value":"1"`},
 		{
-			"/v1/batch", []string{"-d", `{"atomic":true,"operations":[{"op":"put","key":"{t}1","value":"1"},{"op":"put","key":"{t}2","value":"2"}]}`},
+			"/v1/batch",
+			[]string{"-d", `{"atomic":true,"operations":[{"op":"put","key":"{t}1","value":"1"},{"op":"put","key":"{t}2","value":"2"}]}`},
 			"200", `"applied":true,"answers"`,
 		},
 		{
