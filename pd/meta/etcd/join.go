@@ -46,6 +46,11 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 			return nil, fmt.Errorf("%s advertises the wildcard address %s: restart it with --advertise-addr, then start this one", m.Name, at)
 		}
 	}
+	if i := slices.IndexFunc(all, func(m *etcdserverpb.Member) bool { return m.ID == list.Header.MemberId }); i >= 0 {
+		if err := c.awaitVersion(ctx, firstAddr(all[i].PeerURLs)); err != nil {
+			return nil, err
+		}
+	}
 	added := slices.ContainsFunc(all, func(m *etcdserverpb.Member) bool { return isAdded(m, self) })
 	// A replacement needs no check of the quorum: a majority without the former member has just answered the request
 	// for the list.

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,6 +51,18 @@ func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
 	}
 	answer.cluster, answer.members = header.Get("X-Etcd-Cluster-ID"), members
 	return answer
+}
+
+// awaitVersion waits while the member at a peer address says that its cluster has not chosen a version of etcd yet.
+// That can take some seconds after a bootstrap. A member that joined meanwhile would exit as "incompatible".
+func (c Config) awaitVersion(ctx context.Context, peerAddr string) error {
+	return c.await(ctx, func() error {
+		// If the member does not answer, etcd asks the others itself.
+		if _, body, _ := c.get(ctx, c.url(peerAddr)+"/version"); bytes.Contains(body, []byte("not_decided")) {
+			return errors.New("the other placement drivers are still setting up their new cluster: try again in a few seconds")
+		}
+		return ctx.Err()
+	})
 }
 
 // get makes one request on a new connection, with the credentials of etcd's own connections.
