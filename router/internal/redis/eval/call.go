@@ -137,8 +137,9 @@ func (c *Call) run(j *Job) (err error) {
 	c.afterCommit, c.selected = nil, c.database
 	j.script = c.script
 	c.output, err = c.session.evaluator.engine.Run(j.ctx, c.script.Script, script.Request{
-		Keys: c.keys, Args: c.args, Proto: c.proto, Allowed: c.allowed,
+		Keys: c.keys, Args: c.args, Proto: c.proto,
 		Pacer: j.tx, Wide: j.tx.Wide, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(),
+		Allowed: func(args [][]byte) (allowed, known bool) { return c.allowed(j, args) },
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
 			w.Buf, w.Proto = w.Buf[:0], proto
@@ -169,9 +170,9 @@ func (c *Call) run(j *Job) (err error) {
 
 // allowed implements redis.acl_check_cmd. It reports whether the user may run a command, and whether the command
 // exists.
-func (c *Call) allowed(args [][]byte) (allowed, known bool) {
+func (c *Call) allowed(j *Job, args [][]byte) (allowed, known bool) {
 	cmd, errText := c.session.conn.Find(args)
-	return errText == "" && c.session.conn.Permit(Invocation{cmd, args}) == "", errText == ""
+	return errText == "" && c.session.conn.Permit(Invocation{cmd, args}, &j.quotaWait) == "", errText == ""
 }
 
 // reply publishes the script's messages and writes its return value. It runs after the commit, on the

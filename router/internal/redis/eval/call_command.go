@@ -20,7 +20,7 @@ func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 	cmd, errText := c.find(args)
 	in, db := Invocation{cmd, args}, c.selected
 	if errText == "" {
-		errText = c.permit(in)
+		errText = c.permit(j, in)
 		j.noteDenial(errText)
 	}
 	var err error
@@ -73,11 +73,11 @@ func errUnknownInScript(name string) string {
 
 // permit checks the user's permissions for a command, and returns the error reply or "". For a command of the kind
 // Planned it does not check the keys. executePlanned checks them later, so that the command is planned only once.
-func (c *Call) permit(in Invocation) string {
+func (c *Call) permit(j *Job, in Invocation) string {
 	if in.Command.Kind == Planned {
 		return c.session.conn.PermitCommand(in.Command)
 	}
-	return c.session.conn.Permit(in)
+	return c.session.conn.Permit(in, &j.quotaWait)
 }
 
 // execute runs a command and writes its reply. If the user may not use the command's keys, it writes

@@ -3,6 +3,7 @@ package eval
 import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -21,7 +22,7 @@ type CommandTable interface {
 	// Find looks up a command, and checks the number of its arguments.
 	Find(args [][]byte) (cmd *Command, errText string)
 	// Permit checks that the user may run a command with these keys and channels.
-	Permit(in Invocation) (errText string)
+	Permit(in Invocation, wait *guard.Wait) (errText string)
 	// PermitCommand checks that the user may run a command, whatever its keys and channels are.
 	PermitCommand(cmd *Command) (errText string)
 	// Run runs a command of the kind Local or Publishing. For a Publishing command it is called after the commit, on

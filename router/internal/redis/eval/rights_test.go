@@ -3,6 +3,7 @@ package eval_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -45,6 +46,20 @@ func TestScriptsAndTransactionsNeedTheRightsForEachKey(t *testing.T) {
 	resptest.Exchange(t, c, "multi; incr {t}own; eval return(1) 0", "+OK +QUEUED +QUEUED")
 	grant(2, false)
 	resptest.Exchange(t, c, "exec; mget {t}own {t}own2 {t}public", "-EXECABORT *3 1 $-1 5")
+}
+
+// Scripts on different tags run concurrently, so the race detector fails this test if their checks write to the connection.
+func TestTheScriptsOfAPipelineCheckPermissionsConcurrently(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16)) // With few cores, the scheduler runs one script at a time.
+	c := resptest.Dial(t, resptest.NewStore(), func(*resp.Config) {})
+	var scripts, replies []string
+	for tag := range 32 {
+		scripts = append(scripts, fmt.Sprintf("eval return(redis.acl_check_cmd('set',KEYS[1],1)) 1 {%d}", tag))
+		replies = append(replies, ":1")
+	}
+	for range 100 {
+		resptest.Exchange(t, c, strings.Join(scripts, "; "), strings.Join(replies, " "))
+	}
 }
 
 func TestAScriptDoesNotWaitForThoseOfAnotherUser(t *testing.T) {

@@ -66,7 +66,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	monitored := c.meter.monitors.Load() != nil
 	for _, in := range queue {
 		// The user's rights may have changed since the command was queued.
-		if errText := c.permit(c.database, in.cmd, in.args); errText != "" {
+		if errText := c.permit(c.database, in.cmd, in.args, c.batchWait()); errText != "" {
 			return commandPlan{reply: commands.Fails(eval.AbortedBecause + errText)}
 		}
 		if monitored {

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // These error texts are the same as in Redis, because clients match on them.
@@ -109,7 +110,7 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	}
 	// Inside MULTI, check the command before it is queued, because a refusal must fail the whole transaction.
 	if c.tx.open || cmd.permitChannels != nil {
-		if errText := c.permit(c.database, cmd, args); errText != "" {
+		if errText := c.permit(c.database, cmd, args, c.batchWait()); errText != "" {
 			return errText
 		}
 	}
@@ -151,8 +152,8 @@ func (t *transaction) admitted() bool {
 }
 
 // permit checks all permissions for a command that has not been planned yet, and returns the error reply or "". Any
-// goroutine may call it.
-func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte) string {
+// goroutine may call it, with a guard.Wait of its own.
+func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte, wait *guard.Wait) string {
 	if errText := c.permitCommand(cmd); errText != "" {
 		return errText
 	}
@@ -164,7 +165,7 @@ func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte) string
 	}
 	p := commands.Planner{Name: cmd.Name, Database: db}
 	cmd.Plan(&p, args)
-	return c.permitRequests(cmd.Name, p.Requests)
+	return commands.Authorize(c.caller, cmd.Name, p.Requests, false, wait)
 }
 
 // permitCommand checks that the user may run a command, whatever its keys and channels are. It returns the error
@@ -186,10 +187,15 @@ func (c *conn) permitCommand(cmd *command) string {
 // permitRequests checks the permissions and quotas for all requests of a command before any request starts, so a
 // refused command has no effect.
 func (c *conn) permitRequests(name string, requests []commands.KeyRequest) string {
+	return commands.Authorize(c.caller, name, requests, false, c.batchWait())
+}
+
+// batchWait returns how the commands of the current batch wait for a quota. Only the connection's goroutine may call it.
+func (c *conn) batchWait() *guard.Wait {
 	if c.quotaWait.Arrived.IsZero() {
 		c.quotaWait.Arrived = time.Now()
 	}
-	return commands.Authorize(c.caller, name, requests, false, &c.quotaWait)
+	return &c.quotaWait
 }
 
 func runAuth(c *conn, w *wire.Writer, args [][]byte) {

@@ -118,7 +118,7 @@ func (b *blockedCall) run(commandBytes int) {
 	}
 	b.policy = c.server.config.Guard.Changed()
 	// An attempt may use only the first key, so check the rights for all keys now.
-	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args)) {
+	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args, c.batchWait())) {
 		return
 	}
 	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.awaited, commandBytes)

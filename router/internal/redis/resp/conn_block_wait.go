@@ -85,7 +85,7 @@ func (b *blockedCall) mayTry() bool {
 		return false
 	}
 	c.awaitIdentity()
-	if b.refuse(c.permit(c.database, b.cmd, b.args)) {
+	if b.refuse(c.permit(c.database, b.cmd, b.args, c.batchWait())) {
 		c.quit = c.mustReconnect()
 		return false
 	}

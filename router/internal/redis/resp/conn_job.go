@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -84,8 +85,8 @@ func (jc jobConn) Find(args [][]byte) (*eval.Command, string) {
 
 func (jc jobConn) row(cmd *eval.Command) *command { return jc.conn.server.table.rows[cmd.Index] }
 
-func (jc jobConn) Permit(in eval.Invocation) string {
-	return jc.conn.permit(jc.database, jc.row(in.Command), in.Args)
+func (jc jobConn) Permit(in eval.Invocation, wait *guard.Wait) string {
+	return jc.conn.permit(jc.database, jc.row(in.Command), in.Args, wait)
 }
 
 func (jc jobConn) PermitCommand(cmd *eval.Command) string { return jc.conn.permitCommand(jc.row(cmd)) }
