@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// openLoad creates the components that record and report which clients cause load. The listeners supply their data.
+// openLoad creates the components that record and report which clients cause load.
+// The gRPC, Redis and HTTP servers pass their requests to the recorder.
 func (r *Router) openLoad(*prometheus.Registry) error {
 	creds, err := r.config.TLS.Client()
 	if err != nil {

@@ -67,9 +67,9 @@ const (
 
 // For transfer.go.
 const (
-	// transferPauseTimeouts is the pause after a failed leadership transfer, in election timeouts. Raft may still
-	// refuse writes during the first timeout of the pause, because Raft's own timer for the transfer started late:
-	// only after the pending writes had finished.
+	// transferPauseTimeouts is the pause between a failed leadership transfer and the next, in election timeouts.
+	// Raft may still refuse writes during the first timeout of the pause. The reason is that Raft began the transfer
+	// only after the pending writes had finished, so it also gives up later.
 	transferPauseTimeouts = 4
 	// maxLag is how many entries the target of a leader transfer may lack. It is kept below maxInflight, because
 	// writes are refused until the target has caught up. Safety does not depend on the value.

@@ -32,7 +32,7 @@ type termChecks struct {
 	queued   []*Request
 	inFlight []*Request
 	round    uint64           // the number of the newest round
-	open     []*replicaHandle // the replicas whose read points are undecided
+	open     []*replicaHandle // the replicas whose leadership is not confirmed yet
 	endTick  uint64           // the tick at which the round times out
 }
 

@@ -39,7 +39,7 @@ func (g *Group) run() error {
 
 func (g *Group) holds(what string, n int) bool { return g.held[hold{what, link{from: n}}] }
 
-// runWorker acts as the worker: it persists frames, then sends messages.
+// runWorker acts as the worker: it persists the changes to the Raft log, and then sends the replica's messages.
 func (g *Group) runWorker(m *member) bool {
 	if g.holds("turns", m.number) || !m.replica.HasWork() {
 		return false

@@ -37,7 +37,7 @@ const (
 	//
 	//	checkIntervals*min(Every, DefaultEvery) + checkPausePerName*(number of listed names)
 	//
-	// In S3 that averages one request in 5 s, however large the location is.
+	// S3 lists 1,000 names per request, so that averages one request in 5 s, however large the location is.
 	checkIntervals    = 3
 	checkPausePerName = 5 * time.Millisecond
 	// checksumBytesPerSecond limits what the checks download to compare checksums, to 5.3 GiB a day. Each file is

@@ -56,7 +56,7 @@ func (n standbyNote) at(d *Delta) standbyNote {
 	return n
 }
 
-// reloading returns a copy of the note that announces a reload to the state of a delta.
+// reloading returns a copy of the note. The copy says that all keys are being loaded again, as of the given delta.
 func (n standbyNote) reloading(d *Delta) standbyNote {
 	n = n.at(d)
 	n.Format, n.Reloading, n.Seeded, n.Touched = reloadFormat, true, false, 0

@@ -37,8 +37,8 @@ type Config struct {
 	// Self is this router.
 	Self Router
 	// Routers returns the routers that serve clients now, which may or may not include this router. The function must
-	// not block. While its result current is false, the masters do not change, and clients that ask for a master
-	// wait.
+	// not block. Its second result says whether the list is up to date. If it is not, the masters do not change,
+	// and clients that ask for a master wait.
 	Routers func() (serving []Report, current bool)
 	// AwaitRouters delays the first clients until the other routers are known.
 	AwaitRouters func()
