@@ -52,9 +52,9 @@ func (c *Ceiling) Accounts() (joined []*Account) {
 	return joined
 }
 
-// SetFrozen(true) stops the ceiling from granting more memory to its budgets, and takes back the granted memory that
-// they do not use. Call it when the process holds more memory than its budgets have counted. SetFrozen(false) lets
-// the grants grow again.
+// SetFrozen freezes or thaws the ceiling. A frozen ceiling grants no more memory to its budgets, and takes back the
+// granted memory that they do not use. Freeze it while the process holds more memory than its budgets have
+// counted.
 func (c *Ceiling) SetFrozen(frozen bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
