@@ -47,6 +47,9 @@ func TestAClusterOfOneGrowsByItsList(t *testing.T) {
 	configs[0].InitialCluster = ""
 	first := startAll(t, configs[0])[0]
 	putKey(t, first)
+	if err := configs[0].AwaitVersion(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := first.Client().MemberAdd(t.Context(), []string{"http://" + configs[1].PeerAddr}); err != nil {
 		t.Fatal(err)
 	}
