@@ -255,10 +255,10 @@ func startPlayground(t *testing.T, args ...string) *running {
 			_ = p.cmd.Wait()
 		}
 	})
-	waittest.Until(t, "the playground is ready", func() bool { return exists(p.file) })
+	waittest.Until(t, "the playground is ready", func() bool { return exists(p.file) || ended(p.cmd.Process.Pid) })
 	text, err := os.ReadFile(p.file)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("the playground did not start: %v\n%s", err, p.out)
 	}
 	if err := json.Unmarshal(text, &p.ready); err != nil {
 		t.Fatal(err)
@@ -376,9 +376,14 @@ func writeRecords(t *testing.T, file string, n int) {
 // freeBase finds a --port-base, and reserves its ports.
 func freeBase(t *testing.T) string {
 	t.Helper()
-	for range 100 {
+	for range 1000 {
 		base := 20_000 + 10*rand.IntN(900)
-		if listen.Reserve(base, base+1, base+2, base+3, base+4, base+110, base+111, base+112, base+113, base+210, base+211, base+220, base+221, base+230, base+231) {
+		var ports []int
+		// These are the ports of the router, the placement driver and three stores.
+		for _, offset := range []int{0, 1, 2, 3, 4, 5, 6, 110, 111, 112, 113, 210, 211, 220, 221, 230, 231} {
+			ports = append(ports, base+offset)
+		}
+		if listen.Reserve(ports...) {
 			return strconv.Itoa(base)
 		}
 	}
