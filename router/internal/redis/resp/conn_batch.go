@@ -288,7 +288,7 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 		c := &b.calls[i]
 		responses := b.responses[:0]
 		for range c.refs {
-			response := b.await(b.refs[at])
+			response := b.await(w, b.refs[at])
 			if b.observe != nil {
 				b.observe(&b.refs[at].slot.batchRequest, response)
 			}
@@ -364,7 +364,7 @@ func (b *batch) awaitAll() {
 
 // await waits for the response to one request. It first starts further requests, so that the maximum number is in
 // flight.
-func (b *batch) await(r ref) *kvpb.Response {
+func (b *batch) await(w *wire.Writer, r ref) *kvpb.Response {
 	s := r.slot
 	b.start(s.at + window)
 	if s.response.Load() == nil {
@@ -378,6 +378,9 @@ func (b *batch) await(r ref) *kvpb.Response {
 	}
 	response := s.response.Load()
 	if s.reads != nil {
+		if response.GetError() != nil && b.clientIsGone(w) {
+			return skippedRead
+		}
 		return b.nthRead(s, response, r.nth)
 	}
 	if s.merged == nil || response.GetError() != nil {

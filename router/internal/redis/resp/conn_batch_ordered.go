@@ -281,6 +281,9 @@ func (b *batch) executeOneByOne(w *wire.Writer) {
 	}
 	b.clear()
 	for i, c := range calls {
+		if r := plans[i].requests; len(r) == 1 && !r[0].Write && b.clientIsGone(w) {
+			r[0].Known = skippedRead
+		}
 		b.addInOrder(plans[i], c)
 		b.execute(w)
 	}

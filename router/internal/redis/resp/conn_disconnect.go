@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
 var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and the answer did not come within %v: keep it open", halfCloseGrace)
@@ -36,6 +37,16 @@ func (w *jobWait) clientIsGone(c *conn) bool {
 	}
 	c.flush()
 	return c.err != nil
+}
+
+// skippedRead is the response to a read that was not sent, because its client has disconnected.
+var skippedRead = kvpb.ErrorResponse(kvpb.DetailOf(errClientGone))
+
+// clientIsGone sends the replies so far, and reports whether that has failed. Reads that are too large to run
+// together run one at a time, which can take minutes. The batch therefore asks before each of them.
+func (b *batch) clientIsGone(w *wire.Writer) bool {
+	b.flush()
+	return w.Broken
 }
 
 // startReadAhead begins to read input in the background once stallTime has passed, until stopReadAhead is called.

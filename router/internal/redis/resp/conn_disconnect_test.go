@@ -4,12 +4,14 @@ import (
 	"context"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
@@ -47,6 +49,35 @@ func TestAScanEndsWhenItsClientDisconnects(t *testing.T) {
 			waittest.Until(t, command+" is in flight", func() bool { return m.under.Load() == 1 })
 			nc.Close()
 			waittest.Until(t, command+" has ended when its client "+how, func() bool { return m.under.Load() == 0 && s.Clients() == 0 })
+		}
+	}
+}
+
+func TestLargeReadsEndWhenTheirClientDisconnects(t *testing.T) {
+	const reads = 50
+	for order, configure := range map[string]func(*resp.Config){"unordered": nil, "ordered": resptest.InShop} {
+		var alone atomic.Int64
+		left := make(chan struct{})
+		s, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+			if len(resptest.KeysOfRequest(r)) > 1 {
+				return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
+			}
+			alone.Add(1)
+			<-left
+			return nil
+		}), configure)
+		nc, err := net.Dial("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(nc, strings.Repeat(resptest.Pipeline("hgetall large"), reads))
+		waittest.Until(t, "the first read runs alone", func() bool { return alone.Load() == 1 })
+		_ = nc.(*net.TCPConn).SetLinger(0)
+		nc.Close()
+		close(left)
+		waittest.Until(t, "the connection has ended", func() bool { return s.Clients() == 0 })
+		if alone.Load() >= reads {
+			t.Errorf("all reads of an %s pipeline ran, although its client left during the first", order)
 		}
 	}
 }
