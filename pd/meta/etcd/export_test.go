@@ -15,5 +15,5 @@ func (c Config) WithShortGrace() Config {
 // AwaitVersion waits as a join does before it adds its member. It asks the member that has this configuration.
 func (c Config) AwaitVersion(ctx context.Context) error {
 	c.Log = slog.New(slog.DiscardHandler)
-	return c.awaitVersion(ctx, c.PeerAddr)
+	return c.awaitVersion(ctx, c.PeerAddr, 1)
 }

@@ -47,7 +47,7 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 		}
 	}
 	if i := slices.IndexFunc(all, func(m *etcdserverpb.Member) bool { return m.ID == list.Header.MemberId }); i >= 0 {
-		if err := c.awaitVersion(ctx, firstAddr(all[i].PeerURLs)); err != nil {
+		if err := c.awaitVersion(ctx, firstAddr(all[i].PeerURLs), len(all)); err != nil {
 			return nil, err
 		}
 	}

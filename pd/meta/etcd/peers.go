@@ -55,10 +55,16 @@ func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
 
 // awaitVersion waits while the member at a peer address says that its cluster has not chosen a version of etcd yet.
 // That can take some seconds after a bootstrap. A member that joined meanwhile would exit as "incompatible".
-func (c Config) awaitVersion(ctx context.Context, peerAddr string) error {
+//
+// If the cluster has only one member, awaitVersion also waits until that member answers. The quorum will need both
+// members, so a failed join would stop the cluster. In a larger cluster, etcd asks the other members itself.
+func (c Config) awaitVersion(ctx context.Context, peerAddr string, members int) error {
 	return c.await(ctx, func() error {
-		// If the member does not answer, etcd asks the others itself.
-		if _, body, _ := c.get(ctx, c.url(peerAddr)+"/version"); bytes.Contains(body, []byte("not_decided")) {
+		_, body, err := c.get(ctx, c.url(peerAddr)+"/version")
+		if err != nil && members == 1 {
+			return fmt.Errorf("the only placement driver does not answer at its etcd peer address %s: %w; check that this machine can reach it", peerAddr, err)
+		}
+		if bytes.Contains(body, []byte("not_decided")) {
 			return errors.New("the other placement drivers are still setting up their new cluster: try again in a few seconds")
 		}
 		return ctx.Err()
