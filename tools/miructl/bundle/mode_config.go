@@ -53,7 +53,7 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 		return nil
 	}
 	store.Set(routerConfigKey, configFile)
-	return t.checkStoreLimit(ctx, share.Size)
+	return t.checkStoreLimit(ctx, share.Of(t.Memory))
 }
 
 // storeMemory returns the store's --memory for the new mode. In the mode Combined, the value includes the router's

@@ -3,6 +3,7 @@ package bundle_test
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -125,6 +126,10 @@ func TestASwitchThatWouldLoseASettingIsRefused(t *testing.T) {
 	}
 	m.Systemctl = func(context.Context, ...string) (string, error) { return "2147483648", nil }
 	m.expectRefusal(t, b, "MemoryMax of miruvor-kvnode")
+	inBytes := m.text(config)
+	m.put(config, regexp.MustCompile(`memory: \w+`).ReplaceAllString(inBytes, "memory: 30%"))
+	m.expectRefusal(t, b, "MemoryMax of miruvor-kvnode")
+	m.put(config, inBytes)
 	m.Systemctl = m.systemctl
 
 	m.put(routerEnv, "# A=b\r\nOTEL_SERVICE_NAME=kv\r\n")
