@@ -30,14 +30,14 @@ func PureCore(packages []Package) []Violation {
 			continue
 		}
 		for _, f := range p.source() {
-			found = append(found, impureImportsImports(f)...)
+			found = append(found, checkImportsArePure(f)...)
 			found = append(found, impureImportsActs(f)...)
 		}
 	}
 	return found
 }
 
-func impureImportsImports(f *File) []Violation {
+func checkImportsArePure(f *File) []Violation {
 	var found []Violation
 	for _, imported := range f.imports() {
 		// math/rand/v2 is allowed, because its generators take their random source as an argument.
