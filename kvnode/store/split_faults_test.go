@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,7 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -150,5 +153,24 @@ func TestAStoreNamesTheChildrenAfterItHasDroppedTheParent(t *testing.T) {
 	discard(children[0])
 	if d := x.call(1, 1, getCall("key1")).GetError(); d.GetReason() != kvpb.Reason_REASON_NO_SHARD {
 		t.Errorf("with one child it answers %v", d)
+	}
+}
+
+func TestAPowerFailureDoesNotUndoTheStartOfAChild(t *testing.T) {
+	x := newSplitter(t, func(c *Config) { c.Sync = SyncNever })
+	x.prepare()
+	x.copy(1, 2, 3)
+	children := x.end(1, 2, 3)
+	for id := ident.StoreID(1); id <= 3; id++ {
+		x.eventually("both children run", func() bool { return isRunning(x.replica(id, 2)) && isRunning(x.replica(id, 3)) })
+		local, err := localspace.Open(x.stop(id).MachineCrash(0), localspace.Start{OSBoot: "next", Random: rand.Uint64})
+		x.must(err)
+		t.Cleanup(local.Close)
+		for _, child := range children {
+			row, err := local.Replica(ident.ShardID(child.Id))
+			if err != nil || row.GetState() != localpb.ReplicaState_REPLICA_STATE_RUNNING {
+				t.Errorf("safety violation: store %v has run shard %d, but its synced state is %v: %v", id, child.Id, row.GetState(), err)
+			}
+		}
 	}
 }
