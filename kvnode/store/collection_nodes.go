@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"runtime"
 
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -137,11 +138,23 @@ func (k *keyReader) Node(number uint64) ([]byte, error) {
 	if !ok {
 		return nil, k.overtaken(number)
 	}
+	k.shareCore(len(value))
 	version, data, err := keys.ParseNode(value)
 	if err == nil && version > k.record.Version {
 		return nil, k.overtaken(number)
 	}
 	return data, err
+}
+
+// shareCore counts the bytes of a node, and regularly lets other goroutines run during a long read. Go would let each
+// reader run for 10 ms. A store may have 16 readers on one core, and Raft's heartbeats would wait behind all of them.
+func (k *keyReader) shareCore(nodeBytes int) {
+	r := k.meter.request
+	r.bytesSinceYield += nodeBytes
+	if k.long && r.bytesSinceYield >= readYieldBytes {
+		r.bytesSinceYield = 0
+		runtime.Gosched()
+	}
 }
 
 func (k *keyReader) overtaken(number uint64) error {

@@ -23,6 +23,10 @@ const (
 	maxPaused = 2
 )
 
+// yieldPause is how long a worker does not yield to other goroutines after a slow yield (worker_yield.go). It is
+// long, because the first yield after the pause may delay a heartbeat again.
+const yieldPause = 30 * time.Second
+
 // For applyqueue.go.
 const (
 	maxDeferredEntries = 64 // maxDeferredEntries bounds the committed entries that one follower may put off applying.
@@ -61,6 +65,8 @@ const (
 	// few paths from root to leaf in a large collection. A read that needs more nodes starts over, and is served
 	// after the gets of its batch, like a page of a scan.
 	shortReadNodes = 32
+	// A long read lets other goroutines run each time it has loaded this many bytes of collection nodes.
+	readYieldBytes = 256 << 10
 )
 
 // For cost.go.

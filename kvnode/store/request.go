@@ -60,6 +60,8 @@ type Request struct {
 	// reader shows the progress of the goroutine that serves the read to the disk watchdog. A long read reports
 	// progress here, so that the watchdog does not conclude that the disk hangs.
 	reader *watchdog.Step
+	// bytesSinceYield is the size of the collection nodes that the read has loaded since it last let other goroutines run.
+	bytesSinceYield int
 }
 
 func (r *Request) shard() ident.ShardID { return ident.ShardID(r.Call.GetTarget().GetShard()) }

@@ -110,10 +110,9 @@ func (w *worker) raftConfig() shard.Config {
 }
 
 func (w *worker) run(ctx context.Context) {
+	y := yielder{gosched: runtime.Gosched, slow: w.store.config.TickEvery}
 	for w.inbox.signal.wait(ctx) {
-		// Yield to goroutines that are about to post to the inbox, so that one turn serves them all. With 64 callers,
-		// that saves about a tenth of the CPU of a put.
-		runtime.Gosched()
+		y.yield()
 		w.runOnce()
 	}
 }

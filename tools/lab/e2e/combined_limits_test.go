@@ -33,7 +33,8 @@ func strainCombined(t *testing.T, cores int) {
 	const limit = memory.MinStore + memory.MinRouter
 	c := planCluster(t, 3, 4, "--no-sleep", "--memory="+limit.String())
 	store, embedded := c.stores[0], newRouter(t, t.TempDir(), "")
-	store.spec.Args = append(store.spec.Args, fmt.Sprint("--cores=", cores))
+	// Without --no-read-boost, a slow disk would raise GOMAXPROCS, and the process would use more cores than given.
+	store.spec.Args = append(store.spec.Args, fmt.Sprint("--cores=", cores), "--no-read-boost")
 	store.embed(embedded)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--reads-lease")
 	c.begin()
@@ -155,7 +156,11 @@ func (p *process) connect(n int) (conns []net.Conn) {
 }
 
 func (p *process) awaitRoom() {
-	eventually(p.t, time.Minute, "the router to release the memory of the last load", func() error {
+	const lastingClients = 20 // the slow clients stay connected between the loads
+	eventually(p.t, time.Minute, "the router to release the connections and the memory of the last load", func() error {
+		if clients := p.metric(p.t, "miruvor_router_redis_clients", ""); clients > lastingClients {
+			return fmt.Errorf("%.0f clients are connected", clients)
+		}
 		if free := p.metric(p.t, "miruvor_router_memory_free_bytes", ""); free < 48*memory.MiB {
 			return fmt.Errorf("%.0f bytes are free", free)
 		}
