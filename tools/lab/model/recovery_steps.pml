@@ -149,11 +149,17 @@ inline loseLog(s) {
 	me(s).voted = (rule(R4_VOTES_OUTLIVE_IDS) -> me(s).voted : 0)
 }
 
+/* The entry at index has removed store s from the shard. */
+#define removedAt(s, index) (index > 0 && !has(peers(group(s).log[index]), s) && has(peers(group(s).log[index - 1]), s))
+
 /* The disk keeps the state up to index, which is at least what was synced. A sealed store has synced all. */
 inline losePower(s, index) {
 	dropID(s);
 	if
-	:: runs(s) -> me(s).voted = 0; me(s).powerLost = rule(R4_POWER_LOSS_RECORDED)
+	:: runs(s) ->
+		me(s).voted = 0;
+		/* A replica acknowledges nothing after its removal. If the removal is on its disk, it records no loss. */
+		me(s).powerLost = (me(s).powerLost || rule(R4_POWER_LOSS_RECORDED) && !removedAt(s, index))
 	:: else
 	fi;
 	me(s).applied = index;

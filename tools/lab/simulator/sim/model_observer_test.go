@@ -19,6 +19,9 @@ type modelObserver struct {
 	// records are those that the model has been told of, the newest last.
 	records []shardRecord
 	stores  []observedStore
+	// lackedRoom is set once a disk has had no room for a second copy of a shard. A replica may then drop its data while
+	// it is still a member (R74), and the model has no step for that.
+	lackedRoom bool
 }
 
 // observedStore is what the model has been told of a store.
@@ -64,6 +67,7 @@ func (o *modelObserver) rebuilt(from []shardRecord) {
 func (o *modelObserver) afterEvent() {
 	o.observeRecord(o.world.pd.records[targetShard-1])
 	for _, n := range o.world.nodes {
+		o.lackedRoom = o.lackedRoom || n.smallDisk.on
 		if n.up() && !n.rowsInDoubt {
 			o.observeStore(n)
 		}

@@ -58,7 +58,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 	}
 }
 
-// traceOf runs a seed, or returns nil if the model leaves its shape out.
+// traceOf runs a seed, or returns nil if the model leaves out its settings or faults.
 func traceOf(t *testing.T, seed uint64) *modelTrace {
 	t.Helper()
 	w := newWorld(seed, memoryDir(t), nil)
@@ -70,6 +70,9 @@ func traceOf(t *testing.T, seed uint64) *modelTrace {
 	w.runEvent(func() { w.runPhases(w.scenario()) })
 	if w.failure != "" {
 		t.Fatalf("seed %d: %s", seed, w.failure)
+	}
+	if o.lackedRoom {
+		return nil
 	}
 	o.flushAll()
 	return o.trace
