@@ -31,7 +31,7 @@ func PureCore(packages []Package) []Violation {
 		}
 		for _, f := range p.source() {
 			found = append(found, checkImportsArePure(f)...)
-			found = append(found, impureImportsActs(f)...)
+			found = append(found, checkCodeIsPure(f)...)
 		}
 	}
 	return found
@@ -48,7 +48,7 @@ func checkImportsArePure(f *File) []Violation {
 	return found
 }
 
-func impureImportsActs(f *File) []Violation {
+func checkCodeIsPure(f *File) []Violation {
 	var found []Violation
 	ast.Inspect(f.AST, func(n ast.Node) bool {
 		switch n := n.(type) {
