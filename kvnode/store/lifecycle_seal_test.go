@@ -88,6 +88,8 @@ func (c *cluster) recoverShard(promised *metapb.Shard) {
 func TestSealedReplicaReportsAndStaysStopped(t *testing.T) {
 	c := newCluster(t, 1)
 	c.write(5)
+	// The other two stores can commit the writes before store 1 has heard of a leader.
+	c.eventually("store 1 has applied the writes", func() bool { return c.report(1).Applied > 5 })
 	former := c.report(1).Peer
 	reports := c.seal(1, 1, 1, 2, 3)
 	if reports[0].Peer <= former || reports[0].Applied == 0 || reports[0].Sealed.EpochTerm != reports[0].Sealed.AppliedTerm || len(reports[0].Peers) != 3 {
