@@ -112,18 +112,22 @@ func TestTheStateAndTheChangesAddUpWhileKeysAreWritten(t *testing.T) {
 }
 
 func TestWritesAndWatchesWorkWithAWriteInterval(t *testing.T) {
-	const interval, puts = 10 * time.Millisecond, 20
+	const interval, maxPuts = 20 * time.Millisecond, 200
 	h := livetest.Open(t, 3, router.Config{WriteInterval: interval})
 	w := h.Watch(t, &kvpb.WatchRequest{Key: []byte("k")})
-	began := time.Now()
 	var changes []string
-	for i := range puts {
+	// A put does not wait if the stream's writer is still awake from the previous message. On a busy machine, that
+	// can happen to many puts in a row.
+	for i, waited := 0, 0; waited < 5; i++ {
+		if i == maxPuts {
+			t.Fatalf("only %d of %d puts have waited for the interval", waited, maxPuts)
+		}
+		began := time.Now()
 		h.Put(t, "k", fmt.Sprint(i))
 		changes = append(changes, fmt.Sprint("k=", i))
-	}
-	// Some puts do not wait, because a message that is leaving anyway takes them along.
-	if took := time.Since(began); took < puts/4*interval {
-		t.Errorf("%d puts, one after the other, took only %v", puts, took)
+		if time.Since(began) >= interval/2 {
+			waited++
+		}
 	}
 	w.Want(changes...)
 }
