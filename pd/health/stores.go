@@ -112,7 +112,8 @@ func replacementRemedy(s cluster.StoreFacts) string {
 		return fmt.Sprintf("look for a common cause, such as wrong volumes, and start it on the right directory if there is one; "+
 			"otherwise `miructl store replace %v` (docs/operations/disasters.md)", s.ID)
 	}
-	return "keep its files, and keep it and the other stores starting (docs/operations/disasters.md)"
+	return "if it has a wrong or old volume, start it on the right directory; " +
+		"otherwise keep its files, and keep it and the other stores starting (docs/operations/disasters.md)"
 }
 
 func stateWord(s metapb.StoreState) string {

@@ -107,6 +107,15 @@ func TestAReplacementThatNeedsAnApprovalNamesTheCommand(t *testing.T) {
 	w.wantsPart(w.issues()[0].Todo, "`miructl store replace 3`")
 }
 
+func TestAStoreThatCannotBeReplacedIsSentToItsRightDirectory(t *testing.T) {
+	w := formed(t)
+	for _, session := range w.sessions {
+		w.Hangup(session)
+	}
+	w.wantsPart(w.Replacements().Obstacle(&pdpb.ReplaceStoreRequest{Store: 3}, w.now), "shard")
+	w.wantsPart(w.issues(), "start it on the right directory; otherwise keep its files")
+}
+
 func TestAGrantToStopIsANoticeAndNoIssue(t *testing.T) {
 	w := formed(t)
 	w.SetStopGrant(cluster.StopGrant{Store: 3, Boot: 1, Until: w.now.Add(time.Minute)}, w.now)

@@ -48,6 +48,8 @@ func remedies() []remedy {
 		{forceRecovery, `=> .*miructl (shard recover \d+)`, commit},
 		{removeStore, "=> .*`miructl (store remove \\d+)`", command},
 		{discardCopy, "=> .*`miructl (kept backup .*`miructl kept discard [^`]+)`", saveAndDiscard},
+		// This remedy is harmless, but comes last so that trials also try to recover with the wrong volume in place.
+		{mountVolume, `^store (\d+) .*=> if it has a wrong or old volume`, undoRemount},
 	}
 }
 
@@ -162,6 +164,22 @@ func mountStores(t *trial, ids string) error {
 		}
 	}
 	return err
+}
+
+// undoRemount applies to a store that got its original volume back and cannot start on it. It mounts the volume that
+// the store ran on in the meantime.
+func undoRemount(t *trial, id string) error {
+	for _, h := range t.stores {
+		if h.gone || !h.remounted || len(h.unmounted) == 0 {
+			continue
+		}
+		if previous := h.unmounted[len(h.unmounted)-1]; fmt.Sprint(storeOn(previous)) == id {
+			err := t.mount(h, previous)
+			h.unmounted = nil // the administrator has now tried both volumes
+			return err
+		}
+	}
+	return errors.New("the store has run on no other volume")
 }
 
 // addMissingStore adds a machine, but only to replace a machine that is lost or whose store is banned.

@@ -46,6 +46,11 @@ func TestVolumesThatReturnAfterARestoreAreKept(t *testing.T) {
 	run(t, pairs.Campaign{Only: "restore-all,remount", From: 1, Seeds: 2})
 }
 
+// With this seed, all stores return to their old volumes before any of them is replaced, so none can start.
+func TestHealthNamesARemedyIfEveryStoreHasAnOldVolume(t *testing.T) {
+	run(t, pairs.Campaign{Only: "restore-all,remount", From: 4, Seeds: 1})
+}
+
 // With most seeds the victim leads a shard, and only its disk has the last write.
 func TestTheLastDiskOfAWriteOutlivesAForcedRecovery(t *testing.T) {
 	run(t, pairs.Campaign{Only: "power-loss-all,unusable-directory", From: 1, Seeds: 4})
