@@ -58,7 +58,12 @@ func scriptOfAbsentKeys(r *rand.Rand, token string) *call {
 // shards that locks one of them.
 func callOfManyKeys(r *rand.Rand, token string) (c *call) {
 	var accesses []access
-	for _, n := range r.Perm(24)[:3+r.IntN(6)] {
+	numbers := r.Perm(24)[:3+r.IntN(6)]
+	if r.IntN(2) == 0 {
+		// These few keys soon exist, so a write changes a range without changing its number of records.
+		numbers = r.Perm(4)
+	}
+	for _, n := range numbers {
 		accesses = append(accesses, access{key: fmt.Sprint(inNamespace, "job:", n, ":r")})
 	}
 	written, outside := access{key: accesses[r.IntN(len(accesses))].key, token: token}, registers[r.IntN(len(registers))]
