@@ -143,7 +143,7 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger
 		// Use a separate quarantine directory. In the store's own quarantine, later repairs could displace these
 		// files.
 		copies := quarantine.In(partial.path("raft"), log)
-		if err := ignoreMissing(segment.MoveFiles(logDir(owner), copies, "the store was replaced")); err != nil {
+		if err := ignoreMissing(segment.MoveFiles(logDir(owner), copies, "the store was replaced", log)); err != nil {
 			return err
 		}
 	}

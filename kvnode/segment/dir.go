@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -149,9 +150,13 @@ func RemoveFiles(path string) error {
 	return errors.Join(d.SweepAborted(Manifest{}), d.Close())
 }
 
-// MoveFiles copies the log's files to a quarantine, and then removes them as RemoveFiles does.
-func MoveFiles(path string, to *quarantine.Dir, cause string) error {
+// MoveFiles copies the log's files to a quarantine, and then removes them as RemoveFiles does. Files that the disk
+// cannot read stay on that disk, in subdirectories of the given path.
+func MoveFiles(path string, to *quarantine.Dir, cause string, log *slog.Logger) error {
 	d := &Dir{options: Options{Path: path, Quarantine: to}}
+	if err := d.keepUnreadable(log); err != nil {
+		return err
+	}
 	if err := d.quarantine(cause); err != nil {
 		return err
 	}

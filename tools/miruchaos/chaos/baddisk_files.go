@@ -74,7 +74,7 @@ func fileKinds() []fileKind {
 		{name: "ballast", pattern: `db/BALLAST`, harms: garbageIn("db/BALLAST")},
 		{name: "set-aside", pattern: `set-aside.*`, harms: garbageIn("set-aside.deleted/db/CURRENT")},
 		{name: "damage-list", pattern: `db/DAMAGED`, harms: garbageIn("db/DAMAGED")},
-		{name: "quarantine", pattern: `quarantine/.*`, harms: garbageIn("quarantine/incomplete/CAUSE")},
+		{name: "quarantine", pattern: `quarantine/.*|raft/unreadable-.*`, harms: garbageIn("quarantine/incomplete/CAUSE")},
 		{name: "temporary", pattern: `.*\.(db)?tmp`, harms: garbageIn("db/000001.dbtmp")},
 	}
 }
