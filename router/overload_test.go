@@ -2,6 +2,7 @@ package router_test
 
 import (
 	"context"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -86,8 +87,11 @@ func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 		_, err := h.KV.Put(livetest.Within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(keys[1])})
 		return err
 	})
-	if _, body := livetest.StatusPage(t, h, "/metrics"); !strings.Contains(body, `miruvor_router_turned_away_total{cause="queue_delay"}`) {
-		t.Error("the metrics do not know the refusal")
+	_, body := livetest.StatusPage(t, h, "/metrics")
+	for cause, count := range map[string]string{"queue_delay": "[1-9]", "large_writes": "[0-9]", "costly_writes": "[0-9]"} {
+		if want := `miruvor_router_turned_away_total\{cause="` + cause + `"\} ` + count; !regexp.MustCompile(want).MatchString(body) {
+			t.Errorf("the metrics lack %s", want)
+		}
 	}
 }
 
