@@ -17,9 +17,8 @@ contents:
   - src: dist/work/deb/usr
     dst: /usr
     type: tree
-  - src: dist/work/deb/usr/share/miruvor/miruvor.yaml
-    dst: /etc/miruvor/miruvor.yaml
-    type: config|noreplace
+  # The setup script creates /etc/miruvor/miruvor.yaml, and `miructl cluster install` rewrites it. If the package owned
+  # that file, dpkg would stop an upgrade to ask whether it should replace the cluster's configuration with the default.
   - src: dist/work/deb/usr/share/miruvor/needrestart.conf
     dst: /etc/needrestart/conf.d/miruvor.conf
     type: config|noreplace
